@@ -19,4 +19,11 @@ var databaseRoutes = []Route{
 	{Name: "RemoveDatabase", Method: "POST", Path: "/api/projects/:project/databases/:service/remove", Role: fsm.Operator, Of: OfProject, Write: true,
 		Request: of[RemoveDatabase](), Response: of[DatabaseDeployment](), Commands: []string{"db remove"},
 		Summary: "Creates a deployment that stops an added database and moves its volume to the trash. Set confirm to the project's name."},
+	{Name: "GetReplication", Method: "GET", Path: "/api/projects/:project/databases/:service/replication", Role: fsm.Viewer, Of: OfProject,
+		Response: of[Replication](), Commands: []string{"db members"}, Summary: "Returns the roles and the lag of a replicated database's members."},
+	{Name: "SwitchOver", Method: "POST", Path: "/api/projects/:project/databases/:service/switchover", Role: fsm.Operator, Of: OfProject,
+		Request: of[Switchover](), Response: of[Replication](), Write: true, Commands: []string{"db switchover"}, Summary: "Starts to move the primary to a standby."},
+	{Name: "PromoteDatabase", Method: "POST", Path: "/api/projects/:project/databases/:service/promote", Role: fsm.Operator, Of: OfProject,
+		Request: of[Promote](), Response: of[Replication](), Write: true, Commands: []string{"db promote"},
+		Summary: "Continues with the last member of a replicated database, and accepts the loss of commits."},
 }

@@ -152,6 +152,9 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 			return err
 		}
 	}
+	if err := t.state().checkPostgres(d); err != nil {
+		return err
+	}
 	return t.state().FixTargets(d)
 }
 

@@ -41,6 +41,7 @@ func applyNodeRemove(t *tx, _ Command, b NodeRemove) (any, error) {
 		return nil, err
 	}
 	t.failMovesOn(n.ID, "is being removed")
+	t.dissolveGroupsOn(n.ID)
 	for _, p := range collect(s.Projects("")) {
 		t.orphanVolumes(p, n.ID)
 	}

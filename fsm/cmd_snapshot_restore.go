@@ -283,6 +283,9 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 	case r.Phase == RestoreSnapshotting && s.VolumeSnapshot(p.Name, r.Previous).Status != SnapshotComplete && !t.has(feature.Recovery):
 		r.Phase, r.Error = RestoreFailed, "cannot snapshot the current data: "+s.VolumeSnapshot(p.Name, r.Previous).Error
 	case r.Phase != RestoreWriting:
+		if r.Preview == 0 {
+			t.dissolveGroups(p.Name, r.Volumes...)
+		}
 		if v := s.VolumeSnapshot(p.Name, r.Previous); r.Phase == RestoreSnapshotting && v.Status != SnapshotComplete {
 			t.setAsideForRestore(p.Name, &r, v)
 		}

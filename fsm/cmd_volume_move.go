@@ -137,6 +137,9 @@ func (s *State) PlanMove(b MoveStart) (r Restore, err error) {
 	if r.From, r.Volumes, err = s.moveSource(p, b); err != nil {
 		return r, err
 	}
+	if err := s.checkNotReplicated(p.Name, r.Volumes); err != nil {
+		return r, err
+	}
 	for _, record := range p.Volumes {
 		if record.Node == r.From && record.Missing != "" && slices.Contains(r.Volumes, record.Name) {
 			return r, VolumeMissing(p.Name, record)
@@ -165,7 +168,9 @@ func (s *State) runningUsers(p *Project, volumes []string) []*Deployment {
 
 // moveSource returns the node and the volumes that b selects.
 func (s *State) moveSource(p *Project, b MoveStart) (from string, volumes []string, err error) {
-	selected := func(name string) bool { return b.Volume == "" || name == b.Volume }
+	selected := func(name string) bool {
+		return b.Volume == "" && s.GroupOfVolume(p.Name, name) == nil || name == b.Volume
+	}
 	if b.Service != "" {
 		if b.Volume != "" {
 			return "", nil, invalid("volume", "a service and a volume cannot both be selected").WithHint("select either a service or a volume")

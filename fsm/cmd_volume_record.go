@@ -108,10 +108,11 @@ func applyVolumeAcceptEmpty(t *tx, _ Command, b VolumeAcceptEmpty) (any, error) 
 	if err != nil {
 		return nil, err
 	}
-	if err := t.state().checkNotRestoring(t.state().Project(b.Project), lost); err != nil {
+	if err := cmp.Or(t.state().checkNotRestoring(t.state().Project(b.Project), lost), t.state().checkNoStandby(b.Project, lost)); err != nil {
 		return nil, err
 	}
 	for _, r := range lost {
+		t.dissolveGroups(b.Project, r.Name)
 		t.abandonLineage(b.Project, r)
 		t.editVolumes(b.Project, func(p *Project) {
 			p.Volumes = slices.DeleteFunc(p.Volumes, func(o VolumeRecord) bool { return o.Name == r.Name && o.Node == r.Node })
@@ -144,8 +145,11 @@ func applyVolumeAdopt(t *tx, _ Command, b VolumeAdopt) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.checkNotRestoring(s.Project(b.Project), missing), b.CheckTarget(s, missing)); err != nil {
+	if err := cmp.Or(s.checkNotRestoring(s.Project(b.Project), missing), b.CheckTarget(s, missing), s.checkNoStandby(b.Project, missing)); err != nil {
 		return nil, err
+	}
+	for _, r := range missing {
+		t.dissolveGroups(b.Project, r.Name)
 	}
 	t.editVolumes(b.Project, func(p *Project) {
 		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool { return slices.Contains(missing, r) })

@@ -168,10 +168,14 @@ func (s *State) DatabaseGroupsOf(project string) func(yield func(*DatabaseGroup)
 
 // putGroup stores a new or changed group.
 func (t *tx) putGroup(g *DatabaseGroup) {
+	old := t.state().DatabaseGroup(g.Project, g.Service)
+	t.assignVolumes(old, g)
 	put(t, tableDatabaseGroups, g, &g.Indexes)
+	t.followGroup(old, g)
 }
 
 // dropGroup dissolves a group. Its primary's volume has every acknowledged commit.
 func (t *tx) dropGroup(g *DatabaseGroup) {
 	erase(t, tableDatabaseGroups, g)
+	t.followDissolution(g)
 }

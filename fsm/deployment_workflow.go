@@ -23,6 +23,7 @@ func (t *tx) enter(d *Deployment, phase Phase) {
 		return
 	}
 	if phase == PhaseCopyingFiles {
+		t.targetMembers(d)
 		t.prepareExclusive(d)
 	}
 	over := false

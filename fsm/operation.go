@@ -303,6 +303,8 @@ func checkScale(w *Deployment, n Replicas) error {
 	case w.Service != "" && (n == ReplicasAll || w.Spec.Replicas == ReplicasAll):
 		return invalid("replicas", "scaling cannot switch %s between global mode (one replica per node) and a fixed replica count", w.DisplayName()).WithHint("change deploy.mode in the compose file")
 	case n == 1:
+	case w.Supervised():
+		return errPostgresScale(w.DisplayName())
 	case len(data) > 0:
 		return invalid("replicas", "%s cannot have several replicas: it stores data in the image's volume at %s", w.DisplayName(), data[0].Path).
 			WithHint("use one replica to keep the data. If the data does not need to persist, set the replica count in the project's configuration and redeploy")

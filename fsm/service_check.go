@@ -40,7 +40,7 @@ func CheckServices(services []Service) error {
 	routed, replicas := map[Route]string{}, 0
 	members := make([]Member, len(services))
 	for i, s := range services {
-		if err := cmp.Or(s.checkSpec(), s.checkDependencies(configs), s.checkRoutes(routed), s.checkPassthrough(services[:i])); err != nil {
+		if err := cmp.Or(s.checkPostgres(services), s.checkSpec(), s.checkDependencies(configs), s.checkRoutes(routed), s.checkPassthrough(services[:i])); err != nil {
 			return inService(s.Name, err)
 		}
 		members[i].ServiceConfig = s.ServiceConfig

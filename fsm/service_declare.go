@@ -96,6 +96,9 @@ func (d *Deployment) newChild(service Service) *Deployment {
 	}
 	if c.Preview || IsPreviewName(d.Project) {
 		c.Scale, c.Spec.Replicas = 0, 1
+		if c.Replicated() {
+			c.Spec.Container.Postgres = PostgresArchived
+		}
 	}
 	if c.Preview {
 		for i, v := range c.Spec.Container.Volumes {

@@ -24,6 +24,9 @@ type ServiceStatus struct {
 	Health          Condition          `json:"health,omitzero"`
 	Instances       []Instance         `json:"instances,omitempty"`
 	PlacementReason string             `json:"placement_reason,omitempty"`
+	Postgres        PostgresMode       `json:"postgres,omitempty"`
+	// Primary is the node of a replicated database's primary, or "" while it has none.
+	Primary string `json:"primary,omitempty"`
 }
 
 // WithServices returns a deployment as the API shows it. For a parent it returns a copy with Services filled in. The copy
@@ -37,6 +40,10 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 	for _, w := range s.Workloads(d) {
 		status := w.serviceStatus()
 		status.Routes, status.Passthrough = d.Member(w.Service).Routes, s.passthroughRoutes(d, w.Service)
+		status.Postgres = w.Spec.Container.Postgres
+		if g := s.GroupOf(w); g != nil && g.Routed() != nil && w.Live() {
+			status.Primary = g.PrimaryNode()
+		}
 		c.Services = append(c.Services, status)
 		if warning := w.PhaseMetadata[MetadataSnapshotWarning]; warning != "" && w.Number == d.Number {
 			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataSnapshotWarning: warning})

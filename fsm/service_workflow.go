@@ -25,6 +25,7 @@ func (t *tx) store(d *Deployment) {
 	case d.IsParent():
 		t.coordinate(d.clone())
 	}
+	t.dissolveUnusedGroups(d.Project)
 }
 
 // hold pauses a deployment that has finished its phase but must wait for other services or for the scheduler, and reports

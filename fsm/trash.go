@@ -82,10 +82,11 @@ func (s *State) ProjectDeleted(e *TrashEntry) bool {
 	return p == nil || p.CreateIndex != e.ProjectIndex
 }
 
-// HasVolumeData reports whether one generation of a volume on a node is a recorded volume, a stale volume or in the trash.
+// HasVolumeData reports whether one generation of a volume on a node is a recorded volume, a standby's, a stale volume or in the trash.
 func (s *State) HasVolumeData(project, name, node string, generation uint64) bool {
 	if p := s.Project(project); p != nil {
 		if i := p.volume(name, node); i >= 0 && p.Volumes[i].Missing == "" && p.VolumeGeneration(name, node) == generation ||
+			s.IsStandbyVolume(project, name, node) && p.VolumeGeneration(name, node) == generation ||
 			slices.ContainsFunc(p.StaleVolumes, StaleVolumeDelete{Name: name, Node: node, Generation: generation}.matches) {
 			return true
 		}
@@ -115,6 +116,7 @@ func (t *tx) trashRecord(p *Project, r VolumeRecord, reason string) {
 
 // trashVolume moves a node's data of a volume to the trash. If the node needs the volume again, it uses a new Docker volume.
 func (t *tx) trashVolume(project, name, node, reason string) {
+	t.dissolveGroups(project, name)
 	p := t.state().Project(project)
 	r := VolumeRecord{Name: name, Node: node}
 	if i := p.volume(name, node); i >= 0 {

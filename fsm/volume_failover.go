@@ -124,7 +124,7 @@ func (s *State) failoverVolumes(p *Project, node string) (names []string) {
 		return nil
 	}
 	elsewhere := func(w *Deployment) bool {
-		return !w.OneShot && slices.ContainsFunc(s.VolumeNodes(w), func(n string) bool { return n != node })
+		return s.GroupOf(w) != nil || !w.OneShot && slices.ContainsFunc(s.VolumeNodes(w), func(n string) bool { return n != node })
 	}
 	for _, r := range p.Volumes {
 		if r.Node != node || slices.Contains(names, r.Name) {

@@ -60,6 +60,9 @@ func (s *State) lastNodes(d *Deployment) []string {
 // volumes.
 func (s *State) historyNodes(d *Deployment) (nodes []string) {
 	for _, live := range s.ActiveWorkloads(s.Project(d.Project)) { // check the active services first: an unchanged service that kept running may be older than superseded deployments
+		if live.Replicated() && live.Spec.SharesVolume(d.Spec) {
+			return s.primaryNodes(live)
+		}
 		if live.Stopped && live.Spec.SharesVolume(d.Spec) {
 			return slices.DeleteFunc(slices.Clone(live.Targets), func(n string) bool { return s.Node(n) == nil })
 		}
@@ -71,6 +74,9 @@ func (s *State) historyNodes(d *Deployment) (nodes []string) {
 		worked := last.Status == StatusActive || last.Status == StatusSuperseded || last.ID == d.RollbackOf // also accept the rollback target, which may be a preview
 		if !worked || !last.HasVolumes() || !last.Spec.SharesVolume(d.Spec) {
 			continue
+		}
+		if last.Replicated() {
+			return s.primaryNodes(last)
 		}
 		for n := range s.Nodes() {
 			// A superseded deployment's containers have been retired, so only its targets show where it ran.

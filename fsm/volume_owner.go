@@ -77,6 +77,9 @@ func (s *State) CheckVolumeTarget(p *Project, volumes []string, to string) error
 	if n == nil {
 		return notFound("node", to)
 	}
+	if err := s.checkNotReplicated(p.Name, volumes); err != nil {
+		return err
+	}
 	users := s.volumeUsers(p, volumes)
 	services := slices.DeleteFunc(slices.Clone(users), func(w *Deployment) bool { return w.OneShot })
 	var why string

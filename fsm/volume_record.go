@@ -116,7 +116,10 @@ func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
 	if p == nil || !d.HasVolumes() {
 		return nil
 	}
-	if err := s.CheckRestore(d, node); err != nil || len(p.Volumes) == 0 {
+	if err := s.CheckRestore(d, node); err != nil {
+		return err
+	}
+	if decided, err := s.checkMemberPlacement(d, node); decided || len(p.Volumes) == 0 {
 		return err
 	}
 	current := d.Serves(node) || slices.Contains(s.lastNodes(d), node)
@@ -235,7 +238,11 @@ func (t *tx) recordVolumes(d *Deployment, nodes ...string) {
 	t.editVolumes(d.Project, func(p *Project) {
 		for _, node := range nodes {
 			for _, v := range d.createdVolumes() {
-				p.record(v.Name, node).Path = v.Path
+				if g := t.state().GroupOfVolume(d.Project, v.Name); g != nil {
+					p.record(v.Name, g.PrimaryNode()).Path = v.Path
+				} else {
+					p.record(v.Name, node).Path = v.Path
+				}
 			}
 		}
 	})
@@ -257,12 +264,13 @@ func (t *tx) orphanVolumes(p *Project, node string) {
 	}
 	s := t.state()
 	current := Project{Volumes: s.inferVolumes(p)}
+	orphaned := func(r VolumeRecord) bool { return r.Node == node && s.GroupOfVolume(p.Name, r.Name) == nil } // a standby takes over
 	t.editVolumes(p.Name, func(p *Project) {
 		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool {
-			return r.Node == node && current.volume(r.Name, node) < 0 && slices.ContainsFunc(current.Volumes, func(o VolumeRecord) bool { return o.Name == r.Name })
+			return orphaned(r) && current.volume(r.Name, node) < 0 && slices.ContainsFunc(current.Volumes, func(o VolumeRecord) bool { return o.Name == r.Name })
 		})
 		for i := range p.Volumes {
-			if r := &p.Volumes[i]; r.Node == node {
+			if r := &p.Volumes[i]; orphaned(*r) {
 				r.Missing, r.MissingAt, r.Adopt = nodeRemoved, cmp.Or(r.MissingAt, t.now), false
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/cluster"
+	"kontiki/httpapi/internal/databases"
 	"kontiki/httpapi/internal/deployments"
 	"kontiki/httpapi/internal/rest"
 	"kontiki/httpapi/internal/volumes"
@@ -42,6 +43,8 @@ type Operations struct {
 	Backup func(ctx context.Context, in api.Backup) (write func(io.Writer) error, lacks string, err error)
 	// Imports restores projects from backups and imports snapshots from S3.
 	Imports volumes.Imports
+	// Replication reports on replicated databases. It may be nil.
+	Replication databases.Replication
 	// VolumeData restores missing volumes. It is nil if the node cannot restore volumes.
 	VolumeData volumes.VolumeData
 	// VolumeArchives imports and exports volumes. It is nil if the node has no snapshot store.

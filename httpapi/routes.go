@@ -68,6 +68,7 @@ func newServer(d Deps) (*server, map[string]handler) {
 	bind(handlers, &databases.Handlers{
 		Observer:       leader,
 		NormalizeImage: d.NormalizeImage,
+		Replication:    d.Replication,
 	})
 	bind(handlers, monitors)
 	bind(handlers, &projects.Handlers{Sessions: d.Exec, ProjectLogs: d.ProjectLogs, CheckDNS: d.CheckDNS, LogPause: cmp.Or(d.LogPause, 500*time.Millisecond)})

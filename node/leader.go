@@ -61,6 +61,7 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	wg.Go(func() { n.stateCheck.Lead(ctx) })
 	wg.Go(func() { n.clocks.Poll(ctx, n.ID(), n.fsm.State, n.peers()) })
 	wg.Go(func() { n.fence.Lead(ctx) })
+	wg.Go(func() { n.leadDatabases(ctx, term) })
 	uptime := leader.Uptime{Node: n.ID(), State: n.fsm.State, Propose: n.proposeCommand, Logger: n.cfg.Logger}
 	wg.Go(func() { uptime.Lead(ctx) })
 	scheduler := &jobs.Scheduler{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, EngineDown: n.engineDown, Logger: n.cfg.Logger}

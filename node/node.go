@@ -18,6 +18,7 @@ import (
 	"kontiki/internal/carotate"
 	"kontiki/internal/certs"
 	"kontiki/internal/dashboard"
+	"kontiki/internal/database/groups"
 	"kontiki/internal/engine"
 	imagetransfer "kontiki/internal/engine/transfer"
 	"kontiki/internal/exec"
@@ -79,6 +80,7 @@ type Node struct {
 	network     *network.Manager       // nil without an engine
 	proxy       *proxy.Proxy           // forwards requests to containers; nil without an engine
 	databases   *agent.DatabaseScanner // nil without an engine
+	groupLink   *groups.Link
 	local       *static.Sites
 	images      *imagetransfer.Images
 	blobs       *replicate.Store
@@ -168,6 +170,7 @@ func (n *Node) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	n.openGroupLink()
 	n.openUsage()
 	n.openTransfers()
 	n.openBackups()

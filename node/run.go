@@ -107,6 +107,7 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 		n.agent.Run(ctx)
 	})
 	wg.Go(func() { n.runNetwork(ctx) })
+	wg.Go(func() { n.groupLink.Run(ctx) })
 	wg.Go(func() { n.pruneEngine(ctx) })
 	if n.databases != nil {
 		wg.Go(func() { n.databases.Run(ctx) })

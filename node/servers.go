@@ -68,6 +68,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	mux.HandleFunc("GET /standing", peer.Serve(n.serveStatus))
 	mux.HandleFunc("POST "+pathAdminToken, peer.Take(10_000, n.createAdminToken))
 	n.hints.Serve(mux)
+	n.groupLink.Serve(mux)
 	n.leader.Serve(mux)
 	mirrorAPI{n}.serve(mux)
 	n.logLevel.Serve(mux)

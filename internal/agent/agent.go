@@ -44,10 +44,13 @@ type Apps struct {
 	Images     engine.Images
 	Containers engine.Containers
 	Output     engine.Output
-	Jobs       engine.Jobs // nil if the node has no container engine
+	Jobs       engine.Jobs     // nil if the node has no container engine
+	Postgres   engine.Postgres // nil if the node has no container engine
 	Secrets    Secrets
 	Peers      Peers
 	Traffic    Traffic // nil if the node has no container engine
+	// SealSecret encrypts the password of a replicated database.
+	SealSecret func(ctx context.Context, scope, value string) (fsm.Sealed, error)
 	// PutBack restores backed-up data into the deployment's volumes before its first container starts on this node. It
 	// may be nil.
 	PutBack func(ctx context.Context, d *fsm.Deployment) error

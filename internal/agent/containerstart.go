@@ -31,6 +31,9 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	if err := a.snapshotFirst(ctx, d, log); err != nil {
 		return inst, nil, err
 	}
+	if err := a.awaitTurn(ctx, d, env, log); err != nil {
+		return inst, nil, err
+	}
 	if d.Status == fsm.StatusRunning && d.Tasks.Done < s.TaskCount(d) {
 		// Wait for the task lock before calling whenReady, which may stop the live container.
 		if _, _, err := a.awaitTaskLock(ctx, d, log); err != nil {
@@ -56,6 +59,9 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 		}
 		return fault.Point("agent.container.after")
 	})
+	if err == nil {
+		err = a.awaitMember(ctx, d, log)
+	}
 	return inst, held, err
 }
 
@@ -104,12 +110,18 @@ func (a *Agent) whenReady(ctx context.Context, d *fsm.Deployment, log *stepLog, 
 	if err := a.requireVolumes(ctx, d); err != nil {
 		return err
 	}
+	if err := a.claimDatabase(ctx, d); err != nil {
+		return err
+	}
 	if d.Spec.Exclusive() && !d.OneShot {
 		if err := a.stopOthers(ctx, d, log); err != nil {
 			return err
 		}
 	}
 	if err := a.ensureOwnVolumes(ctx, d); err != nil {
+		return err
+	}
+	if err := a.releaseDatabase(ctx, d, log); err != nil {
 		return err
 	}
 	if err := fault.Point("agent.container.before"); err != nil {

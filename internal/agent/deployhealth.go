@@ -107,6 +107,9 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 				counts = now.Add(h.Interval.Std())
 			}
 		}
+		if isRefused(err) {
+			return &finalError{err}
+		}
 		if hasEnded(err) {
 			a.logOutput(ctx, d, log)
 			return &finalError{fmt.Errorf("the container stopped: %w", err)}

@@ -137,7 +137,7 @@ func (a *Agent) ensureServed(ctx context.Context, slots *lock.Semaphore, d *fsm.
 		}
 		return inst, nil, errReplaced
 	}
-	if err := a.ensureLinked(ctx, d, log); err != nil || d.Serves(a.cfg.Node) {
+	if err := a.ensureLinked(ctx, d, log); err != nil || d.Serves(a.cfg.Node) || d.Replicated() { // a member may copy data for hours
 		return inst, held, err
 	}
 	return inst, held, a.awaitHealthy(ctx, slots, d, log)

@@ -99,6 +99,8 @@ func (l *changeList) replace(w *fsm.Deployment, spec fsm.Spec) {
 	case w.Stopped:
 		l.add(api.PlanAdd, false, w.Service, "start %s", w.DisplayName())
 	case !w.IsImage():
+	case w.Replicated():
+		l.add(api.PlanUpdate, false, w.Service, "replace the members of %s one at a time, with a switchover", w.DisplayName())
 	case spec.Exclusive():
 		l.add(api.PlanUpdate, true, w.Service, "stop and then start %s; this causes downtime, because the old and new containers cannot use the same volumes at once", w.DisplayName())
 	case w.OverlapRequested && slices.ContainsFunc(spec.Container.Volumes, func(v fsm.Volume) bool { return !v.ReadOnly }):

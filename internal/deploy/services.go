@@ -58,6 +58,8 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out changeList) {
 		w := s.Workload(next, old.Service)
 		switch {
 		case old.Service == "" || old.Replica > 0 || old.Attached != "":
+		case !known && old.Replicated():
+			out.add(api.PlanUpdate, false, old.Service, "if service %s changed, replace its members one at a time, with a switchover", old.Service)
 		case !known && old.Spec.Exclusive():
 			out.add(api.PlanUpdate, false, old.Service, "if service %s changed, stop its old containers before starting the new ones, because they cannot run at the same time", old.Service)
 		case !known:
@@ -66,6 +68,10 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out changeList) {
 		case slices.Contains(stateful, old):
 			out.add(api.PlanUpdate, true, old.Service, "stop service %s and start it with the image of deployment #%d, which may not be able to read the service's current data", old.Service, w.Number)
 		case s.Unchanged(w) != nil:
+		case old.Replicated() && w.Replicated():
+			out.add(api.PlanUpdate, false, old.Service, "replace the members of service %s one at a time with those of deployment #%d; the data is kept", old.Service, w.Number)
+		case old.Replicated():
+			out.add(api.PlanUpdate, true, old.Service, "end the replication of service %s, and restart it with the primary's data", old.Service)
 		case w.Spec.Exclusive():
 			out.add(api.PlanUpdate, false, old.Service, "stop service %s, then start it as it was in deployment #%d", old.Service, w.Number)
 		default:

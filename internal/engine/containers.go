@@ -29,7 +29,8 @@ type Containers interface {
 	// A failed check is errs.Unhealthy. An error in its chain has an Ended method that returns true if the container has
 	// exited, or a Young method if it has not run long enough to count as healthy. If the container was stopped by an engine
 	// shutdown, the error is an engine error with an Interrupted method. A Pending method means that the container may just
-	// be slow to start. A container that has finished passes the check; see fsm.Compose.MayFinish.
+	// be slow to start. A Refused method means that its PostgreSQL supervisor will never be ready.
+	// A container that has finished passes the check; see fsm.Compose.MayFinish.
 	CheckContainer(ctx context.Context, d *fsm.Deployment) (http bool, err error)
 	// StopContainer waits up to grace for the container's requests to finish, then stops and removes it. A missing
 	// container is not an error.

@@ -39,6 +39,7 @@ type Engine interface {
 	Leases         // enforces the leases of automatic failover
 	Output         // reads the output of applications
 	Exec           // gives users access to containers
+	Postgres       // supervises PostgreSQL
 
 	// Endpoint returns the local URL of a deployment's container, or of the project's site server if deployment is "".
 	// It returns errs.Unavailable if the container is not running. Endpoints are cached until the container changes. To

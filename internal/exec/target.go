@@ -34,6 +34,9 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 			if n == nil || t.Node != "" && t.Node != i.Node {
 				continue
 			}
+			if g := s.GroupOf(w); g != nil && t.Node == "" && g.PrimaryNode() != i.Node {
+				continue
+			}
 			if p := penalty(n, i); best.Workload == nil || p < lowest {
 				best.Workload, best.Node, lowest = w, i.Node, p
 			}

@@ -55,6 +55,9 @@ func UnreachableService(s *fsm.State, d *fsm.Deployment, nodes []string) string 
 				continue
 			}
 			for _, i := range w.Instances {
+				if g := s.GroupOf(w); g != nil && g.PrimaryNode() != i.Node {
+					continue
+				}
 				if n := s.Node(i.Node); n != nil && n.State == fsm.NodeReady && i.Status.Serving() && slices.Contains(nodes, i.Node) {
 					return fmt.Sprintf("cannot reach %s on node %s over the project network", cmp.Or(w.Service, w.Project), i.Node)
 				}

@@ -25,6 +25,9 @@ type Plan struct {
 	Ports     []Port     `json:"ports,omitempty"`
 	// Withdrawn lists the replicas on unreachable nodes that receive no new connections.
 	Withdrawn []Withdrawn `json:"withdrawn,omitempty"`
+	// Standbys lists the members of replicated databases that are not the primary. The router resets the connections that it has
+	// sent to them through a service address or a published port.
+	Standbys []netip.Addr `json:"standbys,omitempty"`
 }
 
 // Peer is another node.
@@ -136,6 +139,7 @@ func PlanFor(s *fsm.State, node string) *Plan {
 		}
 		p.Ports = append(p.Ports, t.ports(project)...)
 		p.Withdrawn = append(p.Withdrawn, t.withdrawn(project, node)...)
+		p.Standbys = append(p.Standbys, t.standbys(project)...)
 	}
 	p.Ports = t.withPassthrough(p.Ports)
 	slices.SortStableFunc(p.Ports, func(a, b Port) int { return comparePorts(a.PublishedPort, b.PublishedPort) })
@@ -294,7 +298,9 @@ func (t *topology) replicas(deployments []*fsm.Deployment) (out []Replica) {
 	for _, d := range deployments {
 		if g := t.byID[d.ID]; g != nil {
 			for _, addr := range g.addresses(reachable) {
-				out = append(out, Replica{g.hostname, addr})
+				if group := t.s.GroupOf(d); group == nil || slices.Contains(t.primary(group), addr) {
+					out = append(out, Replica{g.hostname, addr})
+				}
 			}
 		}
 	}
@@ -330,6 +336,9 @@ var backendTiers = []func(*fsm.Deployment, *fsm.Node) bool{
 
 // backends returns the containers of a service that receive new connections.
 func (t *topology) backends(replicas []*fsm.Deployment) (out []netip.Addr) {
+	if g := t.s.GroupOf(replicas[0]); g != nil {
+		return t.primary(g)
+	}
 	for _, eligible := range backendTiers {
 		for _, d := range replicas {
 			if g := t.byID[d.ID]; g != nil {

@@ -29,7 +29,7 @@ func (p *planner) planHealth() {
 				p.updateInstance(d, &after[i], held[InstanceID{after[i].Node, d.ID}])
 			}
 			p.requireObservation(after)
-		} else if !p.markStopped(d, after) {
+		} else if p.s.GroupOf(d) == nil && !p.markStopped(d, after) {
 			continue
 		}
 		note := fsm.HealthNote{Deployment: d.ID}
@@ -39,6 +39,10 @@ func (p *planner) planHealth() {
 			}
 		}
 		note.Status, note.Reason = overall(after, p.desired(d))
+		if g := p.s.GroupOf(d); g != nil {
+			note.Status, note.Reason = p.groupHealth(g, after)
+			note.Reason = errs.ClipTo(errs.Line(note.Reason), 900)
+		}
 		if d.Health.Finished() || len(after) > 0 && !slices.ContainsFunc(after, func(x fsm.Instance) bool { return !x.Finished() }) {
 			note.Status, note.Reason = fsm.HealthHealthy, fsm.ReasonFinished
 		}
@@ -147,7 +151,7 @@ func (p *planner) examine() []*fsm.Deployment {
 // updateInstance sets the instance's current health status.
 func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventory.Holding) {
 	n := p.node(x.Node)
-	if n != nil && placement.Pinned(d, n) {
+	if n != nil && placement.Pinned(d, n) && p.s.GroupOf(d) == nil {
 		if words, status := p.engineProblem(n); words != "" { // the instance is pinned by its volumes, so no other node can take over
 			x.Status, x.Reason = status, fmt.Sprintf("node %s stores the volumes, but %s: %s", x.Node, words, recoveryHint(x.Node))
 			return

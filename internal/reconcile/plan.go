@@ -99,6 +99,9 @@ func (p *planner) planRunning() {
 			p.load[d.Builder]++ // a deployment occupies a build slot only until it is built
 			building[d.CreatedBy()] = true
 		}
+		if p.dropAbsentMembers(d) {
+			continue
+		}
 		if d.Immovable() {
 			p.planImmovable(d)
 		} else if !p.reassign(d) {

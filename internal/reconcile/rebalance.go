@@ -81,7 +81,7 @@ func (p *planner) planBalance(r *removals) {
 // trim retires the replica on that node next. Otherwise it retires the newest replicas. If the deployment has volumes, it always
 // retires the newest replicas, because the older replicas hold the original data.
 func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
-	if len(p.placing(d)) > 0 || len(p.running()[d.Project]) > 0 {
+	if len(p.placing(d)) > 0 || len(p.running()[d.Project]) > 0 || d.Replicated() {
 		return
 	}
 	var all []fsm.Instance

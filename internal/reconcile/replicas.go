@@ -52,12 +52,19 @@ func (p *planner) desired(d *fsm.Deployment) int {
 	if d.Status != fsm.StatusActive {
 		return 1
 	}
+	if g := p.s.GroupOf(d); g != nil {
+		return len(g.Members)
+	}
 	return placement.DesiredReplicas(d, p.membersFor(d))
 }
 
 // placeMissingReplicas places the deployment's missing replicas.
 func (p *planner) placeMissingReplicas(d *fsm.Deployment) {
 	if d.Artifact == nil || p.displaced(d) {
+		return
+	}
+	if g := p.s.GroupOf(d); g != nil {
+		p.placeMembers(d, g)
 		return
 	}
 	if lacking := p.desired(d) - p.replicas(d); lacking > 0 {

@@ -208,22 +208,28 @@ func (a *Application) KeepsRunning(t *testing.T, services ...string) (check func
 func (a *Application) Restore(t *testing.T, file, key string, envs ...[]string) {
 	t.Helper()
 	o := SeparateHosts(t, len(envs))
-	c := &Cluster{ID: a.ID, Token: a.Token, TLS: a.TLS}
-	t.Cleanup(func() { c.End(t) })
+	a.Cluster, a.Engines = a.restoredOn(t, o, file, key, envs), o.Engines
+	a.LogContainersOnFailure(t)
+}
+
+// restoredOn restores a backup of the cluster on the hosts of o.
+func (c *Cluster) restoredOn(t *testing.T, o Options, file, key string, envs [][]string) *Cluster {
+	t.Helper()
+	next := &Cluster{ID: c.ID, Token: c.Token, TLS: c.TLS}
+	t.Cleanup(func() { next.End(t) })
 	for i, env := range envs {
 		name := fmt.Sprint("restored", i+1)
-		n := c.AddNode(t, filepath.Join(RunDir(t), name), name)
+		n := next.AddNode(t, filepath.Join(RunDir(t), name), name)
 		n.Env = env
-		c.placeOn(n, o.Hosts[i])
-		c.OnDocker(t, n, o.Engines[i])
+		next.placeOn(n, o.Hosts[i])
+		next.OnDocker(t, n, o.Engines[i])
 		if i == 0 {
 			n.Run(t, append([]string{"restore", file, "--identity-file", key}, n.Flags()...)...)
 		} else {
-			c.Join(t, n)
+			next.Join(t, n)
 		}
 		n.Start(t)
-		c.AwaitReady(t, n)
+		next.AwaitReady(t, n)
 	}
-	a.Cluster, a.Engines = c, o.Engines
-	a.LogContainersOnFailure(t)
+	return next
 }

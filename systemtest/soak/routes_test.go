@@ -37,6 +37,9 @@ var exempt = map[string][]string{
 	"the soak test's applications declare their own databases": {
 		"POST /api/projects/:project/databases", "PATCH /api/projects/:project/databases/:service", "POST /api/projects/:project/databases/:service/remove",
 	},
+	"the soak test has no replicated database; systemtest/database covers these": {
+		"POST /api/projects/:project/databases/:service/switchover", "POST /api/projects/:project/databases/:service/promote",
+	},
 	"requires a git server": {
 		"PUT /api/projects/:project/hook", "DELETE /api/projects/:project/hook",
 		"PUT /api/projects/:project/previews", "DELETE /api/projects/:project/previews", "PATCH /api/projects/:project/previews/env",

@@ -85,6 +85,10 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 		if plan, err = d.await(ctx, c, plan); err != nil {
 			return err
 		}
+		if len(plan.Moves) > 0 && !slices.ContainsFunc(plan.Moves, func(m api.DrainMove) bool { return m.Volumes }) {
+			d.app.Say("node %s now runs only database standbys%s\n  next: after your maintenance, run kontiki node undrain %[1]s", id, remaining(plan.Moves))
+			return d.done(plan)
+		}
 		if len(plan.Moves) > 0 {
 			d.app.Say("node %s now runs only the projects that have volumes on it%s\n  to move them too: kontiki node drain %[1]s --move-volumes\n  next: after your maintenance, run kontiki node undrain %[1]s", id, remaining(plan.Moves))
 			return d.done(plan)
@@ -122,7 +126,14 @@ func renderDrain(plan api.DrainPlan, volumes ...volume.ProjectMove) string {
 		if len(m.Stay) > 0 {
 			stay = "; it also runs on " + strings.Join(m.Stay, ", ")
 		}
+		if m.Role == api.RolePrimary {
+			fmt.Fprintf(&b, "  ~ %s switches over to a standby\n", what)
+		}
 		switch {
+		case m.Role != "" && len(m.To) > 0:
+			fmt.Fprintf(&b, "  ~ %s gets a new member on %s in place of this one\n", what, m.To[0])
+		case m.Role != "":
+			fmt.Fprintf(&b, "  ! %s keeps a member on this node, because no other node can take it\n", what)
 		case m.Volumes && slices.ContainsFunc(volumes, func(v volume.ProjectMove) bool { return v.Project == m.Project }):
 			if m.StaysWith != "" {
 				fmt.Fprintf(&b, "  ~ %s moves with service %s\n", what, m.StaysWith)
@@ -191,7 +202,7 @@ func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPl
 
 // onlyVolumes reports whether replicas remain and all of them are pinned by volumes, so that waiting is pointless.
 func onlyVolumes(moves []api.DrainMove) bool {
-	return len(moves) > 0 && !slices.ContainsFunc(moves, func(m api.DrainMove) bool { return !m.Volumes })
+	return len(moves) > 0 && !slices.ContainsFunc(moves, func(m api.DrainMove) bool { return !m.Volumes && (m.Role != api.RoleStandby || len(m.To) > 0) })
 }
 
 // remaining lists the first few projects or services in moves.

@@ -14,6 +14,9 @@ func Command(a *cli.App) *cobra.Command {
 		newList(a),
 		newUpdate(a),
 		newRemove(a),
+		newMembers(a),
+		newSwitchover(a),
+		newPromote(a),
 	)
 }
 

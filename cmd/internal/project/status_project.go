@@ -10,6 +10,7 @@ import (
 	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/cmd/internal/cluster"
+	"kontiki/cmd/internal/database"
 	"kontiki/cmd/internal/deploy"
 	"kontiki/cmd/internal/volume"
 	"kontiki/fsm"
@@ -21,6 +22,8 @@ type projectStatus struct {
 	Active  *fsm.Deployment `json:"active,omitempty"`
 	Newest  *fsm.Deployment `json:"newest,omitempty"`
 	Alerts  []api.Alert     `json:"alerts,omitempty"` // see api.DataAlerts
+	// Replication has the status of each replicated database.
+	Replication []api.Replication `json:"replication,omitempty"`
 }
 
 func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) error {
@@ -47,6 +50,7 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 		health, _ := c.MonitoringHealth(ctx) // best effort: the status is useful without it
 		out.Alerts = api.DataAlerts(health.Alerts, name)
 	}
+	out.Replication = database.Replicated(ctx, c, out.Active)
 	if s.app.JSON {
 		return s.app.PrintJSON(out)
 	}
@@ -70,6 +74,9 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 		if schedule := volume.DescribeSchedule(snapshots); schedule != "" {
 			rows = append(rows, []string{"snapshots", schedule})
 		}
+	}
+	for _, r := range out.Replication {
+		rows = append(rows, database.StatusRows(r)...)
 	}
 	if out.Active != nil && out.Active.Listens() {
 		if link, err := projectLink(ctx, c, name); err == nil { // best effort: the status is useful without it

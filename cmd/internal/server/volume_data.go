@@ -43,6 +43,8 @@ func newVolumeData(a *cli.App) *cobra.Command {
 	claim.Flags().IntVar(&uid, "uid", 0, "user ID of the new owner")
 	claim.Flags().IntVar(&gid, "gid", 0, "group ID of the new owner")
 	c := cli.Group("volume-data", "Pack and unpack volume data (runs in containers)", nil, pack, hold, freeze, claim,
+		&cobra.Command{Use: "install <folder> <state folder>", Short: "Copy this program for a PostgreSQL container (run by a node)", Args: cobra.ExactArgs(2),
+			RunE: func(_ *cobra.Command, args []string) error { return volume.Install(args[0], args[1]) }},
 		&cobra.Command{Use: "unpack <folder>", Short: "Replace a folder's content with the output of pack", Args: cobra.ExactArgs(1),
 			RunE: func(_ *cobra.Command, args []string) error { return volume.Replace(args[0], a.In) }},
 		&cobra.Command{Use: "write <folder>", Short: "Replace a volume's data, following commands on standard input", Args: cobra.ExactArgs(1),

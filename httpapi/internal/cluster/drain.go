@@ -51,6 +51,15 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 			if d.Serves(id) || state.StoppedWithVolumesOn(d, id) {
 				m := move(state, d, id)
 				m.To, m.Databases = to[d.ID], known[id].DatabaseFiles[d.ID]
+				if g := state.GroupOf(d); g != nil {
+					m.Volumes, m.Role, m.To = false, api.RoleStandby, nil
+					if d.Live() && g.PrimaryNode() == id {
+						m.Role = api.RolePrimary
+					}
+					if spare := placement.New(state, nil).SpareNodes(g, d); d.Live() && len(spare) > 0 {
+						m.To = spare[:1]
+					}
+				}
 				plan.Moves = append(plan.Moves, m)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 type Handlers struct {
 	Observer       *rest.Observer
 	NormalizeImage func(string) (string, error)
+	Replication    Replication
 }
 
 // lookup returns the database that the request's path names. If engines are given, it must have one of them.

@@ -56,11 +56,12 @@ func (l *loader) convert(project *types.Project) {
 		if l.Existing != nil {
 			s.existing = l.Existing(name)
 		}
-		example := "{routes: [{host: example.org, path: /api, port: 8080}], publish: [5432], links: [other], one_shot: true, preview_tasks: skip, discard_writes: [/cache]}"
+		example := "{routes: [{host: example.org, path: /api, port: 8080}], publish: [5432], links: [other], one_shot: true, preview_tasks: skip, discard_writes: [/cache], postgres: replicated}"
 		if s.isJob() {
 			example = "{timeout: 30m, retries: 2}"
 		}
 		l.settings(s.in.Extensions, keyPath{"services", name}, example, &s.settings)
+		s.spec.Container.Postgres = s.settings.Postgres
 		c.services = append(c.services, s)
 	}
 	c.zeroReplicas()
@@ -165,7 +166,7 @@ func (s *service) lifecycle() {
 		s.out.OneShot = *s.settings.OneShot
 	case s.awaited(types.ServiceConditionCompletedSuccessfully) || strings.HasSuffix(deploy.Mode, "-job"):
 		s.out.OneShot = true
-	case s.serves():
+	case s.serves(), s.settings.Postgres != "":
 	case s.isDatastore(): // with its own command and a dependency, it may be a client such as psql
 		if len(s.in.Command)+len(s.in.Entrypoint) > 0 && len(s.in.DependsOn) > 0 && !s.existing.Restarts && (never || restart == "" || restart == "on-failure") {
 			s.compose.MayFinish, s.compose.AwaitExit = true, never
@@ -524,7 +525,7 @@ func (s *service) privileges() {
 // fieldKeys maps the fields in fsm's errors to compose keys, where they differ.
 var fieldKeys = map[string]string{"env": "environment", "health": "healthcheck", "health.command": "healthcheck", "stop_grace": "stop_grace_period",
 	"release": "pre_start", "routes": extension, "aliases": "networks", "resources.memory": "mem_limit", "resources.milli_cpu": "cpus",
-	"resources.pids": "pids_limit", "replicas": "deploy.replicas", "overlap": "deploy.replicas", "links": extension, "preview_tasks": extension,
+	"resources.pids": "pids_limit", "replicas": "deploy.replicas", "overlap": "deploy.replicas", "links": extension, "preview_tasks": extension, "postgres": extension,
 	"constraints": "deploy.placement.constraints", "reservations": "deploy.resources.reservations"}
 
 // sealedLike returns a placeholder of the size that value has when it is encrypted: padded to a multiple of 32 bytes,

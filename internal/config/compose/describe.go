@@ -60,6 +60,9 @@ func (s Service) Details() []string {
 	add("volumes", sortedSet(volumes))
 	add("after", after)
 	add("requires host permissions", s.Spec.HostRights())
+	if c.Postgres == fsm.PostgresReplicated {
+		return append(details, "replicated on three nodes")
+	}
 	if s.Spec.Exclusive() && !s.OneShot {
 		details = append(details, "old container stops before the new one starts")
 	}

@@ -30,6 +30,8 @@ type serviceSettings struct {
 	// are lost.
 	DiscardWrites []string `json:"discard_writes"`
 	PreviewTasks  string   `json:"preview_tasks"` // "isolated", or an fsm.PreviewTasks value
+	// Postgres runs the service's PostgreSQL under Kontiki's supervisor.
+	Postgres fsm.PostgresMode `json:"postgres"`
 	// Timeout and Retries apply to jobs; see fsm.JobSpec.
 	Timeout fsm.Millis `json:"timeout"`
 	Retries int        `json:"retries"`

@@ -44,6 +44,8 @@ func rejectChallengeACKs(r *ruleset, forward *nftables.Chain, router netip.Addr)
 type resetter struct {
 	peers []network.Peer        // of the previous plan
 	done  map[netip.Prefix]bool // the addresses whose connections have been reset
+	// standbys is Plan.Standbys as of the last reset.
+	standbys []netip.Addr
 }
 
 // update resets the connections of replicas that have been withdrawn, and of peers that have been removed, since the
@@ -66,14 +68,15 @@ func (r *resetter) update(p *network.Plan, silent func(node string) bool) error 
 			flows.gone = append(flows.gone, prefix)
 		}
 	}
-	if len(flows.gone) == 0 {
-		r.peers, r.done = p.Peers, gone
+	flows.standbys = slices.DeleteFunc(slices.Clone(p.Standbys), func(a netip.Addr) bool { return slices.Contains(r.standbys, a) })
+	if len(flows.gone)+len(flows.standbys) == 0 {
+		r.peers, r.done, r.standbys = p.Peers, gone, p.Standbys
 		return nil
 	}
 	// Delete the tracked connections first. The SYN would be invalid in them, and would not be marked.
 	_, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, flows)
 	if err == nil {
-		r.peers, r.done = p.Peers, gone
+		r.peers, r.done, r.standbys = p.Peers, gone, p.Standbys
 	}
 	var failed error
 	for _, c := range flows.sockets {
@@ -84,8 +87,9 @@ func (r *resetter) update(p *network.Plan, silent func(node string) bool) error 
 
 // deadFlows selects the tracked TCP connections that have one end at a gone address, and collects their other ends.
 type deadFlows struct {
-	gone    []netip.Prefix
-	sockets []socket
+	gone     []netip.Prefix
+	standbys []netip.Addr // only their translated connections are selected, and not those between the members
+	sockets  []socket
 }
 
 // socket is one end of a TCP connection, with the addresses as that end sees them.
@@ -107,7 +111,7 @@ func (d *deadFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	switch client, server := socketOf(f.Forward), socketOf(f.Reverse); {
 	case f.Forward.Protocol != unix.IPPROTO_TCP || f.Mark == resetMark:
 		return false
-	case isGone(server):
+	case isGone(server), slices.Contains(d.standbys, server.local.Addr()) && client.remote.Addr() != server.local.Addr():
 		d.sockets = append(d.sockets, client)
 	case isGone(client): // the server may hold locks for it
 		d.sockets = append(d.sockets, server)

@@ -264,7 +264,7 @@ func (k *Keeper) containers(ctx context.Context, project string) (ids []string, 
 // needsLease reports whether the container's volumes may hold the project's data, and not only scratch data.
 func (k *Keeper) needsLease(c engine.VolumeUser) bool {
 	d := k.cfg.Replica.State().Deployment(c.Deployment)
-	return d == nil || d.Keeping().HasVolumes() && !d.HasPreviewVolumes()
+	return d == nil || d.Keeping().HasVolumes() && !d.HasPreviewVolumes() && !d.Replicated()
 }
 
 // kill stops a project's containers through the engine.

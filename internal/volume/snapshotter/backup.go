@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"io"
+	"slices"
 	"time"
 
 	"kontiki/errs"
@@ -24,6 +25,7 @@ const (
 // paused while the volumes are written directly.
 func (m *Snapshotter) ReadVolumes(ctx context.Context, project string, w io.Writer, progress func()) ([]string, error) {
 	names, err := m.Engine.VolumeNames(ctx, project)
+	names = slices.DeleteFunc(names, func(name string) bool { return m.Replica.State().IsStandbyVolume(project, name, m.Node) })
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}

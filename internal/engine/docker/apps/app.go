@@ -30,6 +30,7 @@ type Runner struct {
 	networks   *networks.Bridge
 
 	timedOutChecks sync.Map                         // by part, the exec ID of a health check that timed out
+	supervisors    sync.Map                         // by deployment ID, a cachedSupervisor
 	mu             sync.Mutex                       // guards imageConfigs
 	imageConfigs   map[string]image.InspectResponse // the image of each deployment, which is immutable, for ExpectedContainer
 }
@@ -56,7 +57,7 @@ func (rn *Runner) EnsureContainer(ctx context.Context, d *fsm.Deployment, env ma
 	if err != nil {
 		return fsm.Instance{}, err
 	}
-	b, err := rn.wantApp(d, env, img)
+	b, err := rn.wantService(d, env, img)
 	if err != nil {
 		return fsm.Instance{}, err
 	}
@@ -81,7 +82,7 @@ func (rn *Runner) EnsureContainer(ctx context.Context, d *fsm.Deployment, env ma
 			}
 			return err
 		}})
-	if volumes.HasFiles(d) {
+	if rn.supervisors.Delete(d.ID); volumes.HasFiles(d) || d.Supervised() {
 		if failed := rn.volumes.RemoveFiles(ctx, b.Part); err == nil {
 			err = failed
 		}
@@ -101,6 +102,9 @@ func (rn *Runner) prepareApp(ctx context.Context, d *fsm.Deployment, env map[str
 		return err
 	}
 	if err := rn.volumes.EnsureMounts(ctx, d, b); err != nil {
+		return err
+	}
+	if err := rn.prepareSupervisor(ctx, d, env, img, b); err != nil {
 		return err
 	}
 	return rn.volumes.EnsureFiles(ctx, d, env, b, len(d.Spec.WritableFolders()) > 0)
@@ -147,6 +151,7 @@ func (rn *Runner) StopContainer(ctx context.Context, project, deployment string,
 	}
 	rn.containers.DropEndpoint(p)
 	rn.timedOutChecks.Delete(p)
+	rn.supervisors.Delete(deployment)
 	return rn.volumes.RemoveFiles(ctx, p)
 }
 
@@ -165,7 +170,7 @@ func (rn *Runner) ExpectedContainer(ctx context.Context, d *fsm.Deployment) (inv
 	for name := range d.Spec.Env {
 		names[name] = ""
 	}
-	want, err := rn.wantApp(d, names, img)
+	want, err := rn.wantService(d, names, img)
 	if err != nil {
 		return inventory.ContainerOrder{}, err
 	}

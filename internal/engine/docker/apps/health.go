@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"net/url"
 	"os"
 	"slices"
@@ -18,6 +19,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/database/supervisor"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/containers"
 	"kontiki/internal/engine/docker/daemon"
@@ -69,6 +71,9 @@ func (rn *Runner) InspectProcess(ctx context.Context, d *fsm.Deployment) (engine
 	for port := range c.HostConfig.PortBindings {
 		p.Port = uint16(port.Int())
 	}
+	if d.Supervised() { // the supervisor's port is not the service's
+		p.Port, p.Listening = 0, slices.DeleteFunc(p.Listening, func(at netip.AddrPort) bool { return at.Port() == supervisor.Port })
+	}
 	return p, nil
 }
 
@@ -105,6 +110,8 @@ func (rn *Runner) Check(ctx context.Context, d *fsm.Deployment, c container.Insp
 		return false, endedError{rn.containers.ExitError(ctx, errs.Unhealthy, p, c)}
 	case s.Paused:
 		return false, errs.New(errs.Unhealthy, "%s is paused", p).WithHint("resume the container: docker unpause %s", strings.TrimPrefix(c.Name, "/"))
+	case d.Supervised():
+		return false, rn.checkSupervised(ctx, d, c)
 	}
 	h := d.Spec.Health
 	limited, cancel := context.WithTimeout(ctx, h.Timeout.Std())

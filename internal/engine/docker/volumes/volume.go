@@ -140,6 +140,9 @@ func (vm *Manager) removeVolume(ctx context.Context, project, name string) error
 			return err
 		}
 	}
+	if err := vm.dropStateVolume(ctx, project, name); err != nil {
+		return err
+	}
 	return vm.dropVolume(ctx, project, name)
 }
 

@@ -1,0 +1,58 @@
+package api
+
+import "kontiki/fsm"
+
+// Replication is the status of a replicated PostgreSQL service, as its members report it now.
+type Replication struct {
+	Project string         `json:"project"`
+	Service string         `json:"service"`
+	Health  fsm.Condition  `json:"health"`
+	Phase   fsm.GroupPhase `json:"phase"`
+	Since   fsm.Time       `json:"since"`            // when the phase began
+	Reason  string         `json:"reason,omitempty"` // why the last failover or switchover began
+	Epoch   uint32         `json:"epoch"`
+	// Primary is the node that receives connections, or "" during a failover.
+	Primary string `json:"primary,omitempty"`
+	// Synchronous is set if each commit waits until a standby has it.
+	Synchronous bool `json:"synchronous"`
+	// Writable is set if a commit would be acknowledged now.
+	Writable bool `json:"writable"`
+	// Protected is set if the database would survive the loss of any one node with every commit.
+	Protected bool                `json:"protected"`
+	Members   []ReplicationMember `json:"members"`
+}
+
+// ReplicationRole is the role of a member.
+type ReplicationRole string
+
+// The roles.
+const (
+	RolePrimary ReplicationRole = "primary"
+	RoleStandby ReplicationRole = "standby"
+)
+
+// ReplicationMember is one copy of a replicated database.
+type ReplicationMember struct {
+	Name     string          `json:"name"`
+	Node     string          `json:"node"`
+	Role     ReplicationRole `json:"role"`
+	State    fsm.MemberState `json:"state"`
+	Responds bool            `json:"responds"`
+	// Ready is set if a primary accepts connections, or a standby is streaming.
+	Ready    bool            `json:"ready"`
+	Activity string          `json:"activity"` // what the member is doing, for display
+	Position fsm.WALPosition `json:"position,omitzero"`
+	// Lag is how many bytes of WAL a streaming standby has yet to replay.
+	Lag *uint64 `json:"lag,omitempty"`
+}
+
+// Switchover requests that a standby becomes the primary.
+type Switchover struct {
+	To string `json:"to,omitempty"` // a node; "" for any standby
+}
+
+// Promote requests that a database continues with one member's data.
+type Promote struct {
+	// AcceptLoss must be true: commits that only the other members have are lost.
+	AcceptLoss bool `json:"accept_loss"`
+}

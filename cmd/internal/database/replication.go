@@ -1,0 +1,158 @@
+package database
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/bytesize"
+)
+
+func newMembers(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "members <project> [service]", Short: "Show the members of a replicated database", Args: cobra.RangeArgs(1, 2),
+		Long: `Shows the role of each member of a replicated PostgreSQL service, and how much WAL each standby has yet to replay.`,
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			project, service := target(args)
+			r, err := c.Replication(ctx, project, service)
+			if err != nil {
+				return err
+			}
+			return showMembers(a, r)
+		}),
+	}
+}
+
+func showMembers(a *cli.App, r api.Replication) error {
+	if a.JSON {
+		return a.PrintJSON(r)
+	}
+	var rows [][]string
+	for _, m := range r.Members {
+		rows = append(rows, []string{m.Name, m.Node, string(m.Role), string(m.State), lag(m), cli.Visible(m.Activity)})
+	}
+	a.Say("%s: %s", r.Service, summary(r))
+	return a.Table([]string{"member", "node", "role", "state", "lag", "activity"}, rows)
+}
+
+func lag(m api.ReplicationMember) string {
+	if m.Lag == nil {
+		return "-"
+	}
+	return bytesize.Format(int64(min(*m.Lag, 1<<62)))
+}
+
+func summary(r api.Replication) string {
+	switch {
+	case r.Protected:
+		return "tolerates the loss of any node"
+	case r.Primary == "":
+		return fmt.Sprintf("no primary (%s)", r.Phase)
+	case !r.Writable:
+		return "writes are blocked"
+	case !r.Synchronous:
+		return "not protected yet: commits do not wait for a standby"
+	}
+	return "writes stop if another member fails"
+}
+
+// Replicated returns the status of a deployment's running replicated databases, as far as it is available. d may be nil.
+func Replicated(ctx context.Context, c *client.Client, d *fsm.Deployment) (out []api.Replication) {
+	if d == nil {
+		return nil
+	}
+	for _, s := range d.Services {
+		if s.Postgres != fsm.PostgresReplicated || s.Health.Status == fsm.HealthStopped {
+			continue
+		}
+		if r, err := c.Replication(ctx, d.Project, s.Name); err == nil {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// StatusRows returns the rows of kontiki status for a replicated database.
+func StatusRows(r api.Replication) [][]string {
+	rows := [][]string{{"database", r.Service + ": " + summary(r)}}
+	for _, m := range r.Members {
+		text := fmt.Sprintf("%s on %s: %s", m.Role, m.Node, cli.Visible(m.Activity))
+		if m.Lag != nil {
+			text += ", lag " + lag(m)
+		}
+		rows = append(rows, []string{"", text})
+	}
+	return rows
+}
+
+func newSwitchover(a *cli.App) *cobra.Command {
+	var in api.Switchover
+	c := &cobra.Command{
+		Use: "switchover <project> [service]", Short: "Make a standby the primary", Args: cobra.RangeArgs(1, 2),
+		Long: `Moves the primary of a replicated PostgreSQL service to a standby. No commit is lost. Writes pause briefly, and clients must
+reconnect.`,
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			project, service := target(args)
+			r, err := c.SwitchOver(ctx, project, service, in)
+			if err != nil {
+				return err
+			}
+			before := r.Primary
+			if r, err = awaitPrimary(ctx, c, r); err != nil {
+				return err
+			}
+			if r.Primary == before || in.To != "" && r.Primary != in.To {
+				return errs.New(errs.Conflict, "the standby did not take over; the primary is on node %s", r.Primary).
+					WithHint("check the members: kontiki db members %s %s", project, r.Service)
+			}
+			return showMembers(a, r)
+		}),
+	}
+	c.Flags().StringVar(&in.To, "to", "", "node of the new primary (default: the standby with the least lag)")
+	return c
+}
+
+func newPromote(a *cli.App) *cobra.Command {
+	var in api.Promote
+	c := &cobra.Command{
+		Use: "promote <project> [service]", Short: "Continue with the last member of a replicated database", Args: cobra.RangeArgs(1, 2),
+		Long: `Makes the remaining member the primary after two members were permanently lost. Commits that only those two had are lost,
+and their volumes become stale. Commits do not wait for a standby until two new members have joined.
+
+If a node is only down, start it instead: writes then resume with every commit.`,
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			project, service := target(args)
+			r, err := c.PromoteDatabase(ctx, project, service, in)
+			if err == nil {
+				r, err = awaitPrimary(ctx, c, r)
+			}
+			if err != nil {
+				return err
+			}
+			return showMembers(a, r)
+		}),
+	}
+	c.Flags().BoolVar(&in.AcceptLoss, "accept-loss", false, "accept that acknowledged commits may be lost (required)")
+	return c
+}
+
+// promotionTimeout is how long a command waits for the new primary.
+const promotionTimeout = 5 * time.Minute
+
+// awaitPrimary waits until a database accepts writes after the switchover or promotion that r shows.
+func awaitPrimary(ctx context.Context, c *client.Client, r api.Replication) (now api.Replication, err error) {
+	ctx, cancel := context.WithTimeout(ctx, promotionTimeout)
+	defer cancel()
+	err = client.Await(ctx, "the new primary", func(ctx context.Context) (_ bool, err error) {
+		now, err = c.Replication(ctx, r.Project, r.Service)
+		return now.Writable && now.Phase != fsm.GroupSwitching && now.Epoch >= r.Epoch, err
+	})
+	return now, err
+}

@@ -1,0 +1,374 @@
+package fsm
+
+import (
+	"cmp"
+	"math"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// A replicated service is one workload with an instance on the node of each member. Only the primary's volume is in
+// Project.Volumes, so snapshots, backups and restores see one ordinary volume. The other volumes belong to the group, and are set
+// aside when they leave it. The node that is about to start a container on the recorded volume creates or dissolves the group
+// if the container's mode requires that.
+
+// GroupOf returns the group of a replicated workload, or nil.
+func (s *State) GroupOf(w *Deployment) *DatabaseGroup {
+	if !w.Replicated() {
+		return nil
+	}
+	if g := s.DatabaseGroup(w.Project, w.Service); g != nil && w.mounts(g.Volume) {
+		return g
+	}
+	return nil
+}
+
+// GroupOfVolume returns the group that replicates a volume, or nil.
+func (s *State) GroupOfVolume(project, volume string) *DatabaseGroup {
+	for g := range s.DatabaseGroupsOf(project) {
+		if g.Volume == volume {
+			return g
+		}
+	}
+	return nil
+}
+
+// ConflictingGroup returns a group that must be dissolved before a container of w starts, or nil.
+func (s *State) ConflictingGroup(w *Deployment) *DatabaseGroup {
+	for g := range s.DatabaseGroupsOf(w.Project) {
+		if (!w.Replicated() || w.Service != g.Service || !w.mounts(g.Volume)) && (w.mounts(g.Volume) || w.Replicated() && w.Service == g.Service) {
+			return g
+		}
+	}
+	return nil
+}
+
+// PrimaryNode returns the node of the member that was chosen last.
+func (g *DatabaseGroup) PrimaryNode() string { return g.Member(g.Primary).Node }
+
+// primaryNodes returns the cluster member that has the current data of a workload that is or was replicated, if there is one.
+func (s *State) primaryNodes(w *Deployment) (nodes []string) {
+	for _, r := range s.Volumes(s.Project(w.Project)) {
+		if w.mounts(r.Name) && s.Node(r.Node) != nil {
+			nodes = with(nodes, r.Node)
+		}
+	}
+	return nodes
+}
+
+// IsStandbyVolume reports whether a node's current data of a volume belongs to a member other than the primary.
+func (s *State) IsStandbyVolume(project, volume, node string) bool {
+	g := s.GroupOfVolume(project, volume)
+	return g != nil && g.MemberOn(node) != nil && g.PrimaryNode() != node
+}
+
+// GroupWorkloads returns the group's active workload, and the one that is being deployed for its service. Either may be nil.
+// next need not be replicated.
+func (s *State) GroupWorkloads(g *DatabaseGroup) (active, next *Deployment) {
+	if w := s.Workload(s.ActiveOf(s.Project(g.Project)), g.Service); w != nil && s.GroupOf(w) != nil {
+		active = w
+	}
+	for w := range s.DeploymentsIn(StatusRunning) {
+		if w.Project == g.Project && w.Service == g.Service && !w.Preview && !w.Stopped {
+			next = w
+		}
+	}
+	return active, next
+}
+
+// MemberContainer returns the workload whose container runs the group's member on a node, and the container's address. During an
+// update, that is the new workload as soon as it has an address there. w is nil if there is no container.
+func (s *State) MemberContainer(g *DatabaseGroup, node string) (w *Deployment, addr netip.Addr) {
+	pool, ok := s.NetworkPool()
+	n := s.Network().Nodes[node]
+	if !ok || n == nil {
+		return nil, addr
+	}
+	for _, e := range n.Endpoints {
+		d := s.Deployment(e.Deployment)
+		if d == nil || e.OneOff != "" || d.Project != g.Project || d.Service != g.Service || !d.Replicated() || d.Status.InVain() {
+			continue
+		}
+		if w == nil || d.CreateIndex > w.CreateIndex {
+			w, addr = d, pool.Addr(e.Offset)
+		}
+	}
+	return w, addr
+}
+
+// UpdateOrder returns the nodes that have yet to replace their member's container with that of w, one at a time and the primary's
+// last. It returns nil if they need not take turns, because the database is not serving.
+func (s *State) UpdateOrder(w *Deployment) []string {
+	g, live := s.GroupOf(w), s.ActiveFor(w)
+	if g == nil || g.Routed() == nil || w.Status != StatusRunning || w.Phase != PhaseCopyingFiles || live == nil || !live.Live() ||
+		!live.Replicated() || !live.Health.Status.Serving() {
+		return nil
+	}
+	rank := func(node string) int {
+		switch {
+		case node == g.PrimaryNode():
+			return 2
+		case slices.ContainsFunc(live.Instances, func(i Instance) bool { return i.Node == node && i.Status == HealthHealthy }):
+			return 1
+		}
+		return 0
+	}
+	pending := slices.DeleteFunc(slices.Clone(w.Targets), func(node string) bool {
+		step := w.Step(PhaseCopyingFiles, node)
+		return step != nil && step.State == StepDone
+	})
+	slices.SortStableFunc(pending, func(a, b string) int { return rank(a) - rank(b) })
+	return pending
+}
+
+// targetMembers makes a replicated workload that is starting run on its group's eligible members. The others get their container
+// once it is live, so that neither a copy nor an unreachable node delays the deployment. Without a group, it starts on one node.
+func (t *tx) targetMembers(d *Deployment) {
+	g := t.state().GroupOf(d)
+	if g == nil {
+		return
+	}
+	var nodes []string
+	for _, m := range g.Members {
+		if m.State == MemberEligible && t.state().isReady(m.Node) {
+			nodes = with(nodes, m.Node)
+		}
+	}
+	if len(nodes) > 0 {
+		d.Targets = nodes
+	}
+}
+
+// checkMemberPlacement is CheckVolumePlacement for the workloads that are, or were, replicated. decided is false if the usual
+// rules apply.
+func (s *State) checkMemberPlacement(d *Deployment, node string) (decided bool, err error) {
+	if g := s.GroupOf(d); g != nil {
+		if g.MemberOn(node) == nil {
+			err = errs.New(errs.Conflict, "node %s has no member of %s", node, d.DisplayName()).WithHint("list the members: kontiki db members %s %s", d.Project, d.Service)
+		}
+		return true, err
+	}
+	holder := ""
+	if g := s.ConflictingGroup(d); g != nil && d.mounts(g.Volume) {
+		holder = g.PrimaryNode()
+	} else if nodes := s.RecordedNodes(d); d.Replicated() && len(nodes) == 1 {
+		holder = nodes[0]
+	}
+	if holder == "" || holder == node {
+		return false, nil
+	}
+	return true, errs.New(errs.Conflict, "the current data of %s is on node %s, not on node %s", d.DisplayName(), holder, node).WithHint("deploy again")
+}
+
+// DatabaseDissolve ends the replication of the volume that a workload is about to mount on the primary's node. The volume then is an
+// ordinary one.
+type DatabaseDissolve struct {
+	Deployment string `cbor:"deployment"`
+	Node       string `cbor:"node"`
+}
+
+// Kind implements Body.
+func (DatabaseDissolve) Kind() Kind { return "database.dissolve" }
+
+func init() {
+	registerAt(Level9, true, applyDatabaseDissolve, func(b DatabaseDissolve) string { return b.Deployment })
+}
+
+func applyDatabaseDissolve(t *tx, _ Command, b DatabaseDissolve) (any, error) {
+	s := t.state()
+	d := s.Deployment(b.Deployment)
+	if d == nil {
+		return nil, notFound("deployment", b.Deployment)
+	}
+	g := s.ConflictingGroup(d)
+	switch _, misplaced := s.checkMemberPlacement(d, b.Node); {
+	case g == nil:
+		return nil, nil
+	case d.Status != StatusRunning && !d.Live():
+		return nil, errs.New(errs.StaleReport, "deployment %s is %s", d.ID, d.Status)
+	case misplaced != nil:
+		return nil, misplaced
+	case d.OneShot || !d.Spec.Exclusive():
+		return nil, errs.New(errs.Conflict, "%s cannot share volume %q with replicated service %s", d.DisplayName(), g.Volume, g.Service).
+			WithHint("first remove x-kontiki.postgres in a deployment of its own")
+	case g.Routed() == nil && g.Phase != GroupAdopting:
+		return nil, errs.New(errs.Conflict, "the replication of service %s cannot end while it has no primary", g.Service).
+			WithHint("wait for the failover, and deploy again; check it with: kontiki db members %s %s", g.Project, g.Service)
+	}
+	t.dropGroup(g)
+	return nil, nil
+}
+
+// dissolveGroups dissolves the groups of volumes whose data is about to be replaced or deleted.
+func (t *tx) dissolveGroups(project string, volumes ...string) {
+	for _, g := range collect(t.state().DatabaseGroupsOf(project)) {
+		if slices.Contains(volumes, g.Volume) {
+			t.dropGroup(g)
+		}
+	}
+}
+
+// dissolveUnusedGroups dissolves the groups of a project's services that are no longer replicated.
+func (t *tx) dissolveUnusedGroups(project string) {
+	for _, g := range collect(t.state().DatabaseGroupsOf(project)) {
+		if active, next := t.state().GroupWorkloads(g); active == nil && (next == nil || !next.Replicated()) {
+			t.dropGroup(g)
+		}
+	}
+}
+
+// dissolveGroupsOn dissolves the groups whose last member is on a node that is being removed.
+func (t *tx) dissolveGroupsOn(node string) {
+	s := t.state()
+	for _, g := range collect(s.DatabaseGroups()) {
+		if !slices.ContainsFunc(g.Members, func(m DatabaseMember) bool { return m.Node != node && s.staying(m.Node) }) {
+			t.dropGroup(g)
+		}
+	}
+}
+
+// checkNoStandby returns an error if a standby may have the data of a missing volume, which the caller would replace.
+func (s *State) checkNoStandby(project string, missing []VolumeRecord) error {
+	for _, r := range missing {
+		g := s.GroupOfVolume(project, r.Name)
+		if g != nil && slices.ContainsFunc(g.Members, func(m DatabaseMember) bool {
+			return m.Name != g.Primary && m.State == MemberEligible && s.staying(m.Node)
+		}) {
+			return errs.New(errs.Conflict, "volume %q is replicated, and a standby has its data", r.Name).
+				WithHint("wait for the failover, or continue with the standby's data: kontiki db promote %s %s --accept-loss", project, g.Service)
+		}
+	}
+	return nil
+}
+
+// checkNotReplicated returns an error if one of the volumes cannot change its node, because it is replicated.
+func (s *State) checkNotReplicated(project string, volumes []string) error {
+	for _, name := range volumes {
+		if g := s.GroupOfVolume(project, name); g != nil {
+			return errs.New(errs.Conflict, "volume %q cannot move to another node, because service %s replicates it", name, g.Service).
+				WithHint("move the primary with `kontiki db switchover %s %s`, or a member with `kontiki node drain`", project, g.Service)
+		}
+	}
+	return nil
+}
+
+// assignVolumes updates the volumes and containers of the members that leave or join a group, which is about to change from old to g.
+// It may raise the generation of a new member.
+func (t *tx) assignVolumes(old, g *DatabaseGroup) {
+	if old == nil {
+		return
+	}
+	for _, m := range old.Members {
+		if g.Member(m.Name) == nil {
+			t.releaseMember(old, m, g.MemberOn(m.Node) == nil, "member "+m.Name+" of service "+g.Service+" was replaced")
+		}
+	}
+	for i := range g.Members {
+		if m := &g.Members[i]; old.Member(m.Name) == nil {
+			t.prepareMember(g, m, old.MemberOn(m.Node) != nil)
+		}
+	}
+}
+
+// followGroup updates what depends on the primary of a group that has changed from old to g.
+func (t *tx) followGroup(old, g *DatabaseGroup) {
+	if old == nil {
+		return
+	}
+	if from, to := old.PrimaryNode(), g.PrimaryNode(); from != to {
+		t.followPrimary(g, from, to)
+	}
+	if w, _ := t.state().GroupWorkloads(g); w != nil { // the leader plans placement and health when a workload changes
+		c := w.clone()
+		if g.Routed() != nil && old.Routed() == nil {
+			t.event(c, g.PrimaryNode(), eventReason, strings.TrimSuffix("the primary is on node "+g.PrimaryNode()+": "+g.Reason, ": "))
+		}
+		put(t, tableDeployments, c, &c.Indexes)
+	}
+}
+
+// prepareMember gives a new member an empty volume. replaced is set if the previous member on its node has just left.
+func (t *tx) prepareMember(g *DatabaseGroup, m *DatabaseMember, replaced bool) {
+	if !replaced {
+		t.claimVolumes(g.Project, []string{g.Volume}, m.Node)
+	}
+	p := t.state().Project(g.Project)
+	if current := p.VolumeGeneration(g.Volume, m.Node); replaced {
+		m.Generation = max(m.Generation, current)
+	} else {
+		m.Generation = max(m.Generation, t.nextGeneration(p, g.Volume, m.Node))
+	}
+	t.putGeneration(g.Project, VolumeGeneration{Name: g.Volume, Node: m.Node, Generation: m.Generation})
+	if w, _ := t.state().GroupWorkloads(g); w != nil && w.Live() {
+		t.orderOnce(&Repair{Kind: RepairPlace, Node: m.Node, Project: g.Project, Deployment: w.ID, Reason: "member " + m.Name + " joins the database"})
+	}
+}
+
+// releaseMember sets aside the volume of a standby that leaves its group, and stops its container if retire is set.
+func (t *tx) releaseMember(g *DatabaseGroup, m DatabaseMember, retire bool, reason string) {
+	t.editVolumes(g.Project, func(p *Project) { p.record(g.Volume, m.Node) })
+	t.setAside(g.Project, g.Volume, m.Node, reason)
+	for _, w := range collect(t.state().WorkloadsOf(g.Project)) {
+		if w.Service != g.Service || !w.Replicated() || w.Status != StatusActive {
+			continue
+		}
+		placing := t.abandonRepairs(m.Node, reason, func(r *Repair) bool {
+			return r.Deployment == w.ID && (r.Kind == RepairPlace || r.Kind == RepairRestart)
+		})
+		if !retire {
+			continue
+		}
+		if placing || w.Serves(m.Node) {
+			t.orderOnce(&Repair{Kind: RepairRetire, Node: m.Node, Project: w.Project, Deployment: w.ID, Reason: reason})
+		}
+		c := w.clone()
+		c.Instances, c.Targets = withoutInstance(c.Instances, m.Node), with(without(c.Targets, m.Node), g.PrimaryNode())
+		put(t, tableDeployments, c, &c.Indexes)
+	}
+}
+
+// followPrimary moves the record of a group's volume, and its snapshots, to the new primary.
+func (t *tx) followPrimary(g *DatabaseGroup, from, to string) {
+	t.editVolumes(g.Project, func(p *Project) {
+		if i := p.volume(g.Volume, from); i >= 0 {
+			old := p.Volumes[i]
+			p.Volumes = slices.Delete(p.Volumes, i, i+1)
+			*p.record(g.Volume, to) = VolumeRecord{Name: g.Volume, Node: to, Path: old.Path, Epoch: old.Epoch + 1, Base: old.Base}
+		}
+	})
+	t.reassignSnapshots(reassignment{Project: g.Project, Volumes: []string{g.Volume}, From: from, To: to, Snapshot: math.MaxUint64})
+	if p := t.state().Project(g.Project); p.Restore.Active() && p.Restore.Preview == 0 && slices.Contains(p.Restore.Volumes, g.Volume) {
+		r := *p.Restore
+		r.Phase, r.Error = RestoreFailed, "the primary of service "+g.Service+" moved to node "+to+"; try again"
+		t.endRestore(Command{Actor: NodeActor(to)}, p.Name, r)
+	}
+}
+
+// followDissolution leaves only the primary of a group that has been dropped.
+func (t *tx) followDissolution(g *DatabaseGroup) {
+	for _, m := range g.Members {
+		if m.Name != g.Primary {
+			t.releaseMember(g, m, true, "a standby of service "+g.Service+", whose replication ended")
+		}
+	}
+	if node := g.PrimaryNode(); !t.state().staying(node) {
+		t.orphanVolumes(t.state().Project(g.Project), node)
+	}
+}
+
+// checkPostgresNodes refuses a workload that turns replication on in a cluster that is too small. A service that is already
+// replicated can still be deployed and rolled back.
+func (s *State) checkPostgresNodes(d *Deployment) *errs.Error {
+	if live := s.ActiveFor(d); !d.Replicated() || live != nil && live.Replicated() {
+		return nil
+	}
+	return s.CheckReplicationNodes(d)
+}
+
+// checkPostgres is the last check of a supervised workload before it is placed.
+func (s *State) checkPostgres(d *Deployment) *errs.Error {
+	return cmp.Or(d.checkPostgresImage(), s.checkPostgresNodes(d))
+}

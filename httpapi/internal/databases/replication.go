@@ -1,0 +1,103 @@
+package databases
+
+import (
+	"context"
+	"net/http"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/httpapi/internal/rest"
+)
+
+// Replication asks the members of replicated databases; see groups.Link.
+type Replication interface {
+	Status(ctx context.Context, s *fsm.State, g *fsm.DatabaseGroup) api.Replication
+	PlanPromotion(ctx context.Context, g *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, error)
+}
+
+// lookupGroup returns the group of the database that the request's path names.
+func (s *Handlers) lookupGroup(c *rest.Call, state *fsm.State, p *fsm.Project) (*fsm.DatabaseGroup, error) {
+	d, err := lookup(c, state, p, fsm.EnginePostgres)
+	if err != nil {
+		return nil, err
+	}
+	g := state.GroupOf(d.Workload)
+	switch {
+	case !d.Workload.Replicated():
+		return nil, errs.New(errs.Conflict, "%s is not replicated", d.Workload.DisplayName()).WithHint("set x-kontiki.postgres to replicated in the compose file")
+	case g == nil || s.Replication == nil:
+		return nil, errs.New(errs.Conflict, "%s has no members yet", d.Workload.DisplayName()).WithHint("check the project: kontiki status %s", p.Name)
+	}
+	return g, nil
+}
+
+func (s *Handlers) GetReplication(c *rest.Call, state *fsm.State, p *fsm.Project) error {
+	g, err := s.lookupGroup(c, state, p)
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, s.Replication.Status(c.Request.Context(), state, g))
+}
+
+// changeGroup proposes the command that plan returns for a running database, and responds with the database's status.
+func (s *Handlers) changeGroup(c *rest.Call, plan func(*fsm.State, *fsm.DatabaseGroup) (fsm.Body, error)) error {
+	state, p, err := c.ViewProject()
+	if err != nil {
+		return err
+	}
+	g, err := s.lookupGroup(c, state, p)
+	if err != nil {
+		return err
+	}
+	if active, next := state.GroupWorkloads(g); active.Stopped && next == nil {
+		return errs.New(errs.Conflict, "%s is stopped", active.DisplayName()).WithHint("start it and try again: kontiki start %s %s", p.Name, g.Service)
+	}
+	b, err := plan(state, g)
+	if err == nil {
+		_, err = c.Propose(b, c.Doc)
+	}
+	if err != nil {
+		return err
+	}
+	state = c.Replica.State()
+	if g = state.DatabaseGroup(g.Project, g.Service); g == nil {
+		return rest.DeletedSince("database", c.Param("service"))
+	}
+	return c.Reply(http.StatusAccepted, s.Replication.Status(c.Request.Context(), state, g))
+}
+
+func (s *Handlers) SwitchOver(c *rest.Call, in api.Switchover) error {
+	return s.changeGroup(c, func(state *fsm.State, g *fsm.DatabaseGroup) (fsm.Body, error) {
+		if in.To != "" && g.MemberOn(in.To) == nil {
+			return nil, errs.New(errs.Invalid, "node %q has no member of service %s", errs.Clip(in.To), g.Service).WithField("to").
+				WithHint("list the members: kontiki db members %s %s", g.Project, g.Service)
+		}
+		var best *api.ReplicationMember
+		for _, m := range s.Replication.Status(c.Request.Context(), state, g).Members {
+			n := state.Node(m.Node)
+			suits := m.Lag != nil && m.State == fsm.MemberEligible && n != nil && n.TakesWork() && (in.To == "" || in.To == m.Node)
+			if suits && (best == nil || *m.Lag < *best.Lag) {
+				best = &m
+			}
+		}
+		switch {
+		case in.To == g.PrimaryNode():
+			return nil, errs.New(errs.Conflict, "node %s already has the primary", in.To).WithField("to").WithHint("choose another node")
+		case best == nil:
+			return nil, errs.New(errs.Conflict, "no standby can take over: it must be streaming, on a node that is not drained").
+				WithHint("check the members: kontiki db members %s %s", g.Project, g.Service)
+		}
+		return fsm.DatabaseSwitchover{Group: g.Ref(), To: best.Name, Reason: "a user requested a switchover"}, nil
+	})
+}
+
+func (s *Handlers) PromoteDatabase(c *rest.Call, in api.Promote) error {
+	if !in.AcceptLoss {
+		return errs.New(errs.Invalid, "a forced promotion can lose acknowledged commits").WithField("accept_loss").
+			WithHint("start one of the database's other nodes instead. If both are permanently lost, add --accept-loss")
+	}
+	return s.changeGroup(c, func(_ *fsm.State, g *fsm.DatabaseGroup) (fsm.Body, error) {
+		return s.Replication.PlanPromotion(c.Request.Context(), g)
+	})
+}

@@ -1,0 +1,148 @@
+package agent
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/base/loop"
+	"kontiki/internal/secret"
+)
+
+// switchoverWait is how long the primary's node waits for a switchover before it replaces the container anyway.
+const switchoverWait = time.Minute
+
+// awaitState returns when done is true for the committed state, or with an error when ctx is done.
+func (a *Agent) awaitState(ctx context.Context, done func(*fsm.State) bool) error {
+	for range loop.Changes(ctx, a.cfg.Replica.Changed) {
+		if done(a.cfg.Replica.State()) {
+			return nil
+		}
+	}
+	return ctx.Err()
+}
+
+// awaitTurn runs before a deployment starts supervised PostgreSQL. It checks the image, and waits until this node may replace its
+// member's container: after the standbys before it, and once it is no longer the primary.
+func (a *Agent) awaitTurn(ctx context.Context, d *fsm.Deployment, env map[string]string, log *stepLog) error {
+	if !d.Supervised() || d.Status != fsm.StatusRunning || d.Phase != fsm.PhaseCopyingFiles || a.cfg.Apps.Postgres == nil {
+		return nil
+	}
+	if err := a.cfg.Apps.Postgres.CheckPostgresImage(ctx, d, a.cfg.Replica.State().Predecessor(d), env); err != nil {
+		return err
+	}
+	order := func(s *fsm.State) []string {
+		if now := s.Deployment(d.ID); now != nil {
+			return s.UpdateOrder(now)
+		}
+		return nil
+	}
+	announced := ""
+	err := a.awaitState(ctx, func(s *fsm.State) bool {
+		pending := order(s)
+		if slices.Index(pending, a.cfg.Node) <= 0 {
+			return true
+		}
+		if announced != pending[0] {
+			announced = pending[0]
+			log.line("info", "waiting for the member on node "+announced+" to be updated")
+		}
+		return false
+	})
+	if err != nil {
+		return err
+	}
+	leads := func(s *fsm.State) bool {
+		g := s.GroupOf(d)
+		return g != nil && g.PrimaryNode() == a.cfg.Node && len(d.Targets) > 1 && g.Phase != fsm.GroupUnprotected
+	}
+	if s := a.cfg.Replica.State(); leads(s) && len(order(s)) > 0 {
+		log.line("info", "waiting for a standby to become the primary")
+		limited, cancel := context.WithTimeout(ctx, switchoverWait)
+		defer cancel()
+		// The new primary may need this member to confirm its first commit.
+		_ = a.awaitState(limited, func(s *fsm.State) bool { return !leads(s) && (s.GroupOf(d) == nil || s.GroupOf(d).Routed() != nil) })
+	}
+	return ctx.Err()
+}
+
+// claimDatabase dissolves the group that replicates the deployment's volume for another service or mode, and creates the group of a
+// replicated deployment. The caller has verified that this node has the volume's current data.
+func (a *Agent) claimDatabase(ctx context.Context, d *fsm.Deployment) error {
+	if g := a.cfg.Replica.State().ConflictingGroup(d); g != nil {
+		err := a.changeGroup(ctx, fsm.DatabaseDissolve{Deployment: d.ID, Node: a.cfg.Node}, func(s *fsm.State) bool {
+			now := s.DatabaseGroup(g.Project, g.Service)
+			return now == nil || now.ID != g.ID
+		})
+		if err != nil {
+			return err
+		}
+	}
+	s := a.cfg.Replica.State()
+	if !d.Replicated() || s.GroupOf(d) != nil {
+		return nil
+	}
+	if err := s.CheckVolumePlacement(d, a.cfg.Node); err != nil { // the group may have been dissolved since the caller's check
+		return err
+	}
+	sealed, err := a.cfg.Apps.SealSecret(ctx, secret.ScopeDatabaseGroup(d.Project), rand.Text())
+	if err != nil {
+		return fmt.Errorf("failed to encrypt the replication password: %w", err)
+	}
+	volume := d.Spec.Container.Volumes[0].Name
+	create := fsm.DatabaseGroupCreate{Project: d.Project, Service: d.Service, Volume: volume, Node: a.cfg.Node,
+		Generation: s.Project(d.Project).VolumeGeneration(volume, a.cfg.Node), Secret: sealed}
+	return a.changeGroup(ctx, create, func(s *fsm.State) bool { return s.GroupOf(d) != nil || a.mustNotStart(d) })
+}
+
+// changeGroup commits a command, and waits until this node has applied it.
+func (a *Agent) changeGroup(ctx context.Context, b fsm.Body, applied func(*fsm.State) bool) error {
+	if err := fault.Point("agent.database.before"); err != nil {
+		return err
+	}
+	if err := a.propose(ctx, b); err != nil && errs.CodeOf(err) != errs.Exists {
+		return err
+	}
+	if err := a.awaitState(ctx, applied); err != nil {
+		return err
+	}
+	return fault.Point("agent.database.after")
+}
+
+// releaseDatabase removes what a supervisor has left in the volumes that the deployment now uses without one. The containers that
+// it replaces have stopped.
+func (a *Agent) releaseDatabase(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
+	s := a.cfg.Replica.State()
+	supervises := func(w *fsm.Deployment) bool { return w.Supervised() && w.Spec.SharesVolume(d.Spec) }
+	if a.cfg.Apps.Postgres == nil || !d.HasVolumes() || !d.Spec.Exclusive() || d.OneShot || slices.ContainsFunc(s.Workloads(s.Owner(d)), supervises) {
+		return nil
+	}
+	env, err := a.openEnv(ctx, d, log)
+	if err != nil {
+		return err
+	}
+	return a.cfg.Apps.Postgres.ReleasePostgres(ctx, d, env)
+}
+
+// awaitMember waits until the member that a deployment has started takes part in its group again, so that the next one may stop.
+func (a *Agent) awaitMember(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
+	if !d.Replicated() || d.Status != fsm.StatusRunning || d.Phase != fsm.PhaseCopyingFiles {
+		return nil
+	}
+	if err := a.ensureAppHealthy(ctx, d, log); err != nil {
+		return err
+	}
+	return a.awaitState(ctx, func(s *fsm.State) bool { return s.GroupOf(d) == nil || s.GroupOf(d).Routed() != nil })
+}
+
+// isRefused reports whether a check found that a supervisor refuses its container's image, settings or data.
+func isRefused(err error) bool {
+	var e interface{ Refused() bool }
+	return errors.As(err, &e) && e.Refused()
+}

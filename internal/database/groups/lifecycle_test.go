@@ -1,0 +1,472 @@
+package groups
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/database/failover"
+	"kontiki/internal/network"
+	"kontiki/internal/reconcile"
+	"kontiki/internal/reconcile/placement"
+)
+
+// cluster checks how the state machine, the reconciler and the network plan treat a group.
+type cluster struct {
+	*fsmtest.Replicated
+	t *testing.T
+}
+
+func replicated(web, db string) []fsm.Service {
+	return fsmtest.PostgresServices(fsm.PostgresReplicated, web, db)
+}
+
+// failedOver returns a cluster whose database was created on n1, and now has its primary on n2 and standbys on n1 and n3.
+func failedOver(t *testing.T, nodes int) cluster {
+	c := cluster{fsmtest.NewReplicated(t, nodes), t}
+	c.mustDeploy(replicated("1", "1"))
+	c.Protect("n2", "n3")
+	c.Fence()
+	c.Promote("n2")
+	return c
+}
+
+func (c cluster) mustDeploy(services []fsm.Service) *fsm.Deployment {
+	c.t.Helper()
+	d := c.Deploy(services)
+	if d.Status != fsm.StatusActive {
+		c.t.Fatalf("the deployment is %s: %+v", d.Status, d.Failure)
+	}
+	return d
+}
+
+// want compares the database's containers, its recorded volume and its stale volumes, each as a list of nodes.
+func (c cluster) want(containers, recorded, stale string) {
+	c.t.Helper()
+	var got [3][]string
+	if w := c.Workload("db"); w != nil {
+		for _, i := range w.Instances {
+			got[0] = append(got[0], i.Node)
+		}
+	}
+	p := c.State().Project("shop")
+	for _, r := range p.Volumes {
+		got[1] = append(got[1], r.Node+strings.Repeat("!", min(1, len(r.Missing))))
+	}
+	for _, v := range p.StaleVolumes {
+		got[2] = append(got[2], v.Node)
+	}
+	slices.Sort(got[2])
+	if want := fmt.Sprintf("[[%s] [%s] [%s]]", containers, recorded, stale); fmt.Sprint(got) != want {
+		c.t.Fatalf("the containers, volumes and stale volumes are on %v, want %s", got, want)
+	}
+}
+
+func (c cluster) refuses(b fsm.Body, text string) {
+	c.t.Helper()
+	if err := c.Try(b); err == nil || !strings.Contains(err.Error(), text) {
+		c.t.Errorf("%s returned %v, want an error with %q", b.Kind(), err, text)
+	}
+}
+
+// plan returns the reconciler's commands of one type.
+func plan[T fsm.Body](c cluster) (out []T) {
+	o := reconcile.Observation{Silent: map[string]time.Duration{}, Leaving: map[string]time.Duration{}}
+	for n := range c.State().Nodes() {
+		o.Silent[n.ID], o.Leaving[n.ID] = map[fsm.NodeState]time.Duration{fsm.NodeAway: 10 * time.Second, fsm.NodeLost: time.Hour}[n.State], time.Hour
+	}
+	for _, b := range reconcile.Plan(c.State(), o) {
+		if match, ok := b.(T); ok {
+			out = append(out, match)
+		}
+	}
+	return out
+}
+
+func (c cluster) wishes(absent map[string]time.Duration) failover.Wishes {
+	return Wishes(c.State(), c.Group(), func() map[string]placement.Host { return nil }, absent)
+}
+
+func (c cluster) wantWishes(absent map[string]time.Duration, want string) {
+	c.t.Helper()
+	if got := fmt.Sprint(c.wishes(absent)); got != want {
+		c.t.Errorf("the wishes are %s, want %s", got, want)
+	}
+}
+
+func (c cluster) address(node string) netip.Addr {
+	_, addr := c.State().MemberContainer(c.Group(), node)
+	return addr
+}
+
+func TestTheServiceAddressLeadsToThePrimaryOrNothing(t *testing.T) {
+	c := failedOver(t, 3)
+	want := func(primary string) {
+		t.Helper()
+		p := network.PlanFor(c.State(), "n1")
+		for _, w := range p.Workloads {
+			i := slices.IndexFunc(w.Services, func(s network.Service) bool { return s.Name == "db" })
+			if got := w.Services[i].Backends; primary == "" && len(got) > 0 || primary != "" && !slices.Equal(got, []netip.Addr{c.address(primary)}) {
+				t.Errorf("with the primary on %q, the backends are %v", primary, got)
+			}
+		}
+		for _, m := range c.Group().Members {
+			if slices.Contains(p.Standbys, c.address(m.Node)) == (m.Node == primary) {
+				t.Errorf("with the primary on %q, connections are reset to %v; %s has %s", primary, p.Standbys, m.Node, c.address(m.Node))
+			}
+		}
+	}
+	want("n2")
+	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost}) // only its node process may be down
+	want("n2")
+	c.Fence()
+	want("")
+	c.Promote("n3")
+	want("n3")
+}
+
+func TestOnlyThePrimarysVolumeIsRecorded(t *testing.T) {
+	c := failedOver(t, 4)
+	c.want("n1 n2 n3", "n2", "")
+	s := c.State()
+	for _, node := range []string{"n1", "n3"} {
+		if s.IsStray(fsm.VolumeStray{Project: "shop", Name: "data", Node: node, Generation: c.Group().MemberOn(node).Generation}) {
+			t.Errorf("the standby's volume on %s counts as stray", node)
+		}
+	}
+	if s.CheckVolumePlacement(c.Workload("db"), "n4") == nil {
+		t.Error("the database may start on a node without a member")
+	}
+	if plans := s.PlanFailovers("n2"); len(plans) > 0 {
+		t.Errorf("the primary's volume would fail over from a snapshot: %+v", plans)
+	}
+	c.refuses(fsm.MoveStart{ID: fsm.NewID(), Project: "shop", Service: "db", To: "n4"}, "replicates it")
+	c.refuses(fsm.MoveStart{ID: fsm.NewID(), Project: "shop", To: "n4"}, "no matching volume")
+	c.refuses(fsm.ProjectConfigure{ID: fsm.NewID(), Project: "shop", Services: []fsm.ServiceUpdate{{Name: "db", Replicas: new(fsm.Replicas(2))}}}, "cannot be scaled")
+	if orders := plan[fsm.RepairOrder](c); slices.ContainsFunc(orders, func(o fsm.RepairOrder) bool { return o.Deployment == c.Workload("db").ID }) {
+		t.Errorf("the reconciler orders %+v", orders)
+	}
+}
+
+func TestAnEmptyVolumeNeverReplacesAStandbysData(t *testing.T) {
+	c := failedOver(t, 3)
+	c.Must(t, fsm.VolumesReport{Project: "shop", Node: "n2", Volumes: []fsm.FoundVolume{{Name: "data", Generation: c.Group().MemberOn("n2").Generation}}})
+	c.want("n1 n2 n3", "n2!", "")
+	c.refuses(fsm.VolumeAcceptEmpty{Project: "shop"}, "a standby has its data")
+	c.Fence()
+	c.Promote("n3")
+	c.want("n1 n2 n3", "n3", "")
+}
+
+func TestEndingReplicationKeepsThePrimarysVolume(t *testing.T) {
+	for _, how := range []string{"deployment", "rollback"} {
+		c := cluster{fsmtest.NewReplicated(t, 3), t}
+		plain := c.mustDeploy(fsmtest.PostgresServices("", "1", "1"))
+		c.mustDeploy(replicated("1", "1"))
+		if g := c.Group(); g.PrimaryNode() != "n1" || g.Members[0].Generation != 0 {
+			t.Fatalf("the existing volume was not adopted: %+v", g)
+		}
+		c.Protect("n2", "n3")
+		c.Fence()
+		c.Promote("n2")
+		if id := fsm.NewID(); how == "rollback" {
+			c.Must(t, fsm.DeploymentRollback{ID: id, Project: "shop", Target: plain.ID, ConfirmStateful: true})
+			c.Advance(id, nil, nil)
+		} else {
+			c.mustDeploy(fsmtest.PostgresServices("", "1", "2"))
+		}
+		c.want("n2", "n2", "n1 n3")
+		if c.Group() != nil || c.Workload("db").Replicated() {
+			t.Errorf("after the %s, the group is %+v", how, c.Group())
+		}
+		c.mustDeploy(replicated("1", "3"))
+		c.want("n2", "n2", "n1 n3")
+	}
+}
+
+func TestReplicationEndsOnlyOnTheCurrentPrimary(t *testing.T) {
+	c := failedOver(t, 3)
+	var next *fsm.Deployment
+	c.Advance(c.Create(), fsmtest.PostgresServices("", "1", "2"), func(w *fsm.Deployment, _ fsm.StepReport) bool {
+		next = w
+		return w.Phase == fsm.PhaseCopyingFiles
+	})
+	c.Fence()
+	c.refuses(fsm.DatabaseDissolve{Deployment: next.ID, Node: "n2"}, "no primary")
+	c.Promote("n3")
+	c.refuses(fsm.DatabaseDissolve{Deployment: next.ID, Node: "n2"}, "is on node n3")
+	if c.State().CheckVolumePlacement(next, "n2") == nil {
+		t.Error("an ordinary container may start on a standby's volume")
+	}
+}
+
+func TestAFailedChangeOfModeIsUndone(t *testing.T) {
+	for _, from := range []fsm.PostgresMode{"", fsm.PostgresReplicated} {
+		c, to, node, stale := cluster{fsmtest.NewReplicated(t, 3), t}, fsm.PostgresReplicated, "n1", ""
+		if from == "" {
+			c.mustDeploy(fsmtest.PostgresServices("", "1", "1"))
+		} else {
+			c, to, node, stale = failedOver(t, 3), "", "n2", "n1 n3"
+		}
+		id := c.Create()
+		c.Advance(id, fsmtest.PostgresServices(to, "1", "2"), func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseHealthCheck })
+		c.Must(t, fsm.DeploymentCancel{ID: id})
+		c.Repair()
+		c.want(node, node, stale)
+		if g := c.Group(); (g == nil) != (from == "") || g != nil && g.PrimaryNode() != node {
+			t.Errorf("back in mode %q, the group is %+v", from, g)
+		}
+	}
+}
+
+func TestAnUpdateReplacesThePrimaryLast(t *testing.T) {
+	c := failedOver(t, 3)
+	group := c.Group().ID
+	var order []string
+	d := c.Advance(c.Create(), replicated("1", "2"), func(w *fsm.Deployment, r fsm.StepReport) bool {
+		if w.Phase != fsm.PhaseCopyingFiles {
+			return false
+		}
+		order = append(order, fmt.Sprint(r.Node, c.wishes(nil).Leave))
+		return false
+	})
+	if got := strings.Join(order, " "); d.Status != fsm.StatusActive || got != "n3[] n1[] n2[n2]" || c.Group().ID != group { // n3 is not known to be healthy
+		t.Errorf("the deployment is %s after the steps %s", d.Status, got)
+	}
+	c.want("n1 n2 n3", "n2", "")
+	if w, _ := c.State().MemberContainer(c.Group(), "n2"); w.ID != c.Workload("db").ID {
+		t.Errorf("the route leads to deployment #%d", w.Number)
+	}
+}
+
+func TestDeploymentsSucceedWhileAMemberIsDown(t *testing.T) {
+	c := failedOver(t, 3)
+	id := c.Create()
+	c.Advance(id, replicated("1", "2"), func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseCopyingFiles })
+	c.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeAway})
+	c.Must(t, plan[fsm.DeploymentAssign](c)[0])
+	c.Advance(id, nil, nil)
+	c.want("n1 n2", "n2", "")
+	c.mustDeploy(replicated("2", "2"))
+	c.mustDeploy(replicated("2", "3"))
+
+	c.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeReady})
+	c.Repair()
+	for _, o := range plan[fsm.RepairOrder](c) {
+		c.Must(t, o)
+	}
+	c.Repair()
+	c.want("n1 n2 n3", "n2", "")
+}
+
+func TestStopAndStartKeepTheGroup(t *testing.T) {
+	c := failedOver(t, 3)
+	group, id := c.Group().ID, fsm.NewID()
+	c.Must(t, fsm.ProjectStop{Project: "shop"})
+	c.Repair()
+	c.want("", "n2", "")
+	c.Must(t, fsm.ProjectStart{ID: id, Project: "shop"})
+	c.Advance(id, nil, nil)
+	c.want("n1 n2 n3", "n2", "")
+	if c.Group().ID != group {
+		t.Error("the group was replaced")
+	}
+}
+
+func TestARestoreStartsANewGroup(t *testing.T) {
+	c := failedOver(t, 3)
+	c.Must(t, fsm.SnapshotCreate{Project: "shop"})
+	v := c.State().VolumeSnapshots("shop")
+	if len(v) != 1 || v[0].Node != "n2" {
+		t.Fatalf("the snapshots are %+v", v)
+	}
+	c.Must(t, fsm.SnapshotReport{Ref: v[0].Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+
+	c.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1})
+	c.Fence()
+	c.Promote("n3")
+	if r := c.State().Project("shop").Restore; r.Phase != fsm.RestoreFailed {
+		t.Fatalf("after a failover, the restore on %s is %s", r.Node, r.Phase)
+	}
+	if c.State().LatestSnapshot("shop", "data", "n3") == nil {
+		t.Error("the snapshot did not follow the primary")
+	}
+
+	group, id := c.Group().ID, fsm.NewID()
+	c.refuses(fsm.RestoreStart{ID: id, Project: "shop", Snapshot: 1, To: "n1"}, "replicates it")
+	c.Must(t, fsm.RestoreStart{ID: id, Project: "shop", Snapshot: 1})
+	for r := c.State().Project("shop").Restore; r.Active(); r = c.State().Project("shop").Restore {
+		if r.Phase == fsm.RestoreWriting && c.Group() != nil {
+			t.Fatal("the group outlives its primary's data")
+		}
+		c.Repair()
+		c.Must(t, fsm.RestoreReport{Project: "shop", ID: id, Phase: r.Phase})
+	}
+	c.Advance(id, nil, nil)
+	c.want("n3", "n3", "n1 n2")
+	if g := c.Group(); g.ID == group || len(g.Members) != 1 {
+		t.Errorf("the group is %+v", g)
+	}
+	c.Protect("n1", "n2")
+	for _, v := range c.State().Project("shop").StaleVolumes {
+		if c.Group().MemberOn(v.Node).Generation <= v.Generation {
+			t.Errorf("the new member on %s has the volume of the old group", v.Node)
+		}
+	}
+}
+
+func TestMembersAreReplaced(t *testing.T) {
+	c := failedOver(t, 4)
+	c.wantWishes(map[string]time.Duration{"m3": 4 * time.Minute}, "{[] []}")
+	c.wantWishes(map[string]time.Duration{"m3": 5 * time.Minute}, "{[] [{m3 n4 0}]}")
+	c.Must(t, fsm.NodeDrain{ID: "n2"})
+	c.wantWishes(nil, "{[n2] [{m2 n4 0}]}")
+	c.wantWishes(map[string]time.Duration{"m3": time.Hour}, "{[n2] [{m3 n4 0}]}")
+	c.Fence()
+	c.Promote("n1")
+	c.Must(t, fsm.DatabaseJoin{Group: c.Group().Ref(), Replaces: "m2", Node: "n4"})
+	c.Promote("n1")
+	c.Repair()
+	c.want("n1 n3 n4", "n1", "n2")
+	c.wantWishes(nil, "{[] []}")
+
+	c.Must(t, fsm.DatabaseSuspend{Group: c.Group().Ref(), Member: "m4", Discard: true})
+	c.wantWishes(nil, "{[] [{m4 n4 2}]}")
+	c.Must(t, fsm.DatabaseJoin{Group: c.Group().Ref(), Replaces: "m4", Node: "n4", Generation: 2})
+	if now := c.State().Project("shop").VolumeGeneration("data", "n4"); now != 2 || len(slices.Collect(c.State().PendingRepairs("n4"))) != 1 {
+		t.Errorf("n4 has generation %d, and no order to replace its container", now)
+	}
+	c.want("n1 n3 n4", "n1", "n2 n4")
+}
+
+func TestANodeLeavesAfterTheSwitchover(t *testing.T) {
+	c := failedOver(t, 3)
+	for b := range c.State().Blobs() {
+		c.Must(t, fsm.BlobHeld{Digest: b.Digest, Size: b.Size, Node: "n3"})
+	}
+	c.Must(t, fsm.NodeRemove{ID: "n2"})
+	c.want("n1 n2 n3", "n2", "")
+	c.wantWishes(nil, "{[n2] []}")
+	if len(plan[fsm.NodeLeft](c)) > 0 {
+		t.Error("the node leaves with the primary")
+	}
+	c.Fence()
+	c.Promote("n3")
+	c.Must(t, plan[fsm.NodeLeft](c)[0])
+	c.want("n1 n3", "n3", "")
+}
+
+// A restored cluster removes all former nodes, and then restores the data of each missing volume.
+func TestWithoutMembersOnlyThePrimarysVolumeIsMissing(t *testing.T) {
+	for _, order := range [][]string{{"n1", "n2", "n3"}, {"n2", "n3", "n1"}, {"n3", "n1", "n2"}} {
+		c := failedOver(t, 4)
+		for _, node := range order {
+			c.Must(t, fsm.NodeStatus{ID: node, State: fsm.NodeLost}, fsm.NodeRemove{ID: node})
+		}
+		c.want("", "n2!", "")
+		if c.Group() != nil || c.State().CheckVolumePlacement(c.Workload("db"), "n4") == nil {
+			t.Errorf("after the removal of %v, the database could start empty; its group is %+v", order, c.Group())
+		}
+	}
+}
+
+func TestDeletionTrashesThePrimarysVolumeAsTheProjects(t *testing.T) {
+	c := failedOver(t, 3)
+	c.Must(t, fsm.ProjectDelete{Name: "shop"})
+	trash := c.State().Trash()
+	for _, e := range trash {
+		if (e.Reason == fsm.TrashedWithProject) != (e.Node == "n2") {
+			t.Errorf("the entry on %s has the reason %q", e.Node, e.Reason)
+		}
+	}
+	if len(trash) != 3 || c.Group() != nil {
+		t.Errorf("the trash has %d entries, and the group is %+v", len(trash), c.Group())
+	}
+}
+
+func TestRemovingTheServiceEndsItsGroup(t *testing.T) {
+	c := failedOver(t, 3)
+	c.mustDeploy(replicated("2", "1")[:1])
+	c.want("", "n2", "n1 n3")
+	c.mustDeploy(replicated("2", "1"))
+	c.want("n2", "n2", "n1 n3")
+}
+
+func TestHealthSaysWhetherWritesWork(t *testing.T) {
+	c := failedOver(t, 5)
+	note := fsm.HealthNote{Deployment: c.Workload("db").ID, Status: fsm.HealthHealthy}
+	for _, m := range c.Group().Members {
+		note.Instances = append(note.Instances, fsm.InstanceNote{Node: m.Node, Status: fsm.HealthHealthy})
+	}
+	c.Must(t, note)
+	want := func(status fsm.HealthStatus, reason string) {
+		t.Helper()
+		for _, n := range plan[fsm.HealthNote](c) {
+			c.Must(t, n)
+		}
+		if got := c.Workload("db").Health; got.Status != status || !strings.Contains(got.Reason, reason) {
+			t.Errorf("the database is %s: %s", got.Status, got.Reason)
+		}
+	}
+	want(fsm.HealthHealthy, "")
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
+	want(fsm.HealthDegraded, "member m1 on n1")
+	c.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeLost})
+	want(fsm.HealthUnhealthy, "writes are blocked")
+	c.Fence()
+	want(fsm.HealthUnhealthy, "no primary")
+}
+
+func TestStatusCountsOnlyCurrentReports(t *testing.T) {
+	c := failedOver(t, 3)
+	g := c.Group()
+	for _, test := range []struct {
+		ready               string
+		epoch               uint32
+		writable, protected bool
+	}{{"n1 n2 n3", g.Epoch, true, true}, {"n2 n3", g.Epoch, true, false}, {"n1 n3", g.Epoch, true, false}, {"n2", g.Epoch, false, false}, {"n1 n2 n3", g.Epoch - 1, false, false}} {
+		r := describe(c.State(), g, func(m fsm.DatabaseMember) (failover.Report, bool) {
+			return failover.Report{Epoch: test.epoch, Ready: strings.Contains(test.ready, m.Node)}, true
+		})
+		if r.Writable != test.writable || r.Protected != test.protected || r.Primary != "n2" {
+			t.Errorf("%+v: the status is %+v", test, r)
+		}
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	host := func(readOnly bool) *fsm.Compose {
+		return &fsm.Compose{Worker: true, Mounts: []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/wal", Target: "/wal", ReadOnly: readOnly}}}
+	}
+	for text, change := range map[string]func(web, db *fsm.Spec){
+		"": func(_, db *fsm.Spec) {
+			db.Container.Compose, db.Container.Command = host(true), []string{"postgres", "-c", "fsync=on", "--port=5432"}
+		},
+		"cannot be scaled":       func(_, db *fsm.Spec) { db.Replicas = 2 },
+		"cannot share a volume":  func(_, db *fsm.Spec) { db.Container.Overlap = true },
+		"with service web":       func(web, db *fsm.Spec) { web.Container.Volumes = db.Container.Volumes },
+		"cannot write to":        func(_, db *fsm.Spec) { db.Container.Compose = host(false) },
+		"fsync=off":              func(_, db *fsm.Spec) { db.Container.Command = []string{"sh", "-c", "exec postgres -c 'FSYNC=off'"} },
+		"synchronous_commit=off": func(_, db *fsm.Spec) { db.Container.Command = []string{"--synchronous-commit=off"} },
+		"port=5433":              func(_, db *fsm.Spec) { db.Container.Command = []string{"postgres", "-p", "5433"} },
+		"exactly one": func(_, db *fsm.Spec) {
+			db.Container.Volumes = append(db.Container.Volumes, fsm.Volume{Name: "more", Path: "/z"})
+		},
+	} {
+		services := replicated("1", "1")
+		change(&services[0].Spec, &services[1].Spec)
+		if err := fsm.CheckServices(services); (err == nil) != (text == "") || err != nil && (!strings.Contains(err.Error(), text) || errs.From(err).Hint == "") {
+			t.Errorf("got %v, want %q and a hint", err, text)
+		}
+	}
+	c := cluster{fsmtest.NewReplicated(t, 2), t}
+	if d := c.Deploy(replicated("1", "1")); d.Failure == nil || !strings.Contains(d.Failure.Message, "three nodes") || c.Group() != nil {
+		t.Errorf("on two nodes, the deployment is %s: %+v", d.Status, d.Failure)
+	}
+}

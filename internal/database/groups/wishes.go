@@ -1,0 +1,67 @@
+package groups
+
+import (
+	"slices"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/internal/database/failover"
+	"kontiki/internal/reconcile/placement"
+)
+
+// replaceAfter is how long a member must not respond before it is replaced, as a multiple of the setting node_lost. A replacement
+// copies all data and interrupts writes briefly, so it should outlast a reboot.
+const replaceAfter = 10
+
+// Wishes returns where the cluster wants a group's primary and members. absent holds how long each member has not responded, by
+// name. hosts is called only if a node has to be chosen.
+func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placement.Host, absent map[string]time.Duration) (w failover.Wishes) {
+	active, next := s.GroupWorkloads(g)
+	if p := s.Project(g.Project); p.Restore.Active() && slices.Contains(p.Restore.Volumes, g.Volume) {
+		return w // it replaces the primary's volume
+	}
+	if next != nil { // the members change only between deployments
+		if order := s.UpdateOrder(next); len(order) == 1 {
+			w.Leave = order
+		}
+		return w
+	}
+	if active == nil {
+		return w
+	}
+	var replace []fsm.DatabaseMember
+	for _, m := range g.Members {
+		n := s.Node(m.Node)
+		unwanted := n == nil || n.State == fsm.NodeLeaving || n.Drain != "" || !placement.Fits(active, n)
+		if unwanted {
+			w.Leave = append(w.Leave, m.Node)
+		}
+		if unwanted || m.State == fsm.MemberDiscarded || absent[m.Name] >= replaceAfter*s.Settings().NodeLost.Std() {
+			replace = append(replace, m)
+		}
+	}
+	if len(replace) == 0 && len(g.Members) == fsm.DatabaseGroupSize {
+		return w
+	}
+	scheduler := placement.New(s, hosts())
+	spare := scheduler.SpareNodes(g, active)
+	join := func(replaces string) (found bool) {
+		if found = len(spare) > 0; found {
+			w.Join, spare = append(w.Join, failover.Join{Replaces: replaces, Node: spare[0]}), spare[1:]
+		}
+		return found
+	}
+	for range fsm.DatabaseGroupSize - len(g.Members) {
+		join("")
+	}
+	// A member that works needs a spare node less urgently than one that does not.
+	slices.SortStableFunc(replace, func(a, b fsm.DatabaseMember) int { return int(absent[b.Name]/time.Second - absent[a.Name]/time.Second) })
+	for _, m := range replace {
+		n := s.Node(m.Node)
+		rebuild := m.State == fsm.MemberDiscarded && n != nil && n.State == fsm.NodeReady && placement.Fits(active, n)
+		if rebuild && scheduler.Schedulable(n) || !join(m.Name) && rebuild {
+			w.Join = append(w.Join, failover.Join{Replaces: m.Name, Node: m.Node, Generation: m.Generation + 1})
+		}
+	}
+	return w
+}

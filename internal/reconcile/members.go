@@ -1,0 +1,101 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"kontiki/fsm"
+)
+
+// The reconciler does not choose the nodes of a replicated database. It keeps a container on the node of each member of the group.
+
+// placeMembers starts the missing containers of a live workload's members, and retires those on other nodes.
+func (p *planner) placeMembers(d *fsm.Deployment, g *fsm.DatabaseGroup) {
+	for _, n := range p.nodes {
+		switch m := g.MemberOn(n.ID); {
+		case n.State != fsm.NodeReady || p.repairing(n.ID, d.ID):
+		case m != nil && !d.Serves(n.ID) && n.Runs(d):
+			p.start(d, n.ID, "the node has member "+m.Name+" of the database")
+		case m == nil && d.Serves(n.ID) && p.servedElsewhere(d, n.ID):
+			p.retire(d, n.ID, "the node has no member of the database", nil)
+		}
+	}
+}
+
+// dropAbsentMembers lets the update of a database continue without the members that cannot take part. It reports whether it
+// changed the deployment's targets.
+func (p *planner) dropAbsentMembers(d *fsm.Deployment) bool {
+	g := p.s.GroupOf(d)
+	if g == nil || d.RoleIn(d.Phase) != fsm.RoleTarget {
+		return false
+	}
+	targets := p.only(d.Targets, func(node string) bool {
+		m := g.MemberOn(node)
+		return m != nil && m.State != fsm.MemberDiscarded && p.canContinue(d, node)
+	})
+	if len(targets) == 0 || len(targets) == len(d.Targets) {
+		return false
+	}
+	p.emit(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: targets[0], Targets: targets, Reason: "a member of the database is unavailable"})
+	return true
+}
+
+// groupHealth returns the health of a replicated database: whether it accepts writes, and whether it tolerates the loss of a node.
+func (p *planner) groupHealth(g *fsm.DatabaseGroup, instances []fsm.Instance) (fsm.HealthStatus, string) {
+	if g.Routed() == nil && g.Phase == fsm.GroupAdopting {
+		return fsm.HealthStarting, "the primary is starting"
+	}
+	if g.Routed() == nil {
+		return fsm.HealthUnhealthy, "no primary: " + g.Reason
+	}
+	var primary fsm.Condition
+	standbys, problem := 0, ""
+	for _, m := range g.Members {
+		c := fsm.Condition{Status: fsm.HealthStarting, Reason: "the container is starting"}
+		if i := slices.IndexFunc(instances, func(i fsm.Instance) bool { return i.Node == m.Node }); i >= 0 {
+			c = instances[i].Condition
+		}
+		switch n := p.node(m.Node); {
+		case n == nil:
+			c = fsm.Condition{Status: fsm.HealthUnhealthy, Reason: "the node was removed"}
+		case n.State == fsm.NodeLost:
+			c = fsm.Condition{Status: fsm.HealthUnknown, Reason: "the node is lost"}
+		case p.unobservable(m.Node) != "":
+			c = fsm.Condition{Status: fsm.HealthUnknown, Reason: p.unobservable(m.Node)}
+		case c.Status == fsm.HealthHealthy && m.State != fsm.MemberEligible:
+			c = fsm.Condition{Status: fsm.HealthDegraded, Reason: string(m.State)}
+		}
+		if m.Name == g.Primary {
+			primary = c
+		} else if c.Status.Serving() {
+			standbys++
+		}
+		if c.Status != fsm.HealthHealthy {
+			problem = cmp.Or(problem, fmt.Sprintf("member %s on %s: %s", m.Name, m.Node, c.Reason))
+		}
+	}
+	switch {
+	case !primary.Status.Serving():
+		return primary.Status, "the primary on " + g.PrimaryNode() + ": " + primary.Reason
+	case g.Synchronous && standbys == 0:
+		return fsm.HealthUnhealthy, "writes are blocked until a standby returns; " + problem
+	case len(g.Members) < fsm.DatabaseGroupSize:
+		return fsm.HealthDegraded, fmt.Sprintf("not protected yet: %d of %d members", len(g.Members), fsm.DatabaseGroupSize)
+	case g.Phase == fsm.GroupUnprotected:
+		return fsm.HealthDegraded, "not protected yet; " + problem
+	case problem != "":
+		return fsm.HealthDegraded, problem
+	}
+	return fsm.HealthHealthy, ""
+}
+
+// leadsDatabase reports whether a node has the primary of a running database that has a member on another node.
+func (p *planner) leadsDatabase(node string) bool {
+	for g := range p.s.DatabaseGroups() {
+		if w, _ := p.s.GroupWorkloads(g); w != nil && w.Live() && g.PrimaryNode() == node && len(g.Members) > 1 {
+			return true
+		}
+	}
+	return false
+}
