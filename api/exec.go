@@ -29,7 +29,7 @@ type ExecMessageType string
 
 // The values of ExecMessageType.
 const (
-	ExecStart     ExecMessageType = "start"     // from the client, with Command for a command or Path for a file transfer
+	ExecStart     ExecMessageType = "start"     // from the client, with Command for a command, Path for a file transfer, or Database
 	ExecResize    ExecMessageType = "resize"    // from the client, with Size
 	ExecSignal    ExecMessageType = "signal"    // from the client, with Signal
 	ExecStarted   ExecMessageType = "started"   // from the server
@@ -43,14 +43,15 @@ var ExecSignals = []string{"HUP", "INT", "QUIT", "KILL", "TERM", "USR1", "USR2"}
 
 // ExecMessage is a control message of an exec session.
 type ExecMessage struct {
-	Type    ExecMessageType `json:"type"`
-	Command ExecCommand     `json:"command,omitzero"`
-	Path    string          `json:"path,omitempty"` // absolute path in the container
-	Size    TerminalSize    `json:"size,omitzero"`
-	Signal  string          `json:"signal,omitempty"` // one of ExecSignals
-	Count   int             `json:"count,omitempty"`  // number of stdin messages consumed since the last ExecAck
-	Code    int             `json:"code,omitempty"`   // exit code; 126 or 127 if the command could not be started
-	Error   *errs.Error     `json:"error,omitempty"`
+	Type     ExecMessageType `json:"type"`
+	Command  ExecCommand     `json:"command,omitzero"`
+	Path     string          `json:"path,omitempty"` // absolute path in the container
+	Database DatabaseOptions `json:"database,omitzero"`
+	Size     TerminalSize    `json:"size,omitzero"`
+	Signal   string          `json:"signal,omitempty"` // one of ExecSignals
+	Count    int             `json:"count,omitempty"`  // number of stdin messages consumed since the last ExecAck
+	Code     int             `json:"code,omitempty"`   // exit code; 126 or 127 if the command could not be started
+	Error    *errs.Error     `json:"error,omitempty"`
 }
 
 // ExecCommand is a command to run in a container.

@@ -26,4 +26,10 @@ var databaseRoutes = []Route{
 	{Name: "PromoteDatabase", Method: "POST", Path: "/api/projects/:project/databases/:service/promote", Role: fsm.Operator, Of: OfProject,
 		Request: of[Promote](), Response: of[Replication](), Write: true, Commands: []string{"db promote"},
 		Summary: "Continues with the last member of a replicated database, and accepts the loss of commits."},
+	{Name: "DatabaseShell", Method: "GET", Path: "/api/projects/:project/databases/:service/shell", Role: fsm.Deployer, Of: OfProject, Stream: true, WebSocket: true,
+		Query: []string{"deployment"}, Commands: []string{"db shell"}, Summary: "WebSocket. Runs the database's interactive client."},
+	{Name: "DumpDatabase", Method: "GET", Path: "/api/projects/:project/databases/:service/dump", Role: fsm.Operator, Of: OfProject, Stream: true, WebSocket: true,
+		Query: []string{"deployment"}, Commands: []string{"db dump"}, Summary: "WebSocket. Writes a dump of the database to stdout."},
+	{Name: "ImportDatabase", Method: "GET", Path: "/api/projects/:project/databases/:service/import", Role: fsm.Operator, Of: OfProject, Stream: true, WebSocket: true,
+		Query: []string{"deployment"}, Commands: []string{"db import"}, Summary: "WebSocket. Replaces the database with the dump on stdin."},
 }

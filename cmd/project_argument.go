@@ -34,7 +34,7 @@ func acceptProject(a *cli.App, c *cobra.Command) {
 	c.Args = func(c *cobra.Command, args []string) error {
 		complete = args
 		omitted := len(args) == 0 && validate(c, args) != nil || len(args) > 0 && cli.CommandPath(c) == "env set" && strings.Contains(args[0], "=")
-		omitted = omitted || c.ArgsLenAtDash() == 0 && strings.Contains(c.Use, "[-- command")
+		omitted = omitted || c.ArgsLenAtDash() == 0 && strings.Contains(c.Use, "[-- ")
 		switch {
 		case c.Flags().Changed("project"):
 			complete = append([]string{*project}, args...)

@@ -53,6 +53,7 @@ var actionLabels = map[fsm.Kind]string{
 	"project.restart": "Restart services", "project.stop": "Stop services", "project.start": "Start services", "project.configure": "Scale or configure services",
 	"container.exec": "Run a command in a container", "container.run": "Run a one-off container", "container.port_forward": "Forward a port",
 	"container.upload": "Copy files to a container", "container.download": "Copy files from a container",
+	"database.shell": "Open a database shell", "database.dump": "Dump a database", "database.import": "Import a database dump",
 	"host_right.grant": "Grant host access", "host_right.revoke": "Revoke host access",
 	"volume.delete": "Delete a volume", "trash.restore": "Restore from the trash", "trash.purge": "Purge a trash entry", "trash.export": "Export a trash entry",
 	"volume.delete_stale": "Delete a stale volume", "volume.move": "Move volumes", "volume.move_cancel": "Cancel a volume move",

@@ -1,5 +1,5 @@
-// Package exec implements exec sessions: commands in running and one-off containers, port forwarding and file transfers.
-// The node that accepts a session relays it to the node that has the container. Authorization and auditing are up to
+// Package exec implements exec sessions: commands in running and one-off containers, port forwarding, file transfers and
+// database dumps. The node that accepts a session relays it to the node that has the container. Authorization and auditing are up to
 // the caller.
 package exec
 
@@ -30,6 +30,10 @@ const (
 	PortForward Kind = "port-forward"
 	Upload      Kind = "upload"
 	Download    Kind = "download"
+
+	DatabaseShell  Kind = "database-shell"
+	DatabaseDump   Kind = "database-dump"
+	DatabaseImport Kind = "database-import"
 )
 
 // Request describes a session.
@@ -47,6 +51,8 @@ type Config struct {
 	Engine engine.Exec // nil if the node has none
 	// Env decrypts a deployment's variables.
 	Env func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error)
+	// Snapshot takes a snapshot that includes a workload's volumes, and returns its number once it is complete.
+	Snapshot func(ctx context.Context, w *fsm.Deployment) (uint64, error)
 	// SpoolDir is where uploads are stored until they are complete.
 	SpoolDir string
 	Peers    peer.Members
@@ -61,6 +67,7 @@ type Service struct {
 
 	mu       sync.Mutex // held to add a session
 	sessions sync.WaitGroup
+	imports  sync.Map // has the IDs of the workloads that a dump is being imported into
 }
 
 // New returns a Service.

@@ -156,6 +156,8 @@ func (x *session) serve(ctx context.Context) (code int, err error) {
 		return 0, errs.New(errs.NoEngine, "node %s has no Docker engine", x.cfg.Node)
 	case x.Kind == Exec || x.Kind == Run:
 		return x.command(ctx, start.Command)
+	case x.Kind.OfDatabase():
+		return x.database(ctx, start)
 	case x.Kind == PortForward:
 		return 0, x.forward(ctx)
 	case !path.IsAbs(start.Path) || strings.ContainsRune(start.Path, 0):
@@ -189,7 +191,7 @@ func (x *session) startProcess(ctx context.Context, c api.ExecCommand) (_ engine
 	if err := checkCommand(x.Kind, c); err != nil {
 		return nil, err
 	}
-	if x.Kind == Exec {
+	if x.Kind != Run {
 		return x.cfg.Engine.StartExec(ctx, x.Workload, c)
 	}
 	var env map[string]string

@@ -48,6 +48,7 @@ var covered = map[string]string{
 	"cluster.snapshot.":  "cluster.TestFaultPoints",
 	"cluster.term.":      "systemtest/consensus.TestSystemKillVoterDuringElection",
 	"cluster.truncate.":  "cluster.TestFaultPoints",
+	"database.import.":   "systemtest/volume.TestFailedPostgresImportsChangeNothing",
 	"docker.discard.":    "internal/engine/docker.TestSystemInterruptedVolumeRemoval",
 	"docker.exec.":       "systemtest/access.TestExecRunForwardAndCopy",
 	"docker.extract.":    "systemtest/access.TestExecRunForwardAndCopy",

@@ -17,6 +17,9 @@ func Command(a *cli.App) *cobra.Command {
 		newMembers(a),
 		newSwitchover(a),
 		newPromote(a),
+		newShell(a),
+		newDump(a),
+		newImport(a),
 	)
 }
 

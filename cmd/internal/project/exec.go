@@ -1,19 +1,10 @@
 package project
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"maps"
-	"os"
-	"os/signal"
-	"slices"
 	"strings"
-	"sync/atomic"
-	"syscall"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"kontiki/api"
 	"kontiki/client"
@@ -99,139 +90,8 @@ func (e *execCmd) run(parent context.Context) error {
 			e.command.Env[i] += "=" + e.app.Getenv(pair)
 		}
 	}
-	var keyboard *os.File
-	if e.command.TTY && e.command.Stdin {
-		if e.app.Mintty {
-			return cli.ErrNoConsole()
-		}
-		if keyboard = terminalOf(e.app.In); keyboard == nil {
-			return cli.Usage("omit -t when piping input", "standard input is not a terminal")
-		}
-	}
 	e.app.WarnConvertedPaths(append([]string{e.command.WorkingDir, e.command.Entrypoint}, e.command.Args...))
-	c, err := e.app.Client()
-	if err != nil {
-		return err
-	}
-	s := client.Streams{Stdout: e.app.Out, Stderr: e.app.Err}
-	if keyboard != nil {
-		s.Stdin = cli.RawInput(keyboard)
-	} else if e.command.Stdin {
-		s.Stdin = e.app.In
-	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
-	defer cancel()
-	var started atomic.Bool
-	s.Signals = e.forwardSignals(ctx, parent, &started, cancel)
-	if e.command.TTY {
-		s.Resize = e.watchTerminal(ctx)
-	}
-	restore := func() {}
-	s.Started = func() {
-		started.Store(true)
-		if keyboard != nil {
-			restore = cli.MakeRaw(keyboard)
-		}
-	}
-	code, err := e.start(c, ctx, e.target, e.command, s)
-	restore()
-	switch {
-	case code != 0 && err == nil:
-		return cli.CommandExit(code)
-	case code != 0:
-		return &cli.ExitError{Code: code, Err: err}
-	case errors.Is(err, context.Canceled):
-		return cli.CommandExit(cli.ExitInterrupted)
-	}
-	return err
-}
-
-// forwardSignals sends the names of the signals that the process receives to the returned channel, until ctx is done.
-// It calls disconnect instead for SIGHUP, for a second SIGINT or SIGTERM, and for any signal that arrives before the
-// command has started or while the channel is full.
-func (e *execCmd) forwardSignals(ctx, parent context.Context, started *atomic.Bool, disconnect func()) <-chan string {
-	names := make(chan string, 8)
-	if e.app.Notify == nil {
-		context.AfterFunc(parent, disconnect)
-		return names
-	}
-	received := make(chan os.Signal, 8)
-	e.app.Notify(received, slices.Collect(maps.Keys(cli.ForwardedSignals))...)
-	if !signal.Ignored(syscall.SIGHUP) { // if SIGHUP is ignored, as under nohup, leave it ignored
-		e.app.Notify(received, syscall.SIGHUP)
-	}
-	go func() {
-		defer signal.Stop(received)
-		for interrupted := parent.Err() != nil; ; {
-			select {
-			case sig := <-received:
-				ends := sig == syscall.SIGINT || sig == syscall.SIGTERM
-				if !started.Load() || sig == syscall.SIGHUP || ends && interrupted || len(names) == cap(names) {
-					disconnect()
-					return
-				}
-				interrupted = interrupted || ends
-				names <- cli.ForwardedSignals[sig]
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return names
-}
-
-// watchTerminal sets the command's terminal type and size to those of the local terminal. It sends size changes to the
-// returned channel until ctx is done.
-func (e *execCmd) watchTerminal(ctx context.Context) <-chan api.TerminalSize {
-	e.command.Env = append([]string{"TERM=" + terminalType(e.app.Getenv("TERM"))}, e.command.Env...)
-	screen := cmp.Or(terminalOf(e.app.Out), terminalOf(e.app.In))
-	if screen == nil {
-		return nil
-	}
-	size := func() api.TerminalSize {
-		columns, rows, _ := term.GetSize(int(screen.Fd())) // on error the size is zero, which the server ignores
-		return api.TerminalSize{Columns: uint16(max(columns, 0)), Rows: uint16(max(rows, 0))}
-	}
-	sizes := make(chan api.TerminalSize)
-	changed, stop := cli.NotifyResize()
-	last := size()
-	e.command.Size = last
-	go func() {
-		defer stop()
-		for {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-				return
-			}
-			current := size()
-			if current == last {
-				continue
-			}
-			last = current
-			select {
-			case sizes <- current:
-			case <-ctx.Done():
-			}
-		}
-	}()
-	return sizes
-}
-
-// terminalType maps the local TERM value to one that container images are likely to support. Most images have no
-// terminfo entry for types such as xterm-kitty.
-func terminalType(local string) string {
-	switch local {
-	case "dumb", "linux", "screen", "vt100", "xterm":
-		return local
-	}
-	return "xterm-256color"
-}
-
-// terminalOf returns the stream's file if it is a terminal, and otherwise nil.
-func terminalOf(stream any) *os.File {
-	if f, ok := stream.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		return f
-	}
-	return nil
+	return e.app.RunSession(parent, e.command, func(ctx context.Context, c *client.Client, command api.ExecCommand, s client.Streams) (int, error) {
+		return e.start(c, ctx, e.target, command, s)
+	})
 }

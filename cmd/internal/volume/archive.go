@@ -9,8 +9,8 @@ import (
 	"kontiki/cmd/internal/cli"
 )
 
-// checkArchiveOutput validates the --output of a command that writes an archive, and asks before a file is overwritten.
-func checkArchiveOutput(a *cli.App, output string, yes bool) error {
+// CheckArchiveOutput validates the --output of a command that writes an archive, and asks before a file is overwritten.
+func CheckArchiveOutput(a *cli.App, output string, yes bool) error {
 	switch _, err := os.Lstat(output); {
 	case output == "-" && a.Screen:
 		return cli.Usage("specify a file with --output", "cannot write an archive to a terminal")

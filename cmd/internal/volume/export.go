@@ -53,7 +53,7 @@ func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error
 	if v.snapshot != 0 && v.node != "" {
 		return cli.Usage("remove --node", "--node cannot be combined with --snapshot")
 	}
-	if err := checkArchiveOutput(v.app, v.output, v.yes); err != nil {
+	if err := CheckArchiveOutput(v.app, v.output, v.yes); err != nil {
 		return err
 	}
 	c, err := v.app.Client()

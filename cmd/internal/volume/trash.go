@@ -219,7 +219,7 @@ func (t *trashCmd) purge(ctx context.Context, c *client.Client, args []string) e
 }
 
 func (t *trashCmd) export(ctx context.Context, c *client.Client, args []string) error {
-	if err := checkArchiveOutput(t.app, t.output, t.yes); err != nil {
+	if err := CheckArchiveOutput(t.app, t.output, t.yes); err != nil {
 		return err
 	}
 	entries, err := t.selected(ctx, c, args)

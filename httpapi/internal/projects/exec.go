@@ -100,6 +100,12 @@ func (s *Handlers) execRequest(c *rest.Call, kind exec.Kind) (r exec.Request, er
 	if err != nil {
 		return r, err
 	}
+	if kind.OfDatabase() {
+		if t.Service = c.Param("service"); t.Service == api.OnlyDatabase {
+			t.Service = ""
+		}
+		return exec.SelectDatabase(state, kind, t)
+	}
 	r, err = exec.Select(state, kind, t)
 	r.Port = port
 	return r, err
@@ -136,7 +142,8 @@ func (s *Handlers) reserveExec(c *rest.Call, token string) (release func(), err 
 func (s *Handlers) execRecord(c *rest.Call, r exec.Request) fsm.Command {
 	a := fsm.ContainerAccess{Project: r.Workload.Project, Service: r.Workload.Service, Node: r.Node, Port: r.Port}
 	cmd := c.Command(map[exec.Kind]fsm.Body{exec.Exec: fsm.ContainerExec(a), exec.Run: fsm.ContainerRunCommand(a),
-		exec.PortForward: fsm.ContainerPortForward(a), exec.Upload: fsm.ContainerUpload(a), exec.Download: fsm.ContainerDownload(a)}[r.Kind])
+		exec.PortForward: fsm.ContainerPortForward(a), exec.Upload: fsm.ContainerUpload(a), exec.Download: fsm.ContainerDownload(a),
+		exec.DatabaseShell: fsm.DatabaseShell(a), exec.DatabaseDump: fsm.DatabaseDump(a), exec.DatabaseImport: fsm.DatabaseImport(a)}[r.Kind])
 	// Use one command ID per forwardAuditPeriod. Commands with the same ID are applied once, so only one record is
 	// added.
 	if r.Kind == exec.PortForward {
@@ -180,3 +187,9 @@ func (s *Handlers) PortForward(c *rest.Call) error { return s.execSession(c, exe
 func (s *Handlers) Upload(c *rest.Call) error { return s.execSession(c, exec.Upload) }
 
 func (s *Handlers) Download(c *rest.Call) error { return s.execSession(c, exec.Download) }
+
+func (s *Handlers) DatabaseShell(c *rest.Call) error { return s.execSession(c, exec.DatabaseShell) }
+
+func (s *Handlers) DumpDatabase(c *rest.Call) error { return s.execSession(c, exec.DatabaseDump) }
+
+func (s *Handlers) ImportDatabase(c *rest.Call) error { return s.execSession(c, exec.DatabaseImport) }

@@ -127,7 +127,8 @@ GRANT ALL ON %[1]s.* TO '%[1]s'@'%%';
 func (d *Definition) redis(password string) string {
 	d.Env = map[string]string{"REDIS_PASSWORD": password}
 	d.storeIn("/data")
-	d.Spec.Container.Command = []string{"redis-server", d.mountFile("redis.conf", "requirepass "+password+"\nappendonly yes\ndir /data\n")}
+	// Given only a configuration file, the entrypoints of Redis and Valkey each start their own server as an unprivileged user.
+	d.Spec.Container.Command = []string{d.mountFile("redis.conf", "requirepass "+password+"\nappendonly yes\ndir /data\n")}
 	// redis-cli also exits with 0 while the server is loading its data.
 	d.Spec.Health.Command = []string{"sh", "-c", `[ "$(REDISCLI_AUTH=$REDIS_PASSWORD redis-cli -h 127.0.0.1 ping)" = PONG ]`}
 	return fmt.Sprintf("redis://default:%s@%s", password, d.address())

@@ -1,0 +1,156 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"os"
+	"os/signal"
+	"slices"
+	"sync/atomic"
+	"syscall"
+
+	"golang.org/x/term"
+
+	"kontiki/api"
+	"kontiki/client"
+)
+
+// RunSession connects a command in a container to the standard streams, the terminal and signals. Its error has the command's exit code.
+func (a *App) RunSession(parent context.Context, command api.ExecCommand, start func(context.Context, *client.Client, api.ExecCommand, client.Streams) (int, error)) error {
+	var keyboard *os.File
+	if command.TTY && command.Stdin {
+		if a.Mintty {
+			return ErrNoConsole()
+		}
+		if keyboard = terminalOf(a.In); keyboard == nil {
+			return Usage("omit -t when piping input", "standard input is not a terminal")
+		}
+	}
+	c, err := a.Client()
+	if err != nil {
+		return err
+	}
+	s := client.Streams{Stdout: a.Out, Stderr: a.Err}
+	if keyboard != nil {
+		s.Stdin = RawInput(keyboard)
+	} else if command.Stdin {
+		s.Stdin = a.In
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
+	defer cancel()
+	var started atomic.Bool
+	s.Signals = a.forwardSignals(ctx, parent, &started, cancel)
+	if command.TTY {
+		s.Resize = a.watchTerminal(ctx, &command)
+	}
+	restore := func() {}
+	s.Started = func() {
+		started.Store(true)
+		if keyboard != nil {
+			restore = MakeRaw(keyboard)
+		}
+	}
+	code, err := start(ctx, c, command, s)
+	restore()
+	switch {
+	case code != 0 && err == nil:
+		return CommandExit(code)
+	case code != 0:
+		return &ExitError{Code: code, Err: err}
+	case errors.Is(err, context.Canceled):
+		return CommandExit(ExitInterrupted)
+	}
+	return err
+}
+
+// forwardSignals sends the names of the signals that the process receives to the returned channel, until ctx is done.
+// It calls disconnect instead for SIGHUP, for a second SIGINT or SIGTERM, and for any signal that arrives before the
+// command has started or while the channel is full.
+func (a *App) forwardSignals(ctx, parent context.Context, started *atomic.Bool, disconnect func()) <-chan string {
+	names := make(chan string, 8)
+	if a.Notify == nil {
+		context.AfterFunc(parent, disconnect)
+		return names
+	}
+	received := make(chan os.Signal, 8)
+	a.Notify(received, slices.Collect(maps.Keys(ForwardedSignals))...)
+	if !signal.Ignored(syscall.SIGHUP) { // if SIGHUP is ignored, as under nohup, leave it ignored
+		a.Notify(received, syscall.SIGHUP)
+	}
+	go func() {
+		defer signal.Stop(received)
+		for interrupted := parent.Err() != nil; ; {
+			select {
+			case sig := <-received:
+				ends := sig == syscall.SIGINT || sig == syscall.SIGTERM
+				if !started.Load() || sig == syscall.SIGHUP || ends && interrupted || len(names) == cap(names) {
+					disconnect()
+					return
+				}
+				interrupted = interrupted || ends
+				names <- ForwardedSignals[sig]
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return names
+}
+
+// watchTerminal sets the command's terminal type and size to those of the local terminal. It sends size changes to the
+// returned channel until ctx is done.
+func (a *App) watchTerminal(ctx context.Context, command *api.ExecCommand) <-chan api.TerminalSize {
+	command.Env = append([]string{"TERM=" + terminalType(a.Getenv("TERM"))}, command.Env...)
+	screen := cmp.Or(terminalOf(a.Out), terminalOf(a.In))
+	if screen == nil {
+		return nil
+	}
+	size := func() api.TerminalSize {
+		columns, rows, _ := term.GetSize(int(screen.Fd())) // on error the size is zero, which the server ignores
+		return api.TerminalSize{Columns: uint16(max(columns, 0)), Rows: uint16(max(rows, 0))}
+	}
+	sizes := make(chan api.TerminalSize)
+	changed, stop := NotifyResize()
+	last := size()
+	command.Size = last
+	go func() {
+		defer stop()
+		for {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return
+			}
+			current := size()
+			if current == last {
+				continue
+			}
+			last = current
+			select {
+			case sizes <- current:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return sizes
+}
+
+// terminalType maps the local TERM value to one that container images are likely to support. Most images have no
+// terminfo entry for types such as xterm-kitty.
+func terminalType(local string) string {
+	switch local {
+	case "dumb", "linux", "screen", "vt100", "xterm":
+		return local
+	}
+	return "xterm-256color"
+}
+
+// terminalOf returns the stream's file if it is a terminal, and otherwise nil.
+func terminalOf(stream any) *os.File {
+	if f, ok := stream.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		return f
+	}
+	return nil
+}

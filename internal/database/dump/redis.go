@@ -1,0 +1,57 @@
+package dump
+
+import (
+	"context"
+	"crypto/rand"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// redis imports into Redis or Valkey without a restart, which would load the append-only file instead of the dump. A temporary server
+// loads the dump, and the live server replicates it once and then rewrites its own files.
+type redis struct{ Server }
+
+func (redis) accepts(f format) bool { return f == redisRDB }
+
+func (r redis) inspect(ctx context.Context) (contents, error) {
+	return r.count(ctx, step{name: "count", what: "inspect the database"})
+}
+
+func (r redis) load(ctx context.Context, f *file) (contents, error) {
+	return r.count(ctx, step{name: "load", what: "load the dump", input: copyFrom(f)})
+}
+
+func (r redis) activate(ctx context.Context) error {
+	return r.run(ctx, step{name: "switch", what: "switch to the imported data", env: []string{"KONTIKI_IMPORT_PASSWORD=" + rand.Text()}})
+}
+
+var (
+	shellWord     = regexp.MustCompile(`"[^"]*"|'[^']*'|[^\s;]+`)
+	shellVariable = regexp.MustCompile(`^\$\{?([A-Za-z_]\w*)\}?$`)
+)
+
+// redisVariables passes the script the password and port in a container's command. The server erases its arguments, so the
+// script cannot find them itself.
+func redisVariables(command []string) (env []string) {
+	shell := slices.Index(command, "-c")
+	if shell >= 0 {
+		command = shellWord.FindAllString(strings.Join(command[shell+1:], " "), -1)
+	}
+	for _, option := range [][2]string{{"--requirepass", "KONTIKI_REDIS_PASSWORD"}, {"--port", "KONTIKI_REDIS_PORT"}} {
+		i := slices.Index(command, option[0])
+		if i < 0 || i+1 == len(command) {
+			continue
+		}
+		name, value := option[1], command[i+1]
+		if shell >= 0 {
+			if m := shellVariable.FindStringSubmatch(strings.Trim(value, `"`)); m != nil {
+				name, value = name+"_VARIABLE", m[1]
+			} else if value = strings.Trim(value, `"'`); strings.HasPrefix(value, "$(") {
+				continue
+			}
+		}
+		env = append(env, name+"="+value)
+	}
+	return env
+}

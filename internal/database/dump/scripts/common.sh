@@ -1,0 +1,18 @@
+# Each script runs after this one, in the image's sh. Its functions step_<name> are the steps that package dump calls.
+set -e
+
+fail() {
+	printf '%s\n' "$*" >&2
+	exit 1
+}
+
+# setting <name>...: prints the first of the variables that has a value, or the content of the file in <name>_FILE.
+setting() {
+	for name; do
+		eval "value=\$$name file=\$${name}_FILE"
+		[ -n "$value" ] || [ -z "$file" ] || value=$(cat "$file") || exit
+		[ -z "$value" ] || break
+	done
+	printf %s "$value"
+}
+

@@ -1,0 +1,134 @@
+live=$(setting KONTIKI_SELECTED_DATABASE MARIADB_DATABASE MYSQL_DATABASE)
+application=$(setting MARIADB_USER MYSQL_USER)
+
+as_root() {
+	user=root MYSQL_PWD=$(setting MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)
+	export MYSQL_PWD
+}
+
+as_application() {
+	user=$application MYSQL_PWD=$(setting MARIADB_PASSWORD MYSQL_PASSWORD)
+	export MYSQL_PWD
+}
+
+# sql [option]...: runs the statements on standard input, and stops at the first error. Binary mode disables the client's commands.
+sql() { mariadb --user="$user" --batch --raw --skip-column-names --binary-mode --comments --default-character-set=utf8mb4 --max-allowed-packet=1G --skip-reconnect "$@"; }
+
+dump() { mariadb-dump --user="$user" --default-character-set=utf8mb4 --max-allowed-packet=1G --single-transaction --no-tablespaces "$@"; }
+
+require_database() { [ -n "$live" ] || fail "the service has no MARIADB_DATABASE variable; specify --database"; }
+
+require_root() {
+	require_database
+	as_root
+	reply=$(sql -e 'DO 0' 2>&1) || fail "an import requires the password of root in MARIADB_ROOT_PASSWORD: $reply"
+}
+
+# literal <text>: prints an SQL expression for the text.
+literal() { printf "CONVERT(x'%s' USING utf8mb4)" "$(printf %s "$1" | od -An -v -tx1 | tr -d ' \n')"; }
+
+step_shell() {
+	if [ -n "$application" ]; then as_application; else as_root; fi
+	exec mariadb --user="$user" --default-character-set=utf8mb4 ${live:+"--database=$live"} "$@"
+}
+
+step_dump() {
+	require_database
+	as_root
+	[ -z "$application" ] || sql -e 'DO 0' 2>/dev/null || as_application
+	sql --database="$live" >&2 <<'SQL'
+SELECT concat('warning: the dump may be inconsistent if these tables are written meanwhile, because they do not use InnoDB: ', group_concat(table_name ORDER BY table_name SEPARATOR ', '))
+FROM information_schema.tables WHERE table_schema = database() AND engine <> 'InnoDB' HAVING count(*) > 0;
+SQL
+	dump --routines --events --triggers --hex-blob --comments -- "$live"
+}
+
+step_list() {
+	require_root
+	sql --database="${1:-$live}" <<'SQL'
+SELECT 'DATABASE', hex(database());
+SELECT if(table_type = 'VIEW', 'VIEW', 'TABLE'), hex(table_name) FROM information_schema.tables WHERE table_schema = database();
+SELECT 'TRIGGER', hex(trigger_name) FROM information_schema.triggers WHERE trigger_schema = database();
+SELECT 'EVENT', hex(event_name) FROM information_schema.events WHERE event_schema = database();
+SELECT routine_type, hex(routine_name) FROM information_schema.routines WHERE routine_schema = database();
+SQL
+}
+
+# disconnect <condition>: ends the other connections that match.
+disconnect() {
+	sql <<SQL
+DELIMITER //
+BEGIN NOT ATOMIC
+	DECLARE CONTINUE HANDLER FOR 1094 DO 0; -- it has already ended
+	FOR c IN (SELECT id FROM information_schema.processlist WHERE id <> connection_id() AND $1) DO KILL c.id; END FOR;
+END //
+SQL
+}
+
+step_clean() {
+	require_root
+	disconnect "user = 'kontiki_import'"
+	sql -e 'SET foreign_key_checks = 0; DROP USER IF EXISTS kontiki_import@localhost; DROP DATABASE IF EXISTS kontiki_import; DROP DATABASE IF EXISTS kontiki_replaced'
+}
+
+# The dump runs as a temporary user, who cannot change other databases.
+step_load() {
+	step_clean </dev/null
+	defaults=$(sql --database="$live" -e "SELECT concat('CHARACTER SET ', @@character_set_database, ' COLLATE ', @@collation_database)")
+	packet=$(sql -e 'SELECT @@global.max_allowed_packet')
+	# In hexadecimal, a value is twice as long as when it was inserted.
+	trap 'as_root; sql -e "SET GLOBAL max_allowed_packet = $packet"' EXIT
+	trap 'exit 1' HUP
+	sql <<SQL
+CREATE DATABASE kontiki_import $defaults;
+CREATE DATABASE kontiki_replaced;
+CREATE USER kontiki_import@localhost IDENTIFIED BY '$KONTIKI_IMPORT_PASSWORD';
+GRANT ALL ON kontiki_import.* TO kontiki_import@localhost;
+SET GLOBAL max_allowed_packet = 1073741824;
+SQL
+	user=kontiki_import MYSQL_PWD=$KONTIKI_IMPORT_PASSWORD
+	sql --database=kontiki_import >/dev/null
+}
+
+# step_definitions <database> [view]...
+step_definitions() {
+	as_root
+	dump --no-data --no-create-info --routines --events --triggers -- "$1"
+	[ $# = 1 ] || dump --no-data --skip-triggers -- "$@"
+}
+
+step_definer() {
+	as_root
+	sql <<SQL
+SELECT coalesce(min(concat(quote(user), '@', quote(host))), 'CURRENT_USER') FROM mysql.user WHERE BINARY user = BINARY $(literal "$application") AND user <> '';
+SQL
+}
+
+step_evaluate() { eval "$(cat)"; }
+
+apply() { printf '%s\n' 'SET lock_wait_timeout = 20;' "$1" | sql --database="$live"; }
+
+# A column's default still names its sequence in the temporary database.
+repair_defaults() {
+	statements=$(apply "SELECT concat('ALTER TABLE \`', replace(table_name, '\`', '\`\`'), '\` ALTER COLUMN \`', replace(column_name, '\`', '\`\`'),
+		'\` SET DEFAULT (', replace(column_default, '\`kontiki_import\`.', ''), ');')
+		FROM information_schema.columns WHERE table_schema = database() AND column_default LIKE '%val(\`kontiki_import\`.%';") && apply "$statements"
+}
+
+# switch requires the SQL in the variables exchange, create_new, revert and create_old. Writes are refused meanwhile, because
+# the tables have no triggers.
+switch() {
+	as_root
+	read_only=$(sql -e 'SELECT @@global.read_only')
+	trap 'sql -e "SET GLOBAL read_only = $read_only"' EXIT
+	disconnect "BINARY db = BINARY $(literal "$live")"
+	apply 'SET GLOBAL read_only = 1;'
+	disconnect "BINARY db = BINARY $(literal "$live")"
+	if apply "$exchange"; then
+		if repair_defaults && apply "$create_new"; then return; fi
+		apply "$revert" || fail "The previous data could not be put back; restore the snapshot."
+	fi
+	apply "$create_old" || fail "The previous views, routines, triggers and events could not be put back; restore the snapshot."
+	fail "The database is unchanged."
+}
+

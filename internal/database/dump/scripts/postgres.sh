@@ -1,0 +1,112 @@
+PGUSER=$(setting POSTGRES_USER)
+PGPASSWORD=$(setting POSTGRES_PASSWORD)
+PGDATABASE=$(setting KONTIKI_SELECTED_DATABASE KONTIKI_DATABASE_NAME POSTGRES_DB POSTGRES_USER)
+export PGUSER="${PGUSER:-postgres}" PGPASSWORD PGDATABASE="${PGDATABASE:-postgres}"
+# The server records its port and socket directory, which its command or configuration may change.
+if [ -r "$PGDATA/postmaster.pid" ]; then
+	PGPORT=$(sed -n 4p "$PGDATA/postmaster.pid") PGHOST=$(sed -n 5p "$PGDATA/postmaster.pid")
+	export PGPORT PGHOST="${PGHOST:-127.0.0.1}"
+fi
+live=$PGDATABASE
+
+# sql <database> [option]...: runs the statements on standard input, and stops at the first error.
+sql() {
+	database=$1
+	shift
+	PGDATABASE=$database PGOPTIONS='-c client_min_messages=error -c statement_timeout=0' psql -XAtqw -F ' ' -v ON_ERROR_STOP=1 "$@" -f -
+}
+
+# admin runs statements outside the databases that are renamed.
+admin() { sql template1 -v "live=$live" "$@"; }
+
+step_shell() {
+	if [ -n "$KONTIKI_DATABASE_USER" ]; then PGUSER=$KONTIKI_DATABASE_USER PGPASSWORD=$KONTIKI_DATABASE_PASSWORD; fi
+	exec psql "$@"
+}
+
+step_dump() { exec pg_dump --no-password --format=custom; }
+
+# Objects that belong to an extension do not count, because some images install extensions in every database.
+step_count() {
+	sql "${1:-$live}" <<'SQL'
+SELECT count(*) FILTER (WHERE is_table), count(*) + (SELECT count(*) FROM pg_largeobject_metadata)
+FROM (SELECT tableoid, oid, relnamespace, relkind IN ('r', 'p') FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'S', 'f')
+	UNION ALL SELECT tableoid, oid, pronamespace, false FROM pg_proc) AS o (catalog, id, namespace, is_table)
+JOIN pg_namespace n ON n.oid = namespace AND nspname !~ '^(pg_|information_schema$)'
+WHERE NOT EXISTS (SELECT FROM pg_depend WHERE classid = catalog AND objid = id AND deptype = 'e');
+SQL
+}
+
+step_clean() {
+	admin >/dev/null <<'SQL'
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname IN ('kontiki_import', 'kontiki_replaced');
+DROP DATABASE IF EXISTS kontiki_import;
+DROP DATABASE IF EXISTS kontiki_replaced;
+DROP ROLE IF EXISTS kontiki_import;
+SQL
+}
+
+step_prepare() {
+	step_clean
+	admin <<'SQL'
+CREATE ROLE kontiki_import SUPERUSER NOLOGIN;
+SELECT format('CREATE DATABASE kontiki_import TEMPLATE template0 OWNER %I ENCODING %L LC_COLLATE %L LC_CTYPE %L',
+	pg_get_userbyid(datdba), pg_encoding_to_char(encoding), datcollate, datctype) FROM pg_database WHERE datname = :'live' \gexec
+SQL
+}
+
+# Reading the rest verifies the checksum of a compressed file.
+step_convert() {
+	env -u PGDATABASE pg_restore --no-owner --no-privileges --no-tablespaces --file=-
+	cat >/dev/null
+}
+
+step_load() { sql kontiki_import -c 'SET ROLE kontiki_import' >/dev/null; }
+
+# The new database gets the settings and privileges of the live one.
+step_finish() {
+	sql kontiki_import -v "live=$live" <<'SQL'
+DROP SCHEMA IF EXISTS _heroku CASCADE;
+SELECT format('ALTER EVENT TRIGGER %I OWNER TO CURRENT_USER', evtname) FROM pg_event_trigger \gexec
+SELECT format('ALTER FOREIGN DATA WRAPPER %I OWNER TO CURRENT_USER', fdwname) FROM pg_foreign_data_wrapper \gexec
+SELECT pg_get_userbyid(datdba) AS owner, oid AS staged FROM pg_database WHERE datname = current_database() \gset
+REASSIGN OWNED BY kontiki_import TO :"owner";
+DROP OWNED BY kontiki_import;
+INSERT INTO pg_db_role_setting SELECT :staged, setrole, setconfig FROM pg_db_role_setting, pg_database d WHERE setdatabase = d.oid AND datname = :'live';
+SELECT 'REVOKE ALL ON DATABASE kontiki_import FROM PUBLIC' FROM pg_database WHERE datname = :'live' AND datacl IS NOT NULL \gexec
+SELECT format('GRANT %s ON DATABASE kontiki_import TO %s', privilege_type, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+	FROM pg_database, aclexplode(datacl) WHERE datname = :'live' \gexec
+SELECT format('ALTER DATABASE kontiki_import CONNECTION LIMIT %s', datconnlimit) FROM pg_database WHERE datname = :'live' \gexec
+SELECT 'ALTER DATABASE kontiki_import SET search_path = "$user", public, heroku_ext' FROM pg_namespace WHERE nspname = 'heroku_ext'
+	AND NOT EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) s WHERE setdatabase = :staged AND setrole = 0 AND s LIKE 'search_path=%') \gexec
+ANALYZE;
+SQL
+	step_count kontiki_import
+}
+
+# One transaction renames both databases. Renaming locks out new connections, and waits five seconds for the existing ones, which
+# a second session ends meanwhile. Ending them earlier would let a connection pool reconnect in between.
+step_switch() {
+	admin <<'SQL' &
+SET kontiki.live = :'live';
+DO $$
+DECLARE
+	ids oid[] := ARRAY(SELECT oid FROM pg_database WHERE datname IN ('kontiki_import', current_setting('kontiki.live')));
+BEGIN
+	FOR i IN 1..600 LOOP
+		EXIT WHEN NOT EXISTS (SELECT FROM pg_database WHERE datname = 'kontiki_import' AND oid = ANY (ids));
+		PERFORM pg_stat_clear_snapshot();
+		PERFORM pg_terminate_backend(a.pid) FROM pg_stat_activity a, pg_locks l
+			WHERE datid = ANY (ids) AND classid = 'pg_database'::regclass AND objid = datid AND mode = 'AccessExclusiveLock';
+		PERFORM pg_sleep(0.05);
+	END LOOP;
+END $$;
+SQL
+	admin --single-transaction <<'SQL'
+SET lock_timeout = '20s';
+ALTER DATABASE :"live" RENAME TO kontiki_replaced;
+ALTER DATABASE kontiki_import RENAME TO :"live";
+SQL
+	wait
+}
+

@@ -1,0 +1,113 @@
+flavor=redis
+command -v redis-cli >/dev/null || flavor=valkey
+port=$(setting $KONTIKI_REDIS_PORT_VARIABLE KONTIKI_REDIS_PORT)
+port=${port:-6379}
+password=$(setting $KONTIKI_REDIS_PASSWORD_VARIABLE KONTIKI_REDIS_PASSWORD REDISCLI_AUTH VALKEYCLI_AUTH REDIS_PASSWORD VALKEY_PASSWORD)
+work=/tmp/kontiki-import
+[ -w /tmp ] || work=$PWD/kontiki-import
+
+cli() { "$flavor-cli" -p "$port" "$@"; }
+
+# The client exits with 0 even if the server returns an error.
+ok() {
+	reply=$(cli "$@")
+	case $reply in OK*) ;; *) fail "$reply" ;; esac
+}
+
+# info <section> <field>
+info() { cli info "$1" | tr -d '\r' | sed -n "s/^$2://p"; }
+
+config() { cli config get "$1" | sed -n 2p; }
+
+unset REDISCLI_AUTH VALKEYCLI_AUTH
+reply=$(cli ping)
+case $reply in NOAUTH*) export REDISCLI_AUTH="$password" VALKEYCLI_AUTH="$password" && reply=$(cli ping 2>/dev/null) ;; esac
+[ "$reply" = PONG ] || fail "$reply"
+
+step_shell() { exec "$flavor-cli" -p "$port" "$@"; }
+
+# Written to a pipe, the dump would end with a marker of the replication protocol.
+step_dump() {
+	file=$(mktemp "${work%/*}/kontiki-dump.XXXXXX")
+	trap 'rm -f "$file"' EXIT
+	trap 'exit 1' HUP PIPE
+	reply=$(cli --rdb "$file" 2>&1) || fail "$reply"
+	cat "$file"
+}
+
+step_count() {
+	[ "$(info replication role)" = master ] || fail "the server is a replica"
+	reply=$(cli info keyspace)
+	case $reply in '# Keyspace'*) ;; *) fail "$reply" ;; esac
+	keys=0
+	for n in $(echo "$reply" | sed -n 's/^db[0-9]*:keys=\([0-9]*\).*/\1/p'); do keys=$((keys + n)); done
+	echo "$keys $keys"
+}
+
+step_clean() { rm -rf "$work"; }
+
+step_load() {
+	step_clean
+	mkdir -m 700 "$work"
+	cat >"$work/dump.rdb"
+	reply=$("$flavor-check-rdb" "$work/dump.rdb" 2>&1) || fail "$(echo "$reply" | sed -n '/ERROR DETECTED/{n;p;}')"
+	case $reply in *"aof-preamble = '1'"* | *"aof-base = '1'"*) fail "the file is the start of an append-only file, and lacks later writes; create a dump with redis-cli --rdb" ;; esac
+	keys=$(echo "$reply" | sed -n 's/^\[info\] \([0-9]*\) keys read.*/\1/p')
+	expired=$(echo "$reply" | sed -n 's/^\[info\] \([0-9]*\) already expired.*/\1/p')
+	keys=$((${keys:?} - ${expired:-0}))
+	echo "$keys $keys"
+}
+
+# await <command>...: repeats the command until it succeeds, while the temporary server runs.
+await() {
+	until "$@"; do
+		[ ! -e "$work/exited" ] || fail "the temporary server has exited, possibly for lack of memory: $(tail -n 3 "$work/log")"
+		sleep 0.1
+	done
+}
+
+temporary() { REDISCLI_AUTH=$KONTIKI_IMPORT_PASSWORD VALKEYCLI_AUTH=$KONTIKI_IMPORT_PASSWORD "$flavor-cli" -p 16380 "$@" 2>/dev/null; }
+loaded() { [ "$(temporary ping)" = PONG ]; }
+replicated() {
+	[ "$(info replication master_link_status)" != up ] || return 0
+	[ "$(temporary info stats | tr -d '\r' | sed -n 's/^sync_full://p')" -le 3 ] 2>/dev/null || fail "the server cannot load the dump; see its log"
+	return 1
+}
+idle() { [ "$(cli info persistence | grep -cE '^(aof_rewrite_in_progress|aof_rewrite_scheduled|rdb_bgsave_in_progress):0')" = 3 ]; }
+
+detach() {
+	ok replicaof no one
+	printf %s "$masterauth" | ok -x config set masterauth
+}
+
+step_switch() {
+	{
+		printf '%s\n' 'port 16380' 'bind 127.0.0.1' "requirepass $KONTIKI_IMPORT_PASSWORD" "dir \"$work\"" 'save ""' 'appendonly no' \
+			'repl-diskless-sync yes' 'repl-diskless-sync-delay 0' "databases $(config databases)"
+		cli module list | sed -n '/^path$/{n;s|^/|loadmodule /|p;}'
+	} | {
+		echo 1000 2>/dev/null >/proc/self/oom_score_adj || true # if memory runs out, the live server survives
+		"$flavor-server" - || true
+		: >"$work/exited"
+	} >"$work/log" 2>&1 &
+	trap 'temporary shutdown nosave || true' EXIT
+	await loaded
+	masterauth=$(config masterauth)
+	trap 'temporary shutdown nosave || true; detach' EXIT
+	printf %s "$KONTIKI_IMPORT_PASSWORD" | ok -x config set masterauth
+	ok replicaof 127.0.0.1 16380
+	await replicated
+	trap - EXIT
+	temporary shutdown nosave || true
+	detach
+	until idle; do
+		cli ping >/dev/null
+		sleep 0.1
+	done
+	if [ "$(config appendonly)" = no ]; then
+		ok save
+	elif [ "$(info persistence aof_last_bgrewrite_status)" != ok ]; then
+		fail "the server has the new data, but could not write its append-only file; see its log"
+	fi
+}
+

@@ -1,0 +1,104 @@
+package exec
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"slices"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/database/dump"
+	"kontiki/internal/engine"
+)
+
+// OfDatabase reports whether a session of this kind uses a database's client programs.
+func (k Kind) OfDatabase() bool {
+	return k == DatabaseShell || k == DatabaseDump || k == DatabaseImport
+}
+
+// SelectDatabase is like Select for a service that runs a database. Without a service name, it chooses the project's only database.
+// Of a replicated database, it chooses the primary.
+func SelectDatabase(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
+	if p := s.Project(t.Project); p != nil && (t.Deployment == "" || t.Service == "") {
+		db, err := s.Database(p, t.Service)
+		if err != nil {
+			return Request{}, err
+		}
+		t.Service = db.Service
+	}
+	r, err := Select(s, kind, t)
+	if err != nil {
+		return r, err
+	}
+	switch w, group := r.Workload, s.GroupOf(r.Workload); {
+	case w.DatabaseEngine() == "":
+		return r, errs.New(errs.NotFound, "service %s is not a database", t.Service).WithField("service").WithHint("list the databases: kontiki db list %s", t.Project)
+	case group != nil && group.Routed() == nil:
+		return r, errs.New(errs.Conflict, "the database has no primary").WithHint("check its members: kontiki db members %s %s", t.Project, w.Service)
+	case group == nil && kind != DatabaseShell && (len(w.Instances) > 1 || len(s.ServiceWorkloads(s.Deployment(w.CreatedBy()), w.Service)) > 1):
+		return r, errs.New(errs.Conflict, "the database has several replicas, each with its own data").WithHint("use kontiki exec with --replica")
+	}
+	return r, nil
+}
+
+func (x *session) database(ctx context.Context, start api.ExecMessage) (int, error) {
+	server := dump.Server{Engine: x.Workload.DatabaseEngine(), Database: start.Database.Database, Log: x.conn.Writer(api.ExecStderr),
+		Start: func(ctx context.Context, c api.ExecCommand) (engine.Process, error) {
+			return x.cfg.Engine.StartExec(ctx, x.Workload, c)
+		}}
+	if err := server.Check(); err != nil {
+		return 0, err
+	}
+	spec := x.Workload.Spec
+	server.Command = slices.Concat(spec.Container.Runtime.Entrypoint, spec.Container.Command)
+	if server.Engine == fsm.EngineRedis && len(spec.Env) > 0 { // the command may refer to a sealed password
+		env, err := x.cfg.Env(ctx, spec.Env)
+		if err != nil {
+			return 0, err
+		}
+		for i, word := range server.Command {
+			server.Command[i] = fsm.ExpandPrivate(word, env)
+		}
+	}
+	switch x.Kind {
+	case DatabaseShell:
+		return x.command(ctx, server.Shell(start.Command))
+	case DatabaseDump:
+		if err := x.started(); err != nil {
+			return 0, err
+		}
+		return 0, server.Dump(ctx, x.conn.Writer(api.ExecStdout))
+	}
+	return 0, x.importDump(ctx, server, start.Database)
+}
+
+func (x *session) importDump(ctx context.Context, server dump.Server, o api.DatabaseOptions) error {
+	w := x.Workload
+	if _, running := x.imports.LoadOrStore(w.ID, true); running {
+		return errs.New(errs.Conflict, "another import into this database is running").WithHint("wait until it has finished")
+	}
+	defer x.imports.Delete(w.ID)
+	var snapshot uint64
+	result, err := server.Import(ctx, o.Replace,
+		func() (io.Reader, error) { return &input{session: x, ctx: ctx}, x.started() },
+		func(ctx context.Context) (err error) {
+			if !o.NoSnapshot && !w.Preview {
+				snapshot, err = x.cfg.Snapshot(ctx, w)
+			}
+			if err != nil {
+				return errs.New(errs.Conflict, "failed to take a snapshot of the current data: %w", err).WithHint("fix the cause, or import without one: --no-snapshot")
+			}
+			return nil
+		})
+	if err != nil {
+		return err
+	}
+	if result.Snapshot = snapshot; snapshot != 0 {
+		for _, v := range w.Spec.Container.Volumes {
+			result.Volumes = append(result.Volumes, v.Name)
+		}
+	}
+	return json.NewEncoder(x.conn.Writer(api.ExecStdout)).Encode(result)
+}

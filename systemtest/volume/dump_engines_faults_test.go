@@ -1,0 +1,169 @@
+//go:build faults
+
+package volume
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/systemtest/harness"
+)
+
+func TestPostgres17ImportsEveryFormat(t *testing.T) {
+	t.Parallel()
+	s, older := startPostgres(t, "postgres17"), startPostgres(t, "postgres")
+	older.refuses(t, s.pgDump(t, "--format=custom"), "pg_dump --format=plain")
+	older.imports(t, s.pgDump(t, ""), 2)
+	wantSource(t, older)
+	upgrade := older.dump(t)
+	testPostgresFormats(t, s)
+	s.Database = ""
+	s.imports(t, upgrade, 2)
+	wantSource(t, s)
+}
+
+// withVariables returns a server whose commands see other values of the container's variables.
+func (s *dumpServer) withVariables(env ...string) *dumpServer {
+	other := &dumpServer{Server: s.Server, container: s.container}
+	other.Start = func(ctx context.Context, c api.ExecCommand) (engine.Process, error) {
+		c.Env = append(c.Env, env...)
+		return s.start(ctx, c)
+	}
+	return other
+}
+
+const mariadbSource = `CREATE DATABASE source; CREATE USER former; GRANT ALL ON source.* TO former; USE source;
+CREATE SEQUENCE numbers START WITH 100;
+CREATE TABLE orders (id int PRIMARY KEY DEFAULT nextval(numbers), note text, data longblob);
+CREATE TABLE items (order_id int, CONSTRAINT belongs FOREIGN KEY (order_id) REFERENCES orders (id));
+CREATE TABLE ` + "`old 'log'`" + ` (line text) ENGINE = MyISAM;
+INSERT INTO orders (note, data) VALUES ('it''s \\ DEFINER=x@y;\nUSE other;\n😀', repeat(x'00ff27', 3500000)); INSERT INTO items VALUES (100);
+DELIMITER //
+CREATE DEFINER = former TRIGGER logged AFTER INSERT ON orders FOR EACH ROW BEGIN INSERT INTO ` + "`old 'log'`" + ` VALUES (new.note); END //
+CREATE DEFINER = former FUNCTION who() RETURNS text BEGIN /* it's; me */ RETURN current_user(); END //
+CREATE DEFINER = former VIEW totals AS SELECT count(*) AS n, who() AS who FROM orders //
+CREATE DEFINER = former VIEW a_summary AS SELECT n FROM totals //
+CREATE DEFINER = former EVENT tidy ON SCHEDULE EVERY 1 DAY DO DELETE FROM items WHERE 0 //
+SET sql_mode = NO_BACKSLASH_ESCAPES //
+CREATE DEFINER = former PROCEDURE slash() SELECT '\' //
+`
+
+func TestMariaDBDumpsAndImports(t *testing.T) {
+	t.Parallel()
+	s := startDumpServer(t, fsm.EngineMariaDB, "mariadb", "healthcheck.sh --connect --innodb_initialized",
+		[]string{"MARIADB_ROOT_PASSWORD_FILE=/etc/hostname", "MYSQL_USER=app", "MYSQL_PASSWORD=it's $ecret", "MARIADB_DATABASE=shop"})
+	const root = `export MYSQL_PWD="$(cat /etc/hostname)"; `
+	s.sh(t, root+"mariadb --default-character-set=utf8mb4 --comments <<'SQL'\n"+mariadbSource+"SQL\n")
+	foreign := s.sh(t, root+"mariadb-dump --default-character-set=utf8mb4 --routines --events --add-drop-database --databases source")
+	several := s.sh(t, root+"mariadb-dump --no-data --databases source shop")
+	s.sh(t, root+"mariadb -e 'DROP DATABASE source; DROP USER former'")
+	check := func(t *testing.T) {
+		t.Helper()
+		s.want(t, "SELECT id, note, length(data) FROM orders; SELECT * FROM totals, a_summary; CALL slash(); SELECT event_name, definer FROM information_schema.events;"+
+			"BEGIN; INSERT INTO orders (note) VALUES ('new'); SELECT count(*) > 0 FROM `old 'log'` WHERE line = 'new'; ROLLBACK;"+
+			"SELECT unique_constraint_schema FROM information_schema.referential_constraints; SELECT @@read_only, @@global.max_allowed_packet",
+			`100 it's \\ DEFINER=x@y;\nUSE other;\n😀 10500000 1 app@% 1 \\ tidy app@% 1 shop 0 16777216`)
+		if left := s.sh(t, root+`mariadb -NBe "SHOW DATABASES LIKE 'kontiki%'; SHOW DATABASES LIKE 'source'; SELECT user FROM mysql.user WHERE user LIKE 'kontiki%'"`); left != "" {
+			t.Errorf("the import has left %s", left)
+		}
+	}
+	s.imports(t, gzipped(foreign), 4)
+	check(t)
+
+	own := s.dump(t)
+	if !strings.Contains(s.log.String(), "do not use InnoDB: old 'log'") {
+		t.Error("there is no warning about the MyISAM table")
+	}
+	s.ask(t, "DELETE FROM items; DELETE FROM orders; CREATE TABLE later (a int); CREATE VIEW later_view AS SELECT 1; CREATE TRIGGER later BEFORE INSERT ON later FOR EACH ROW SET @a = 1")
+	s.sh(t, `MYSQL_PWD=$MYSQL_PASSWORD mariadb -uapp shop -e 'BEGIN; SELECT * FROM orders; DO sleep(600)' >/dev/null 2>&1 &`)
+	s.imports(t, own, 4)
+	check(t)
+	if s.want(t, "SHOW TABLES LIKE 'later%'", ""); s.protected != 1 {
+		t.Errorf("%d snapshots were requested, want 1", s.protected)
+	}
+
+	for _, c := range [][2]string{
+		{own[:len(own)/2], "ends in the middle of a statement"},
+		{own[:strings.LastIndex(own, "-- Dump completed")], "without its last line"},
+		{several, "several databases"},
+		{"CREATE TABLE a (a int);\nCREATE TABLE a (a int);", "at line 2"},
+		{"CREATE TABLE a (a int); DELETE FROM shop.items;", "only its own database"},
+		{"CREATE TABLE a (a int);\nsystem touch /tmp/ran\n;", "SQL syntax"},
+		{"CREATE TABLE a (a text) COLLATE utf8mb4_0900_ai_ci;", "replace the collation"},
+		{"DROP DATABASE shop;", "the dump is empty"},
+		{"PGDMP", "the service runs mariadb"},
+	} {
+		s.refuses(t, c[0], c[1])
+	}
+	// A table in the way makes the switch fail after it has dropped the views, routines and triggers.
+	_, err := s.Import(t.Context(), true, func() (io.Reader, error) { return strings.NewReader("CREATE TABLE orders (a int);"), nil }, func(context.Context) error {
+		s.sh(t, root+`mariadb -e "CREATE TABLE kontiki_replaced.items (a int)"`)
+		return nil
+	})
+	if err == nil || !strings.Contains(err.Error(), "The database is unchanged") {
+		t.Errorf("got %v, want a failed switch", err)
+	}
+	check(t)
+	// A routine in the way makes it fail after it has exchanged the tables.
+	racing := s.withVariables()
+	racing.Start = func(ctx context.Context, c api.ExecCommand) (engine.Process, error) {
+		if strings.HasSuffix(c.Args[2], `step_evaluate "$@"`) {
+			s.ask(t, "CREATE PROCEDURE late() DO 0")
+		}
+		return s.start(ctx, c)
+	}
+	_, err = racing.tryImport(t.Context(), true, strings.NewReader("CREATE TABLE orders (a int); CREATE PROCEDURE late() DO 1;"))
+	if err == nil || !strings.Contains(err.Error(), "The database is unchanged") {
+		t.Errorf("got %v, want a failed switch", err)
+	}
+	check(t)
+
+	withoutRoot := s.withVariables("MARIADB_ROOT_PASSWORD=wrong")
+	withoutRoot.refuses(t, own, "requires the password of root")
+	s.imports(t, withoutRoot.dump(t), 4)
+	check(t)
+	if err := s.withVariables("MARIADB_ROOT_PASSWORD=wrong", "MARIADB_PASSWORD=wrong").Dump(t.Context(), io.Discard); err == nil || !strings.Contains(err.Error(), "Access denied") {
+		t.Errorf("got %v for a wrong password", err)
+	}
+}
+
+func TestRedisDumpsAndImports(t *testing.T) {
+	t.Parallel()
+	for name, command := range map[string][]string{
+		"append-only": {"redis-server", "--appendonly", "yes", "--requirepass", "it's $ecret", "--port", "7000", "--repl-diskless-sync-delay", "0"},
+		"RDB only":    {"sh", "-c", `exec redis-server --port 7000 --requirepass "$SECRET"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const ready = "redis-cli -p 7000 ping | grep NOAUTH"
+			s := startDumpServer(t, fsm.EngineRedis, "redis", ready, []string{"SECRET=hunter2"}, command...)
+			s.ask(t, "SET a 1\nHSET h f v\nSET expiring 1 EX 9999\nSELECT 3\nRPUSH l x y\n")
+			own := s.dump(t)
+			s.ask(t, "SET a 2\nSET later 1\nCONFIG SET masterauth kept")
+			s.refuses(t, own[:len(own)-12], "the file is incomplete")
+			s.refuses(t, strings.Replace(own, "expiring", "expirinG", 1), "CRC error")
+			s.refuses(t, "REDIS0099"+own[9:], "from a newer server")
+			s.refuses(t, "SET a 1", "specify an RDB file")
+			if name == "append-only" {
+				s.refuses(t, s.sh(t, "cat appendonlydir/*.rdb"), "append-only file")
+			}
+			wrong := s.withVariables("KONTIKI_REDIS_PASSWORD=wrong", "SECRET=wrong")
+			if wrong.refuses(t, own, "NOAUTH"); wrong.Dump(t.Context(), io.Discard) == nil {
+				t.Error("dumped with a wrong password")
+			}
+			s.want(t, "GET a", "2")
+
+			s.imports(t, gzipped(own), 4)
+			s.want(t, "CONFIG GET masterauth\nROLE", "masterauth kept master 0")
+			s.await(t, "! redis-cli -p 16380 ping && [ ! -e /tmp/kontiki-import ]")
+			harness.DockerFields(t, "kill", s.container)
+			harness.DockerFields(t, "start", s.container)
+			s.await(t, ready)
+			s.want(t, "GET a\nHGET h f\nEXISTS later\nPERSIST expiring\nSELECT 3\nLRANGE l 0 -1", "1 v 0 1 OK x y")
+		})
+	}
+}
