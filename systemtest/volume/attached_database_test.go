@@ -38,12 +38,8 @@ func testAttachedDatabase(t *testing.T, e attachedEngine) {
 	if !harness.InNamespace(t) {
 		return
 	}
-	o := harness.SeparateHosts(t, 1)
-	c := harness.StartCluster(t, 1, o)
-	harness.ImportImage(t, o.Engines[0], e.engine, e.image)
-	a := &harness.Application{Cluster: c, Project: "shop", Dir: t.TempDir(), Engines: o.Engines, CA: c.Nodes[0].Data("tls", "ca.crt")}
-	a.LogContainersOnFailure(t)
-	e.writeApplication(t, a.Dir)
+	a := e.startCluster(t, 1)
+	c := a.Cluster
 	exec := func(flags ...string) func(...string) string {
 		return func(command ...string) string {
 			t.Helper()
@@ -107,6 +103,20 @@ func testAttachedDatabase(t *testing.T, e attachedEngine) {
 func password(url string) string {
 	credentials, _, _ := strings.Cut(url, "@")
 	return credentials[strings.LastIndex(credentials, ":")+1:]
+}
+
+// startCluster starts nodes that have the database's image, and returns the application "shop", not yet deployed.
+func (e attachedEngine) startCluster(t *testing.T, nodes int) *harness.Application {
+	t.Helper()
+	o := harness.SeparateHosts(t, nodes)
+	c := harness.StartCluster(t, nodes, o)
+	for _, engine := range o.Engines {
+		harness.ImportImage(t, engine, e.engine, e.image)
+	}
+	a := &harness.Application{Cluster: c, Project: "shop", Dir: t.TempDir(), Engines: o.Engines, CA: c.Nodes[0].Data("tls", "ca.crt")}
+	a.LogContainersOnFailure(t)
+	e.writeApplication(t, a.Dir)
+	return a
 }
 
 // writeApplication writes a web application that has the database's client, and a release command that uses it.

@@ -110,7 +110,7 @@ func (d *Definition) postgres(password string) string {
 // file applies the passwords again.
 func (d *Definition) mariaDB(password string) string {
 	root := newPassword()
-	d.Env = map[string]string{"MARIADB_ROOT_PASSWORD": root, "MARIADB_USER": owner, "MARIADB_PASSWORD": password, "MARIADB_DATABASE": owner, "MARIADB_AUTO_UPGRADE": "1"}
+	d.Env = map[string]string{"MARIADB_ROOT_PASSWORD": root, "MARIADB_USER": owner, "MARIADB_PASSWORD": password, "MARIADB_DATABASE": owner}
 	d.storeIn("/var/lib/mysql")
 	file := d.mountFile("init.sql", fmt.Sprintf(`ALTER USER IF EXISTS 'root'@'localhost' IDENTIFIED BY '%[3]s';
 ALTER USER IF EXISTS 'root'@'%%' IDENTIFIED BY '%[3]s';
