@@ -182,12 +182,23 @@ func (c DatabaseChange) check(s *State, project string) error {
 		c.Spec.Replicas != 1 || container.Overlap || !c.Spec.Network.Private || (c.Engine == EnginePostgres) != (container.Postgres != "") {
 		return errs.New(errs.BadCommand, "the definition of database %s is incomplete", c.Service)
 	}
-	return cmp.Or(CheckServices([]Service{{ServiceConfig: ServiceConfig{Name: c.Service}, Spec: c.Spec, Input: "new"}}), s.checkDatabaseImage(project, c.Engine, c.Image))
+	return cmp.Or(CheckServices([]Service{{ServiceConfig: ServiceConfig{Name: c.Service}, Spec: c.Spec, Input: "new"}}), s.checkDatabaseImage(project, c.Engine, c.Image),
+		s.checkDatabaseMode(container.Postgres))
+}
+
+func (s *State) checkDatabaseMode(mode PostgresMode) error {
+	if err := s.CheckReplicationNodes(nil); mode == PostgresReplicated && err != nil {
+		return err.WithField("replicated").WithHint("add nodes, or omit --replicated; you can turn it on later with kontiki db update")
+	}
+	return Spec{Container: Container{Postgres: mode}}.validatePostgres()
 }
 
 func (s *State) checkDatabaseImage(project string, engine DatabaseEngine, image *Image) error {
 	if other := EngineOfImage(image.Reference); other != "" && other != engine {
 		return invalid("image", "image %s runs %s, not %s", clip(image.Reference), other, engine).WithHint("use an image of %s", engine)
+	}
+	if err := CheckPostgresVersion(PostgresMajorOfTag(image.Reference)); engine == EnginePostgres && err != nil {
+		return errs.From(err).WithHint("use a newer image, and load older data with kontiki db import")
 	}
 	return s.CheckSource(project, Source{Type: SourceImage, Image: image})
 }
@@ -285,7 +296,10 @@ func (b DatabaseUpdate) Derive(s *State) (*Deployment, error) {
 	if err := s.checkMajorVersion(d.keepDatabase(w)); err != nil {
 		return nil, err
 	}
-	return d, change.Spec.validatePostgres()
+	if change.Spec.Container.Postgres == w.Spec.Container.Postgres {
+		return d, nil
+	}
+	return d, s.checkDatabaseMode(b.Mode)
 }
 
 // Derive returns the deployment, not numbered yet, that the command would queue.

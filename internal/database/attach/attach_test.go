@@ -295,6 +295,9 @@ func TestConflictsAreRefusedEarly(t *testing.T) {
 
 	s.requireRefused(s.addCommand(attach.Options{}), errs.Exists, "--name db2 --variable DB2_URL")
 	s.requireRefused(s.addCommand(attach.Options{Service: "other", Variable: "OTHER_URL", Image: "redis:7"}), errs.Invalid, "runs redis")
+	s.requireRefused(s.addCommand(attach.Options{Service: "other", Variable: "OTHER_URL", Image: "postgres:14"}), errs.Invalid, "version 15 or later")
+	s.requireRefused(s.addCommand(attach.Options{Service: "other", Variable: "OTHER_URL", Replicated: true}), errs.Invalid, "requires three nodes")
+	s.requireRefused(fsm.DatabaseUpdate{ID: fsm.NewID(), Project: "shop", Mode: fsm.PostgresReplicated}, errs.Invalid, "requires three nodes")
 	s.requireRefused(fsm.ProjectEnv{Project: "shop", Set: seal(map[string]string{"DATABASE_URL": "x"})}, errs.Conflict, "holds the URL")
 	s.requireRefused(fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", Target: withDB.ID}, errs.Conflict, "uses the name db")
 	spec := fsm.DefaultSpec()

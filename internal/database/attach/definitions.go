@@ -87,7 +87,7 @@ func (d *Definition) mountFile(name, content string) (path string) {
 	return path
 }
 
-// postgres leaves it to the supervisor to create the owner, and to apply the passwords on every start.
+// postgres leaves it to the supervisor to create the owner, to apply the passwords on every start, and to report the health.
 func (d *Definition) postgres(password string) string {
 	d.Env = map[string]string{"POSTGRES_PASSWORD": newPassword(),
 		fsm.DatabaseUserVariable: owner, fsm.DatabasePasswordVariable: password, fsm.DatabaseNameVariable: owner}
@@ -101,8 +101,7 @@ func (d *Definition) postgres(password string) string {
 	if c.Postgres, c.Runtime.ShmSize = fsm.PostgresArchived, 1<<30; d.Replicated {
 		c.Postgres = fsm.PostgresReplicated
 	}
-	// The temporary server that initializes the data does not listen on TCP.
-	d.Spec.Health.Command = []string{"pg_isready", "--quiet", "--host", "127.0.0.1", "--username", "postgres"}
+	d.Spec.Health.Type = ""
 	return fmt.Sprintf("postgresql://%s:%s@%s/%[1]s?sslmode=disable", owner, password, d.address())
 }
 
