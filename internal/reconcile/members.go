@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -24,11 +25,20 @@ func (p *planner) placeMembers(d *fsm.Deployment, g *fsm.DatabaseGroup) {
 }
 
 // dropAbsentMembers lets the update of a database continue without the members that cannot take part. It reports whether it
-// changed the deployment's targets.
+// changed the deployment's targets, or failed it.
 func (p *planner) dropAbsentMembers(d *fsm.Deployment) bool {
 	g := p.s.GroupOf(d)
 	if g == nil || d.RoleIn(d.Phase) != fsm.RoleTarget {
 		return false
+	}
+	for _, m := range g.Members {
+		// The new container may be the cause, so the other members must not get it.
+		if live := p.s.ActiveFor(d); m.State == fsm.MemberDiscarded && slices.Contains(d.Targets, m.Node) && live != nil && live.Live() {
+			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Node: m.Node, Code: errs.Unhealthy,
+				Message: fmt.Sprintf("member %s on node %s failed during the update: %s", m.Name, m.Node, m.Reason),
+				Hint:    "check the database's output with kontiki logs, and deploy again once the member has been rebuilt"}})
+			return true
+		}
 	}
 	targets := p.only(d.Targets, func(node string) bool {
 		m := g.MemberOn(node)

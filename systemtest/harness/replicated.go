@@ -64,7 +64,7 @@ func (c *ReplicatedCluster) addHosts(t *testing.T, o *Options, count int) {
 	c.Hosts = o.Hosts
 	for _, engine := range o.Engines {
 		ImportImage(t, engine, path.Base(c.image))
-		dockertest.Load(t, engine, dockertest.Image{Tag: "kontiki-systemtest/commits", Program: c.program})
+		dockertest.Load(t, engine, dockertest.Image{Tag: "kontiki-systemtest/commits:latest", Program: c.program})
 	}
 }
 

@@ -265,6 +265,15 @@ func TestDeploymentsSucceedWhileAMemberIsDown(t *testing.T) {
 	c.want("n1 n2 n3", "n2", "")
 }
 
+func TestAnUpdateStopsAtAMemberThatFails(t *testing.T) {
+	c := failedOver(t, 3)
+	c.Advance(c.Create(), replicated("1", "2"), func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseCopyingFiles })
+	c.Must(t, fsm.DatabaseSuspend{Group: c.Group().Ref(), Member: "m3", Discard: true, Reason: "PostgreSQL exits repeatedly"})
+	if failed := plan[fsm.DeploymentFail](c); len(failed) != 1 || len(plan[fsm.DeploymentAssign](c)) > 0 {
+		t.Errorf("the update continues; the failures are %+v", failed)
+	}
+}
+
 func TestStopAndStartKeepTheGroup(t *testing.T) {
 	c := failedOver(t, 3)
 	group, id := c.Group().ID, fsm.NewID()

@@ -71,17 +71,13 @@ func inspect(command []string, c *children) (*image, error) {
 	if m.grace, err = time.ParseDuration(cmp.Or(os.Getenv(StopGraceVariable), "10s")); err != nil {
 		return nil, fmt.Errorf("%s: %w", StopGraceVariable, err)
 	}
-	switch {
-	case m.token == "" || m.mode != fsm.PostgresArchived && m.mode != fsm.PostgresReplicated:
+	if m.token == "" || m.mode != fsm.PostgresArchived && m.mode != fsm.PostgresReplicated {
 		return nil, fmt.Errorf("%s and %s are required", ModeVariable, TokenVariable)
-	case !filepath.IsAbs(m.data):
-		return nil, errors.New("the image does not set PGDATA: use the official PostgreSQL image, or one that is based on it")
-	case os.Getenv("POSTGRES_HOST_AUTH_METHOD") == "trust":
-		return nil, errors.New("POSTGRES_HOST_AUTH_METHOD=trust is not supported: remove it and set POSTGRES_PASSWORD")
-	case os.Getenv("POSTGRES_INITDB_WALDIR") != "":
-		return nil, errors.New("POSTGRES_INITDB_WALDIR is not supported: keep the WAL in the data volume")
 	}
-	if err := errors.Join(m.parseCommand(command), m.findPrograms(c), readSecretFiles()); err != nil {
+	if m.args, err = CheckContainer(command, os.Getenv); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(m.findEntrypoint(command), m.findPrograms(c), readSecretFiles()); err != nil {
 		return nil, err
 	}
 	m.superuser = cmp.Or(os.Getenv("POSTGRES_USER"), "postgres")
@@ -98,16 +94,7 @@ func inspect(command []string, c *children) (*image, error) {
 	return m, m.lock()
 }
 
-func (m *image) parseCommand(command []string) error {
-	i := slices.IndexFunc(command, func(word string) bool { return filepath.Base(word) == "docker-entrypoint.sh" })
-	if i < 0 {
-		return errors.New("the entrypoint must be docker-entrypoint.sh: use the official PostgreSQL image, or one that is based on it")
-	}
-	if m.args = command[i+1:]; len(m.args) > 0 && m.args[0] == "postgres" {
-		m.args = m.args[1:]
-	} else if len(m.args) == 0 || !strings.HasPrefix(m.args[0], "-") {
-		return errors.New(`the command must be "postgres", followed by its options`)
-	}
+func (m *image) findEntrypoint(command []string) error {
 	path, err := exec.LookPath(command[0])
 	m.command = append([]string{path}, command[1:]...)
 	return err
@@ -132,7 +119,7 @@ func (m *image) findPrograms(c *children) error {
 	if m.major, _ = strconv.Atoi(version[1]); m.major < oldestMajor {
 		return fmt.Errorf("PostgreSQL %d is not supported: upgrade to version %d or later, or remove x-kontiki.postgres", m.major, oldestMajor)
 	}
-	for _, name := range []string{"pg_controldata", "pg_basebackup", "pg_rewind", "pg_waldump"} {
+	for _, name := range Programs {
 		if _, err := os.Stat(m.program(name)); err != nil {
 			return fmt.Errorf("the image lacks %s: use the official PostgreSQL image, or one that is based on it", m.program(name))
 		}

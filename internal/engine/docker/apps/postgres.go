@@ -44,13 +44,7 @@ func (rn *Runner) wantService(d *fsm.Deployment, env map[string]string, img imag
 	if generation != rn.dataGeneration(d) {
 		return b, errVolumeReplaced
 	}
-	command := slices.Concat(b.Config.Entrypoint, b.Config.Cmd)
-	if b.Config.Entrypoint == nil {
-		if command = slices.Concat(img.Config.Entrypoint, b.Config.Cmd); len(b.Config.Cmd) == 0 {
-			command = slices.Concat(img.Config.Entrypoint, img.Config.Cmd)
-		}
-	}
-	b.Config.Entrypoint, b.Config.Cmd = []string{volumes.SupervisorPath, supervisor.Command, "run"}, command
+	b.Config.Entrypoint, b.Config.Cmd = []string{volumes.SupervisorPath, supervisor.Command, "run"}, commandLine(d, img)
 	// The supervisor's is the one port that is published on loopback, so it is the container's endpoint.
 	port := nat.Port(strconv.Itoa(supervisor.Port) + "/tcp")
 	b.Config.ExposedPorts, b.Host.PortBindings = nat.PortSet{port: {}}, nat.PortMap{port: {{HostIP: "127.0.0.1"}}}
@@ -66,6 +60,18 @@ func (rn *Runner) wantService(d *fsm.Deployment, env map[string]string, img imag
 	// Extend the digest instead of computing it again, because wantApp has since added what must not be part of it.
 	b.Config.Labels[daemon.LabelConfig] += fmt.Sprintf("-%s-%d", d.Spec.Container.Postgres, generation)
 	return b, nil
+}
+
+// commandLine returns the entrypoint and the command that the engine would run. Another entrypoint discards the image's command.
+func commandLine(d *fsm.Deployment, img image.InspectResponse) []string {
+	c := d.Spec.Container
+	switch {
+	case len(c.Runtime.Entrypoint) > 0 || img.Config == nil:
+		return slices.Concat(c.Runtime.Entrypoint, c.Command)
+	case len(c.Command) > 0:
+		return slices.Concat(img.Config.Entrypoint, c.Command)
+	}
+	return slices.Concat(img.Config.Entrypoint, img.Config.Cmd)
 }
 
 var errVolumeReplaced = errs.New(errs.Unavailable, "the database's volume was replaced while its container was being created")
@@ -125,9 +131,6 @@ func dataDirectory(d *fsm.Deployment, env map[string]string, img image.InspectRe
 	return volume, dir, nil
 }
 
-// postgresPrograms are what the supervisor runs.
-var postgresPrograms = []string{"postgres", "pg_controldata", "pg_basebackup", "pg_rewind"}
-
 // CheckPostgresImage implements engine.Postgres.
 func (rn *Runner) CheckPostgresImage(ctx context.Context, d, live *fsm.Deployment, env map[string]string) error {
 	img, err := rn.images.ImageOf(ctx, d)
@@ -137,12 +140,16 @@ func (rn *Runner) CheckPostgresImage(ctx context.Context, d, live *fsm.Deploymen
 	if err := fsm.CheckPostgresVersion(imageVariable(img, "PG_MAJOR")); err != nil {
 		return err
 	}
-	release, missing, err := rn.volumes.InspectImageFiles(ctx, d.Project, img.ID, strings.Split(imageVariable(img, "PATH"), ":"), postgresPrograms)
+	command := commandLine(d, img)
+	for i, word := range command {
+		command[i] = fsm.ExpandPrivate(word, env)
+	}
+	if _, err := supervisor.CheckContainer(command, func(name string) string { return cmp.Or(env[name], imageVariable(img, name)) }); err != nil {
+		return errs.New(errs.Invalid, "%s cannot run supervised PostgreSQL: %w", d.DisplayName(), err).WithField("postgres")
+	}
+	release, missing, err := rn.volumes.InspectImageFiles(ctx, d.Project, img.ID, strings.Split(imageVariable(img, "PATH"), ":"), supervisor.Programs)
 	if err != nil {
 		return err
-	}
-	if imageVariable(img, "PGDATA") == "" || len(img.Config.Entrypoint) == 0 {
-		missing = append(missing, "the standard entrypoint")
 	}
 	if len(missing) > 0 {
 		return errs.New(errs.Invalid, "the image cannot run supervised PostgreSQL, because it lacks %s", strings.Join(missing, ", ")).WithField("image").
@@ -263,8 +270,8 @@ func (rn *Runner) checkSupervised(ctx context.Context, d *fsm.Deployment, c cont
 		return refusedError{errs.New(errs.Unhealthy, "%s", r.Refused)}
 	case !r.Ready && d.Replicated() && d.Status != fsm.StatusRunning: // a restart would only delay a copy or a failover
 		return stillStartingError{waiting}
-	case !r.Ready:
-		return pendingError{waiting}
+	case !r.Ready: // a server that cannot be started is not just slow
+		return pendingIf(r.Role != failover.Stopped || r.Error == "", waiting)
 	case r.Role != failover.Primary || !hasHealthcheck(c):
 		return nil
 	case d.Replicated():
