@@ -44,7 +44,7 @@ func TestSystemReplicatedPostgresFailsOver(t *testing.T) {
 	primary := c.AwaitProtected(t)
 	writers.Check(t)
 	harness.WantText(t, c.CLI(t, primary, "status", harness.ReplicatedProject), "tolerates the loss of any node", "primary on "+primary.Name, "standby on "+leader.Name)
-	if names := c.SQL(t, "SELECT sync_state FROM pg_stat_replication"); names != "quorum\nquorum" {
+	if names := c.SQL(t, "SELECT sync_state FROM pg_stat_replication WHERE state = 'streaming'"); names != "quorum\nquorum" {
 		t.Errorf("the standbys are %q", names)
 	}
 	commits, failed := writers.Commits()
