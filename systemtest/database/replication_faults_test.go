@@ -59,13 +59,20 @@ func TestReplicationIsAdoptedUpdatedAndRemoved(t *testing.T) {
 	before, containers := c.SQL(t, started), c.MemberContainers(t, first)
 	first.Stop(t)
 	c.AwaitState(t, first, fsm.NodeAway)
-	app.Version = "v2"
-	c.AwaitLive(t, c.Deploy(t, app))
 	writers.Check(t)
 	first.Start(t)
 	if c.AwaitProtected(t) != first || c.SQL(t, started) != before || !slices.Equal(c.MemberContainers(t, first), containers) {
 		t.Fatal("the primary was restarted")
 	}
+
+	t.Log("deploy the application while a member is down")
+	down := c.Others(first)[0]
+	c.PowerOff(t, down)
+	c.AwaitState(t, down, fsm.NodeAway)
+	app.Version = "v2"
+	c.AwaitLive(t, c.Deploy(t, app))
+	c.PowerOn(t, down)
+	c.AwaitProtected(t)
 
 	t.Log("change a setting")
 	began := time.Now()

@@ -113,7 +113,20 @@ func (w *watch) decide(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[stri
 		seen[m.Name], absent[m.Name] = at, now.Sub(at)
 	}
 	w.lastSeen = seen
-	return w.monitor.Decide(g, Wishes(s, g, hosts, absent), now)
+	if decision := w.monitor.Decide(g, Wishes(s, g, hosts, absent), now); decision != nil {
+		return decision
+	}
+	// A primary outlives its node process, but its node then admits no new containers and creates no snapshots.
+	ready := 0
+	for _, m := range g.Members {
+		if r, _ := w.monitor.Report(g, m, now); r.Ready && r.Epoch == g.Epoch && m.State == fsm.MemberEligible {
+			ready++
+		}
+	}
+	if g.Phase == fsm.GroupServing && ready == fsm.DatabaseGroupSize-1 && absent[g.Primary] >= absenceLimit(s) {
+		return fsm.DatabaseFence{Group: g.Ref(), Reason: "node " + g.PrimaryNode() + " does not respond", Avoid: g.Primary, Stable: true}
+	}
+	return nil
 }
 
 func (l *Leader) propose(ctx context.Context, term uint64, g *fsm.DatabaseGroup, decision fsm.Body) {

@@ -354,6 +354,21 @@ func TestMembersAreReplaced(t *testing.T) {
 	c.want("n1 n3 n4", "n1", "n2 n4")
 }
 
+func TestAPrimaryOutlivesItsNodeProcessForAWhile(t *testing.T) {
+	c, w, now := failedOver(t, 3), &watch{}, time.Now()
+	g := c.Group()
+	for _, after := range []time.Duration{0, 4 * time.Minute, 5 * time.Minute} {
+		for _, node := range []string{"n1", "n3"} {
+			r := failover.Report{Group: g.ID, Member: g.MemberOn(node).Name, Epoch: g.Epoch, Role: failover.Standby, Ready: true}
+			w.observe(g, node, map[string]Observation{g.ID: {Report: r}}, now.Add(after))
+		}
+		decision := w.decide(c.State(), g, func() map[string]placement.Host { return nil }, now.Add(after))
+		if _, fences := decision.(fsm.DatabaseFence); fences != (after == 5*time.Minute) || !fences && decision != nil {
+			t.Errorf("after %s, the decision is %+v", after, decision)
+		}
+	}
+}
+
 func TestANodeLeavesAfterTheSwitchover(t *testing.T) {
 	c := failedOver(t, 3)
 	for b := range c.State().Blobs() {

@@ -9,9 +9,9 @@ import (
 	"kontiki/internal/reconcile/placement"
 )
 
-// replaceAfter is how long a member must not respond before it is replaced, as a multiple of the setting node_lost. A replacement
-// copies all data and interrupts writes briefly, so it should outlast a reboot.
-const replaceAfter = 10
+// absenceLimit returns how long a member must not respond before it is replaced. A replacement copies all data and interrupts
+// writes briefly, so the limit should outlast a reboot.
+func absenceLimit(s *fsm.State) time.Duration { return 10 * s.Settings().NodeLost.Std() }
 
 // Wishes returns where the cluster wants a group's primary and members. absent holds how long each member has not responded, by
 // name. hosts is called only if a node has to be chosen.
@@ -36,7 +36,7 @@ func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placemen
 		if unwanted {
 			w.Leave = append(w.Leave, m.Node)
 		}
-		if unwanted || m.State == fsm.MemberDiscarded || absent[m.Name] >= replaceAfter*s.Settings().NodeLost.Std() {
+		if unwanted || m.State == fsm.MemberDiscarded || absent[m.Name] >= absenceLimit(s) {
 			replace = append(replace, m)
 		}
 	}
