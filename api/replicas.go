@@ -73,6 +73,9 @@ func CountService(s fsm.ServiceStatus, nodes []Peer) ReplicaCount {
 	if d.Instances = s.Instances; s.Global { // a global service wants one replica per instance, not per node: placement constraints may exclude nodes
 		d.Spec.Replicas = fsm.Replicas(max(1, len(s.Instances)))
 	}
+	if s.Postgres == fsm.PostgresReplicated {
+		d.Spec.Replicas = fsm.DatabaseGroupSize
+	}
 	return CountReplicas(d, nodes)
 }
 
