@@ -242,7 +242,7 @@ func points(t *testing.T) []string {
 // An error at any fault point is a transient failure: the next attempt succeeds, and no partial work is left.
 func TestFaultAtEveryPoint(t *testing.T) {
 	names := points(t)
-	if len(names) != 20+22+8+4+2 {
+	if len(names) != 20+22+8+4+2+2 {
 		t.Errorf("the source has the %d points %v", len(names), names)
 	}
 	for _, name := range []string{"agent.stray.before", "agent.stray.after"} { // no system test reaches these
@@ -258,7 +258,7 @@ func TestFaultAtEveryPoint(t *testing.T) {
 }
 
 // ofApps matches the fault points that only images, builds and repositories reach.
-var ofApps = regexp.MustCompile(`^agent\.(app|build|clone|container|declare|fetch|folder|job|load|pull|restart|retire|save|task)\.`)
+var ofApps = regexp.MustCompile(`^agent\.(app|build|clone|container|database|declare|fetch|folder|job|load|pull|restart|retire|save|task)\.`)
 
 // Like TestFaultAtEveryPoint, for the points that only images, builds and repositories reach.
 func TestFaultAtEveryPointOfApps(t *testing.T) {

@@ -24,7 +24,7 @@ var covered = map[string]string{
 	"agent.stray.":       "internal/agent.TestFaultAtEveryPoint",
 	"agent.declare.":     "internal/agent.TestFaultWhileServicesAreDeclared",
 	"agent.task.stop.":   "internal/agent.TestFaultAtEveryPointOfTasks",
-	"agent.database.":    "systemtest/database.TestReplicationIsAdoptedUpdatedAndRemoved",
+	"agent.database.":    "internal/agent.TestAGroupIsCreatedAndDissolvedOnceDespiteFaults",
 	"database.decision.": "systemtest/database.TestReplicationIsAdoptedUpdatedAndRemoved",
 	"docker.supervisor.": "systemtest/database.TestReplicationIsAdoptedUpdatedAndRemoved",
 	"docker.files.":      "internal/engine/docker.TestInterruptedFileCopyLeavesNoVolume",

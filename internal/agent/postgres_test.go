@@ -1,0 +1,84 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
+)
+
+// anyPostgres accepts every image.
+type anyPostgres struct{ engine.Postgres }
+
+func (anyPostgres) CheckPostgresImage(context.Context, *fsm.Deployment, *fsm.Deployment, map[string]string) error {
+	return nil
+}
+
+func databaseAgent(r *fsmtest.Replicated, node string) *Agent {
+	seal := func(_ context.Context, _, value string) (fsm.Sealed, error) {
+		return fsm.Sealed{Key: "k1", Box: []byte(value)}, nil
+	}
+	return New(Config{Node: node, Replica: r, Proposer: r, Logger: slog.New(slog.DiscardHandler), Apps: Apps{Postgres: anyPostgres{}, SealSecret: seal}})
+}
+
+// startDatabase runs a deployment until a node is about to start the database, and returns that workload.
+func startDatabase(r *fsmtest.Replicated, mode fsm.PostgresMode, input string) (db *fsm.Deployment) {
+	r.Advance(r.Create(), fsmtest.PostgresServices(mode, "1", input), func(w *fsm.Deployment, _ fsm.StepReport) bool {
+		db = w
+		return w.Service == "db" && w.Phase == fsm.PhaseCopyingFiles
+	})
+	return db
+}
+
+func TestAGroupIsCreatedAndDissolvedOnceDespiteFaults(t *testing.T) {
+	for _, point := range []string{"agent.database.before", "agent.database.after"} {
+		r := fsmtest.NewReplicated(t, 3)
+		for _, mode := range []fsm.PostgresMode{fsm.PostgresReplicated, ""} {
+			a, db := databaseAgent(r, "n1"), startDatabase(r, mode, "1")
+			if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
+				t.Fatal(err)
+			}
+			first, second := a.claimDatabase(t.Context(), db), a.claimDatabase(t.Context(), db)
+			_ = fault.Arm("", "") // disarming cannot fail
+			if !errors.Is(first, fault.ErrInjected) || second != nil || (r.Group() == nil) != (mode == "") {
+				t.Fatalf("%s, mode %q: the attempts returned %v and %v, and the group is %+v", point, mode, first, second, r.Group())
+			}
+			r.Advance(db.Parent, nil, nil)
+		}
+	}
+}
+
+func TestThePrimarysNodeWaitsForTheStandbysAndTheSwitchover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := fsmtest.NewReplicated(t, 3)
+		r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+		r.Protect("n2", "n3")
+		db, done := startDatabase(r, fsm.PostgresReplicated, "2"), make(chan error, 1)
+		go func() {
+			a := databaseAgent(r, "n1")
+			done <- a.awaitTurn(t.Context(), db, nil, &stepLog{logger: a.cfg.Logger})
+		}()
+		waits := func(when string) {
+			t.Helper()
+			if synctest.Wait(); len(done) > 0 {
+				t.Fatalf("the node proceeds %s: %v", when, <-done)
+			}
+		}
+		pass(2 * switchoverWait)
+		waits("before the standbys")
+		r.Advance(db.Parent, nil, func(_ *fsm.Deployment, next fsm.StepReport) bool { return next.Node == "n1" })
+		waits("while it has the primary")
+		r.Fence()
+		waits("while the new primary may need its member")
+		r.Promote("n2")
+		if synctest.Wait(); len(done) == 0 || <-done != nil {
+			t.Fatal("the node does not proceed after the switchover")
+		}
+	})
+}
