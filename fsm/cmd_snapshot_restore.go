@@ -117,6 +117,9 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 	r := Restore{ID: b.ID, Snapshot: v.Number, Root: v.Root, Volumes: v.Volumes, Preview: b.Preview, From: v.Node}
 	if v.Project != b.Project {
 		r.Source = v.Project
+		if err := t.state().CheckCloneTarget(b.Project); err != nil && (v.Recovered != nil || len(v.Bases) > 0) {
+			return nil, err
+		}
 	}
 	if b.Volume != "" {
 		r.Volumes = []string{b.Volume}

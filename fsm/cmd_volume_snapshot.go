@@ -66,6 +66,8 @@ type SnapshotReport struct {
 	Error string `cbor:"error,omitempty"`
 	// PauseExceeded is set if the snapshot failed because it needed a longer pause than its limit.
 	PauseExceeded bool `cbor:"pause_exceeded,omitempty" level:"9,optional"`
+	// Bases lists the databases that were copied without a pause.
+	Bases []DatabaseBase `cbor:"bases,omitempty" level:"9,optional"`
 }
 
 // Kind implements Body.
@@ -178,7 +180,7 @@ func applySnapshotOrder(t *tx, _ Command, b SnapshotOrder) (any, error) {
 	slices.Reverse(existing)
 	for _, node := range nodes {
 		i := slices.IndexFunc(existing, func(v *VolumeSnapshot) bool {
-			return v.Node == node && v.Deployment == b.Deployment && (b.Deployment != "" || v.Status == SnapshotPending)
+			return v.Node == node && v.Recovered == nil && v.Deployment == b.Deployment && (b.Deployment != "" || v.Status == SnapshotPending)
 		})
 		hook := hook
 		if i >= 0 && existing[i].Status == SnapshotFailed && existing[i].Hook != nil {
@@ -258,6 +260,9 @@ func applySnapshotReport(t *tx, _ Command, b SnapshotReport) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(b.Bases) > len(v.Volumes) || slices.ContainsFunc(b.Bases, func(x DatabaseBase) bool { return !x.Valid() || !slices.Contains(v.Volumes, x.Volume) }) {
+		return nil, errs.New(errs.BadCommand, "invalid status report for a volume snapshot")
+	}
 	v.Status, v.Error, v.PauseExceeded, v.FinishedAt = SnapshotFailed, b.Error, b.PauseExceeded && b.Error != "", t.now
 	if b.Error == "" {
 		v.Status, v.Root, v.Size, v.Added, v.Pause, v.Copies = SnapshotComplete, b.Root, b.Size, b.Added, b.Pause, []string{v.Node}
@@ -266,6 +271,9 @@ func applySnapshotReport(t *tx, _ Command, b SnapshotReport) (any, error) {
 			for _, name := range v.Volumes {
 				v.Sizes[name] = max(b.Sizes[name], 0)
 			}
+		}
+		if len(b.Bases) > 0 {
+			v.Bases = b.Bases
 		}
 		v.Uptime = t.state().Uptime()
 		v.TakenAt = v.CreatedAt + min(Time(b.Delay), max(t.now-v.CreatedAt, 0))

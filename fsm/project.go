@@ -33,6 +33,8 @@ type Project struct {
 	LastSnapshot uint64 `json:"last_snapshot,omitempty"`
 	// SnapshotUploadError is why the project's snapshots cannot be stored in S3, or "".
 	SnapshotUploadError string `json:"snapshot_upload_error,omitempty"`
+	// ArchiveProblems has an entry for each node that cannot protect the WAL of the project's databases; see State.ArchiveProblems.
+	ArchiveProblems []ArchiveProblem `json:"-" cbor:"archive_problems,omitempty" level:"9,optional"`
 	// UnfinishedImport is the S3 URL of a catalog whose older snapshots have yet to be imported, or "".
 	UnfinishedImport string `json:"unfinished_import,omitempty"`
 	// UnfinishedRestore identifies the backup whose restore began UnfinishedImport, or is "".

@@ -61,7 +61,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 				stored[name], replicated[name] = true, replicated[name] || v.Replicated()
 			}
 		}
-		if !keep {
+		if !keep && !t.state().recoversFrom(v) {
 			erase(t, tableVolumeSnapshots, v)
 		}
 	}

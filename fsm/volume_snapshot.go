@@ -65,6 +65,10 @@ type VolumeSnapshot struct {
 	Generations map[string]uint64 `json:"generations,omitempty" level:"9,optional"`
 	// Shrunk lists the volumes that had lost most of their content by the next snapshot. Retention then keeps this one longer.
 	Shrunk []VolumeShrink `json:"shrunk,omitempty" level:"9,optional"`
+	// Bases lists the databases that were copied without a pause, and can be rolled forward from this snapshot.
+	Bases []DatabaseBase `json:"bases,omitempty" level:"9,optional"`
+	// Recovered is set for a snapshot that holds a database as it was at an earlier time; see DatabaseRecover.
+	Recovered *PointInTime `json:"recovered,omitempty" level:"9,optional"`
 	// PauseExceeded is set if the snapshot failed because it needed a longer pause than MaxPause.
 	PauseExceeded bool `json:"-" cbor:"pause_exceeded,omitempty" level:"9,optional"`
 	// Uptime is the cluster's uptime when the snapshot was finished or imported.

@@ -87,6 +87,7 @@ var covered = map[string]string{
 	"volume.discard.":    "systemtest/volume.TestRestoreExportAndImport",
 	"volume.import.":     "systemtest/volume.TestRestoreExportAndImport",
 	"restore.report.":    "systemtest/volume.TestRestoreExportAndImport",
+	"wal.":               "internal/database/wal.TestInterruptedStepsAreRepeated",
 	"snapshot.hook.":     "systemtest/volume.TestSnapshotHookReplacesThePause",
 	"snapshot.s3.":       "systemtest/volume.TestSnapshotsInS3OutliveTheCluster",
 	"project.import.":    "systemtest/volume.TestProjectRestore",

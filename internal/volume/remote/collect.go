@@ -176,7 +176,7 @@ func deletionUptime(ctx context.Context, dir directory) (uptime fsm.Millis, err 
 
 // removeProject deletes a project's directory: the catalogs first and the marker last, so that it can be interrupted.
 func removeProject(ctx context.Context, dir directory) error {
-	for _, sub := range []directory{dir.sub(catalogDir), dir.sub(filesDir)} {
+	for _, sub := range []directory{dir.sub(catalogDir), dir.sub(filesDir), dir.sub(walDir)} {
 		entries, err := sub.list(ctx)
 		for i := 0; err == nil && i < len(entries); i++ {
 			err = sub.remove(ctx, entries[i].Name)

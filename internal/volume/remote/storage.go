@@ -26,6 +26,7 @@ import (
 const (
 	filesDir      = "files"
 	catalogDir    = "catalog"
+	walDir        = "wal"
 	deletedMarker = "deleted"
 )
 

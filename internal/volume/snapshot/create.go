@@ -26,7 +26,8 @@ type Result struct {
 
 // Builder creates one snapshot.
 type Builder struct {
-	Hook Hook // optional
+	Hook   Hook     // optional
+	Online []Online // optional
 	// ReuseRoot makes Create return the previous snapshot's root if nothing has changed, so that there is nothing to copy.
 	ReuseRoot bool
 

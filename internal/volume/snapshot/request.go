@@ -16,7 +16,7 @@ const (
 
 // writeRequest tells the scanner which blocks and files the previous snapshot has. It omits the parts that are damaged or missing.
 func (b *Builder) writeRequest(ctx context.Context, w *bufio.Writer) error {
-	_, _ = w.Write(appendString(b.key.derive("block", nil), b.Hook.Volume)) // later writes return the same error
+	_, _ = w.Write(appendOnline(appendString(b.key.derive("block", nil), b.Hook.Volume), b.Online)) // later writes return the same error
 	if root, err := b.store.root(b.previous); err == nil && root.Version == Version {
 		b.writeFiles(w, root, b.writeKnown(w, root, b.store.reusablePacks(ctx, root)))
 	}

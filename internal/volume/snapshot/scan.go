@@ -56,7 +56,11 @@ func Scan(root string, in io.Reader, out io.Writer) error {
 func newScanner(root string, d *decoder, out *bufio.Writer) (*scanner, error) {
 	key := make([]byte, len(Key{}))
 	d.read(key)
-	s := &scanner{root: filepath.Clean(root), boot: bootID(), out: out, seed: maphash.MakeSeed(), files: map[inode]*scannedFile{}, hookVolume: d.string()}
+	s := &scanner{root: filepath.Clean(root), boot: bootID(), out: out, seed: maphash.MakeSeed(), files: map[inode]*scannedFile{}, links: map[inode]string{}, hookVolume: d.string()}
+	s.header.PAXRecords = map[string]string{}
+	for range d.number(maxOnline) {
+		s.online = append(s.online, d.online())
+	}
 	s.encoder = newEncoder(key, func(f *frame) error { return f.send(out) })
 	for range workers() {
 		s.readers = append(s.readers, reader{newBlockHasher(key), make([]byte, readSize)})
@@ -82,6 +86,10 @@ func (s *scanner) run(d *decoder) error {
 			return err
 		}
 	}
+	online, err := s.onlinePass()
+	if err != nil {
+		return err
+	}
 	began := time.Now()
 	if s.livePass(); time.Since(began) > quickPass {
 		s.livePass()
@@ -93,7 +101,7 @@ func (s *scanner) run(d *decoder) error {
 		return fmt.Errorf("failed to wait for the containers to pause: %w", d.err)
 	}
 	s.encoder.backlog, s.paused, s.links = maxDeferred/frameSize, true, map[inode]string{}
-	err := s.finalPass()
+	err = s.finalPass()
 	if s.hookVolume != "" {
 		err = cmp.Or(s.checkHookVolume(), err) // a change also explains a file that could not be read
 	}
@@ -101,6 +109,10 @@ func (s *scanner) run(d *decoder) error {
 		return err
 	}
 	if err := send(w, recordScanned); err != nil {
+		return err
+	}
+	s.entries = append(s.entries, online...)
+	if err := s.overlayPass(); err != nil {
 		return err
 	}
 	if err := s.encoder.flush(); err != nil {
@@ -155,11 +167,14 @@ type scanner struct {
 	readers []reader
 	seed    maphash.Seed
 	files   map[inode]*scannedFile
+	header  tar.Header
 	record  []byte
 	changes int64 // the number of blocks that differed from what was known about their file
 
 	hookVolume string                 // "" if there is no hook
 	hookOutput map[string]fileVersion // the content of that volume when the hook had finished
+
+	online []Online
 
 	paused  bool
 	links   map[inode]string // first name of each hard-linked file
@@ -172,7 +187,7 @@ func (s *scanner) livePass() {
 		if s.encoder.err != nil {
 			return
 		}
-		if e.err == nil && e.st.Mode&unix.S_IFMT == unix.S_IFREG && !s.files[inodeOf(&e.st)].unchanged(&e.st) {
+		if e.err == nil && e.st.Mode&unix.S_IFMT == unix.S_IFREG && !s.isOnline(e.path) && !s.files[inodeOf(&e.st)].unchanged(&e.st) {
 			_, _ = s.read(e.path)
 		}
 	}
@@ -180,19 +195,26 @@ func (s *scanner) livePass() {
 
 // finalPass records all entries, and copies the blocks that have changed.
 func (s *scanner) finalPass() error {
-	h := &tar.Header{PAXRecords: map[string]string{}}
 	for e := range walkTree(s.root) {
-		if e.err != nil {
-			return e.err
+		if s.isOnline(e.path) {
+			continue
 		}
-		clear(h.PAXRecords)
-		*h = tar.Header{Typeflag: entryTypes[uint32(e.st.Mode)&unix.S_IFMT], Name: e.path[len(s.root)+1:], Mode: int64(e.st.Mode) & 0o7777,
-			Uid: int(e.st.Uid), Gid: int(e.st.Gid), ModTime: time.Unix(e.st.Mtim.Unix()), PAXRecords: h.PAXRecords}
-		if err := s.addEntry(h, e.path, &e.st); err != nil {
+		if err := s.add(e, strings.TrimPrefix(e.path, s.root+"/")); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// add records an entry under the given name.
+func (s *scanner) add(e *dirEntry, name string) error {
+	if e.err != nil {
+		return e.err
+	}
+	clear(s.header.PAXRecords)
+	s.header = tar.Header{Typeflag: entryTypes[uint32(e.st.Mode)&unix.S_IFMT], Name: name, Mode: int64(e.st.Mode) & 0o7777,
+		Uid: int(e.st.Uid), Gid: int(e.st.Gid), ModTime: time.Unix(e.st.Mtim.Unix()), PAXRecords: s.header.PAXRecords}
+	return s.addEntry(&s.header, e.path, &e.st)
 }
 
 var entryTypes = map[uint32]byte{unix.S_IFREG: tar.TypeReg, unix.S_IFDIR: tar.TypeDir, unix.S_IFLNK: tar.TypeSymlink, unix.S_IFIFO: tar.TypeFifo}

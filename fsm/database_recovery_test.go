@@ -1,0 +1,59 @@
+package fsm_test
+
+import (
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+func TestRecoveredSnapshot(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes, spec.Container.Postgres = []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}}, fsm.PostgresArchived
+	log.DeployImage(t, "shop", "n1", spec)
+	refused := func(b fsm.Body, code errs.Code) {
+		t.Helper()
+		if err := log.Append(fsm.NewCommand(b, "test"))[0].Err; err == nil || err.Code != code {
+			t.Errorf("%+v: %v, want %s", b, err, code)
+		}
+	}
+	report := func(number uint64, bases ...fsm.DatabaseBase) fsm.SnapshotReport {
+		return fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("shop", number).Ref(), Root: "sha256:" + strings.Repeat("a", 64), Bases: bases}
+	}
+	request := func(base uint64, at fsm.Time) fsm.DatabaseRecover {
+		return fsm.DatabaseRecover{Project: "shop", Volume: "data", Target: fsm.PointInTime{Base: base, Time: at}}
+	}
+	schedule := fsm.SnapshotOrder{Project: "shop", Node: "n1"}
+	log.Must(t, schedule)
+	refused(request(1, 100), errs.Conflict)
+	refused(report(1, fsm.DatabaseBase{Volume: "other", Archive: "a", Timeline: 1, Time: 100}), errs.BadCommand)
+	log.Must(t, report(1, fsm.DatabaseBase{Volume: "data", Archive: "a", Timeline: 1, Time: 100}))
+	refused(request(1, 99), errs.Conflict)
+	log.Must(t, request(1, 100))
+	refused(request(1, 100), errs.Conflict)
+
+	// A pending recovery neither stands in for a scheduled snapshot nor loses its base to them.
+	for number := uint64(3); number < 10; number++ {
+		log.Must(t, schedule)
+		log.Must(t, report(number))
+	}
+	if log.State().VolumeSnapshot("shop", 1) == nil {
+		t.Error("retention has removed the base")
+	}
+	log.Must(t, fsm.SnapshotDelete{Project: "shop", Number: 2}, schedule)
+	log.Must(t, report(10, fsm.DatabaseBase{Volume: "data", Archive: "a", Timeline: 1, Time: 200}), request(10, 200))
+	log.Must(t, report(11))
+	if s := log.State(); s.LatestSnapshot("shop", "data", "n1").Number != 10 || s.Project("shop").Restore != nil {
+		t.Error("the recovered snapshot is used without a request")
+	}
+
+	// This pull request is not known to come from the project's own repository.
+	for _, number := range []uint64{10, 11} {
+		refused(fsm.RestoreStart{ID: fsm.NewID(), Project: "pr7--shop", Source: "shop", Snapshot: number}, errs.Forbidden)
+	}
+	log.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 11})
+}

@@ -1,0 +1,174 @@
+//go:build linux
+
+package replay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"kontiki/errs"
+)
+
+// server runs PostgreSQL's programs on a copy of a data directory, as the owner of its files.
+type server struct {
+	data     string
+	temp     string // has the socket, the access rules and the log
+	owner    unix.Stat_t
+	settings []string
+}
+
+// findData returns the data directory in a volume.
+func findData(volume string) (string, error) {
+	for _, depth := range []string{".", "*", "*/*", "*/*/*"} {
+		if found, _ := filepath.Glob(filepath.Join(volume, depth, "global", "pg_control")); len(found) == 1 {
+			return filepath.Dir(filepath.Dir(found[0])), nil
+		}
+	}
+	return "", errors.New("the volume does not contain exactly one PostgreSQL data directory")
+}
+
+// replicationSetting matches the lines of postgresql.auto.conf that tie data to other servers or to an earlier recovery.
+var replicationSetting = regexp.MustCompile(`(?mi)^\s*(primary_conninfo|primary_slot_name|synchronous_standby_names|restore_command|recovery_\w+)\s*=.*\n?`)
+
+var preparedTransactions = regexp.MustCompile(`max_prepared_xacts setting:\s*(\d+)`)
+
+// openServer prepares the data directory in a volume to run alone. The caller must call close.
+func openServer(ctx context.Context, volume string) (s *server, err error) {
+	s = &server{}
+	if s.data, err = findData(volume); err != nil {
+		return nil, err
+	}
+	if err := unix.Stat(filepath.Join(s.data, "global"), &s.owner); err != nil {
+		return nil, err
+	}
+	for _, name := range []string{"postmaster.pid", "standby.signal", "recovery.signal"} {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(s.data, name)))
+	}
+	auto := filepath.Join(s.data, "postgresql.auto.conf")
+	if text, failed := os.ReadFile(auto); failed == nil {
+		err = errors.Join(err, os.WriteFile(auto, replicationSetting.ReplaceAll(text, nil), 0o600))
+	} else if !errors.Is(failed, fs.ErrNotExist) {
+		err = errors.Join(err, failed)
+	}
+	if err != nil {
+		return nil, err
+	}
+	control := s.command(ctx, "pg_controldata", s.data)
+	control.Env = append(os.Environ(), "LC_ALL=C")
+	output, err := control.CombinedOutput()
+	prepared := preparedTransactions.FindSubmatch(output)
+	if prepared == nil {
+		return nil, fmt.Errorf("pg_controldata failed (%v): %s", err, errs.Line(string(output)))
+	}
+	if s.temp, err = os.MkdirTemp("", "replay"); err != nil {
+		return nil, err
+	}
+	// The user's configuration stays in effect for extensions, but cannot reach anything outside the copy, or change it in the background.
+	for _, setting := range []string{"listen_addresses=", "port=5432", "unix_socket_directories=" + s.temp, "hba_file=" + filepath.Join(s.temp, "hba"), "ssl=off",
+		"data_directory=" + s.data, "external_pid_file=" + filepath.Join(s.temp, "pid"), "archive_mode=off", "hot_standby=off", "autovacuum=off", "max_worker_processes=0",
+		"shared_buffers=128MB", "huge_pages=off", "logging_collector=off", "log_destination=stderr", "lc_messages=C",
+		"max_prepared_transactions=" + string(prepared[1])} {
+		s.settings = append(s.settings, "-c", setting)
+	}
+	if err := errors.Join(s.chown(s.temp), s.write(filepath.Join(s.temp, "hba"), "local all all trust\n")); err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *server) close() { _ = os.RemoveAll(s.temp) } // it disappears with the container
+
+func (s *server) chown(path string) error { return os.Chown(path, int(s.owner.Uid), int(s.owner.Gid)) }
+
+func (s *server) write(path, content string) error {
+	return errors.Join(os.WriteFile(path, []byte(content), 0o600), s.chown(path))
+}
+
+func (s *server) command(ctx context.Context, program string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if os.Geteuid() == 0 {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: s.owner.Uid, Gid: s.owner.Gid}
+	}
+	return cmd
+}
+
+// start starts the server, and waits until it has finished its recovery. stop shuts it down cleanly.
+func (s *server) start(ctx context.Context, settings ...string) (stop func() error, err error) {
+	args := append([]string{"-D", s.data}, s.settings...)
+	for _, setting := range settings {
+		args = append(args, "-c", setting)
+	}
+	var log tail
+	cmd := s.command(ctx, "postgres", args...)
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr.Setsid = &log, &log, true // Ctrl-C in psql must not reach it
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait() }()
+	for tick := time.Tick(50 * time.Millisecond); !s.ready(); {
+		select {
+		case <-exited:
+			return nil, fmt.Errorf("PostgreSQL could not recover the data: %s", log.errors())
+		case <-tick:
+		}
+	}
+	return func() error {
+		if err := errors.Join(cmd.Process.Signal(syscall.SIGINT), <-exited); err != nil {
+			return fmt.Errorf("PostgreSQL did not shut down cleanly (%w): %s", err, log.errors())
+		}
+		return nil
+	}, nil
+}
+
+func (s *server) ready() bool {
+	text, _ := os.ReadFile(filepath.Join(s.data, "postmaster.pid")) // it does not exist at first
+	lines := strings.Split(string(text), "\n")
+	return len(lines) > 7 && strings.TrimSpace(lines[7]) == "ready"
+}
+
+// execute runs SQL statements, one per line, while the server is stopped.
+func (s *server) execute(ctx context.Context, statements string) error {
+	var log tail
+	cmd := s.command(ctx, "postgres", slices.Concat([]string{"--single", "-D", s.data}, s.settings,
+		[]string{"-c", "exit_on_error=on", "-c", "default_transaction_read_only=off", "template1"})...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(statements), io.Discard, &log
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("%w: %s", err, log.errors())
+	}
+	return nil
+}
+
+// tail keeps the end of a server's log.
+type tail []byte
+
+func (t *tail) Write(b []byte) (int, error) {
+	*t = append(*t, b...)
+	*t = (*t)[max(0, len(*t)-16<<10):]
+	return len(b), nil
+}
+
+var errorLine = regexp.MustCompile(`(?m)(FATAL:|PANIC:|DETAIL:|^kontiki:).*`)
+
+// errors returns the lines that explain a failure.
+func (t tail) errors() string {
+	if lines := errorLine.FindAllString(string(t), 4); len(lines) > 0 {
+		return strings.Join(lines, "; ")
+	}
+	return errs.Line(string(t[max(0, len(t)-500):]))
+}

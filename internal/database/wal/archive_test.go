@@ -1,0 +1,386 @@
+package wal
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/database/archiver"
+	"kontiki/internal/database/spool"
+	"kontiki/internal/peer"
+	"kontiki/internal/secret"
+	"kontiki/internal/volume/remote"
+	"kontiki/internal/volume/snapshot"
+)
+
+func clientOf(server *httptest.Server) archiver.Client {
+	return archiver.Client{Do: func(ctx context.Context, method, path string, _ io.Reader) (*http.Response, error) {
+		return peer.Client{HTTP: server.Client()}.Open(ctx, server.URL, peer.Call{Method: method, Path: path})
+	}}
+}
+
+// cluster has the project "shop", whose database on n1 is a spool in memory.
+type cluster struct {
+	*fsmtest.Log
+	t     *testing.T
+	nodes map[string]*Archive
+	down  sync.Map // the IDs of the nodes that do not respond, and "S3"
+	puts  atomic.Int64
+	keys  *secret.Keyring
+
+	mu     sync.Mutex
+	status archiver.Status
+}
+
+type roundTripper func(*http.Request) (*http.Response, error)
+
+func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+func content(f spool.File) []byte { return []byte("the content of " + f.String()) }
+
+func newCluster(t *testing.T, ids ...string) *cluster {
+	var nodes []fsm.Node
+	for _, id := range ids {
+		nodes = append(nodes, fsm.Node{ID: id, ClusterAddr: id + ":1", Engine: fsm.EngineDocker})
+	}
+	c := &cluster{Log: fsmtest.New(t, fsm.DefaultSettings(), nodes...), t: t, nodes: map[string]*Archive{},
+		status: archiver.Status{Archive: first, Primary: true, Timeline: 1, DataDir: "/var/lib/postgresql/data"}}
+	keys, id, err := secret.Create(t.TempDir())
+	must(t, err)
+	c.keys = keys
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.SecretKey{Key: id})
+	for _, id := range ids[1:] {
+		c.Must(t, fsm.NodeStatus{ID: id, State: fsm.NodeReady})
+	}
+	c.deploy()
+
+	database := http.NewServeMux()
+	database.HandleFunc("GET /wal", func(w http.ResponseWriter, _ *http.Request) {
+		c.edit(func(s *archiver.Status) { _ = json.NewEncoder(w).Encode(s) })
+	})
+	database.HandleFunc("/wal/{file}", func(w http.ResponseWriter, r *http.Request) {
+		f, err := spool.ParseFile(r.PathValue("file"))
+		switch {
+		case err != nil:
+			w.WriteHeader(http.StatusConflict)
+		case r.Method == http.MethodDelete:
+			c.edit(func(s *archiver.Status) {
+				s.Files = slices.DeleteFunc(s.Files, func(o spool.File) bool { return o == f })
+			})
+		default:
+			_, _ = w.Write(content(f))
+		}
+	})
+	server := httptest.NewServer(database)
+	t.Cleanup(server.Close)
+	muxes := map[string]*http.ServeMux{}
+	peers := peer.Members{Addr: func(id string) (string, bool) { return id, true }, Client: peer.Client{HTTP: &http.Client{Transport: roundTripper(func(r *http.Request) (*http.Response, error) {
+		if _, down := c.down.Load(r.URL.Host); down {
+			return nil, errors.New("connection refused")
+		}
+		if r.Method == http.MethodPut {
+			c.puts.Add(1)
+		}
+		w := httptest.NewRecorder()
+		muxes[r.URL.Host].ServeHTTP(w, r)
+		return w.Result(), nil
+	})}}}
+	for _, id := range ids {
+		a := &Archive{Node: id, Dir: filepath.Join(t.TempDir(), "wal"), Replica: c.FSM, CatchUp: func(context.Context) error { return nil }, Propose: c.Propose, Peers: peers,
+			S3:      &remote.Storage{State: c.State, Secrets: c.sealer()},
+			Key:     func(context.Context, string) (snapshot.Key, error) { return snapshot.Key{1}, nil },
+			Connect: func(context.Context, *fsm.Deployment) (archiver.Client, error) { return clientOf(server), nil }, Logger: slog.New(slog.DiscardHandler)}
+		c.nodes[id], muxes[id] = a, http.NewServeMux()
+		a.Serve(muxes[id])
+	}
+	return c
+}
+
+func (c *cluster) sealer() *secret.Sealer {
+	return secret.NewSealer(secret.Config{Keys: c.keys, State: c.State})
+}
+
+func (c *cluster) deploy() {
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes, spec.Container.Postgres = []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}}, fsm.PostgresArchived
+	c.DeployImage(c.t, "shop", "n1", spec)
+}
+
+func (c *cluster) useS3() {
+	backend := s3mem.New()
+	must(c.t, backend.CreateBucket("bucket"))
+	s3 := gofakes3.New(backend).Server()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, down := c.down.Load("S3"); down {
+			w.WriteHeader(http.StatusForbidden)
+		} else {
+			s3.ServeHTTP(w, r)
+		}
+	}))
+	c.t.Cleanup(server.Close)
+	sealed, err := c.sealer().SealSecret(c.t.Context(), "credential/s3", "secret")
+	must(c.t, err)
+	c.Must(c.t, fsm.CredentialSet{Name: "s3", Type: fsm.CredentialS3, Server: "s3.example.org", Username: "access", Secret: sealed})
+	settings := c.State().Settings()
+	settings.BackupCredential, settings.BackupEndpoint, settings.SnapshotsTo = "s3", server.URL, "s3://bucket/snapshots/"
+	c.Must(c.t, fsm.SettingsPut{From: c.State().Cluster().ModifyIndex, Settings: settings})
+}
+
+func (c *cluster) edit(change func(*archiver.Status)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change(&c.status)
+}
+
+func (c *cluster) project() *fsm.Project { return c.State().Project("shop") }
+
+func (c *cluster) own(node string) *project { return c.nodes[node].project(dirName(c.project())) }
+
+// settle runs a node's passes until they have had every effect. Any earlier failure counts as old.
+func (c *cluster) settle(node string) {
+	for range 3 {
+		own := c.own(node)
+		for what, f := range own.failures {
+			own.failures[what] = failure{f.since.Add(-reportAfter), f.err}
+		}
+		for _, t := range own.targets {
+			t.retryAt = time.Time{}
+		}
+		c.nodes[node].maintain(c.t.Context(), c.State(), c.project())
+		c.nodes[node].tasks.Wait()
+	}
+}
+
+// write lets the database archive segments, and n1 collect them.
+func (c *cluster) write(numbers ...uint64) {
+	c.edit(func(s *archiver.Status) { s.Files = append(s.Files, segments(s.Archive, 1, numbers...)...) })
+	c.settle("n1")
+}
+
+// finishSnapshot completes the pending snapshot with a base.
+func (c *cluster) finishSnapshot(b Base) {
+	c.t.Helper()
+	v := c.State().VolumeSnapshot("shop", c.project().LastSnapshot)
+	if v == nil || v.Status != fsm.SnapshotPending {
+		c.t.Fatal("no snapshot was requested")
+	}
+	b.Service, b.Volume, b.S3 = "", "data", remote.ProjectURL(c.State(), c.project())
+	c.Must(c.t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64), Bases: []fsm.DatabaseBase{b.DatabaseBase}})
+}
+
+func (c *cluster) database() fsm.Database { return c.State().Databases(c.project())[0] }
+
+// want compares the status that a node reports, and returns its warnings.
+func (c *cluster) want(node, want string) string {
+	c.t.Helper()
+	status := c.nodes[node].Status(c.t.Context(), c.State(), c.project(), c.database())
+	got := fmt.Sprintf("%d gaps %d", status.Ranges, status.Gaps)
+	for _, x := range status.Copies {
+		if got += fmt.Sprintf(", %s: %d", x.Location, x.Files); x.Error != "" {
+			got += "?"
+		}
+	}
+	if got != want {
+		c.t.Errorf("the status is %s, want %s", got, want)
+	}
+	return strings.Join(status.Warnings, "\n")
+}
+
+// recoverTo reads the WAL for a time through a node.
+func (c *cluster) recoverTo(node string, at fsm.Time) error {
+	a, ctx := c.nodes[node], c.t.Context()
+	point, _, err := a.Choose(ctx, c.State(), c.project(), c.database(), at)
+	if err != nil {
+		return err
+	}
+	r, err := a.Recovery(ctx, "shop", point)
+	for i := 0; err == nil && i < len(r.Files); i++ {
+		var got []byte
+		if got, err = r.Read(ctx, r.Files[i]); err == nil && !bytes.Equal(got, content(r.Files[i])) {
+			c.t.Errorf("%s has the content %q", r.Files[i], got)
+		}
+	}
+	return err
+}
+
+func TestWALReachesNodesAndS3WithoutTheLog(t *testing.T) {
+	c := newCluster(t, "n1", "n2", "n3")
+	c.useS3()
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	index := c.State().Index
+	c.write(2, 3)
+	c.settle("n2")
+	if c.want("n2", "[{100 301}] gaps [], node n1: 3, node n2: 3, node n3: 3, S3: 3") != "" || c.State().Index != index || c.puts.Load() != 6 || len(c.status.Files) > 0 {
+		t.Errorf("%d log entries, %d copies, %d files in the spool", c.State().Index-index, c.puts.Load(), len(c.status.Files))
+	}
+	f := segments(first, 1, 2)[0]
+	if stored, err := os.ReadFile(c.own("n2").path(f)); err != nil || bytes.Contains(stored, content(f)) {
+		t.Errorf("the file is not encrypted: %q, %v", stored, err)
+	}
+	for _, at := range []fsm.Time{99, 302} {
+		if err := c.recoverTo("n2", at); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "outside the recoverable range") {
+			t.Errorf("recovery to %d: %v", at, err)
+		}
+	}
+	c.edit(func(s *archiver.Status) {
+		s.Idle = &archiver.Mark{Archive: first, Timeline: 1, Position: 3*size + 1, Time: time.UnixMilli(999)}
+	})
+	c.settle("n1")
+	c.want("n3", "[{100 999}] gaps [], node n1: 3, node n2: 3, node n3: 3, S3: 3")
+
+	// One node is dead, one has another file under the name, and the third has none.
+	c.down.Store("n1", true)
+	must(t, os.Rename(c.own("n2").path(segments(first, 1, 1)[0]), c.own("n2").path(f)))
+	must(t, os.Remove(c.own("n3").path(f)))
+	must(t, c.recoverTo("n2", 250))
+	c.down.Store("S3", true)
+	if err := c.recoverTo("n2", 250); err == nil || !strings.Contains(err.Error(), "no intact copy") {
+		t.Errorf("recovery without an intact copy: %v", err)
+	}
+}
+
+func TestUnreachableStoreIsReportedAndCatchesUp(t *testing.T) {
+	c := newCluster(t, "n1", "n2")
+	c.useS3()
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.down.Store("S3", true)
+	c.write(2)
+	index := c.State().Index
+	c.write(3)
+	if warnings := c.want("n1", "[{100 301}] gaps [], node n1: 3, node n2: 3, S3: 0?"); !strings.Contains(warnings, "failed to send WAL to S3") || c.State().Index != index {
+		t.Errorf("%d more log entries, and the warnings %q", c.State().Index-index, warnings)
+	}
+
+	// The other node completes S3 when the database's node is lost.
+	c.down.Delete("S3")
+	c.down.Store("n1", true)
+	c.settle("n2")
+	c.want("n2", "[{100 301}] gaps [], node n1: 0?, node n2: 3, S3: 3")
+	c.down.Delete("n1")
+	c.settle("n1")
+	c.settle("n2")
+	if problems := c.project().ArchiveProblems; problems != nil {
+		t.Errorf("the problems %v remain", problems)
+	}
+}
+
+func TestGapsAndNewDataGetASnapshot(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.write(2)
+	if warnings := c.want("n1", "[{100 201}] gaps [], node n1: 2"); !strings.Contains(warnings, "only on this node") || c.project().LastSnapshot != 1 {
+		t.Errorf("%d snapshots, and the warnings %q", c.project().LastSnapshot, warnings)
+	}
+	clear(c.own("n1").ordered)
+	c.edit(func(s *archiver.Status) { s.Gap = &spool.Gap{Time: time.Now(), Reason: "the spool is full"} })
+	c.write(5)
+	c.finishSnapshot(base(first, 1, 6))
+	c.write(6)
+	if warnings := c.want("n1", "[{100 201} {600 601}] gaps [{201 600}], node n1: 4"); !strings.Contains(warnings, "the spool is full") {
+		t.Errorf("the warnings are %q", warnings)
+	}
+	c.edit(func(s *archiver.Status) { s.Archive = second })
+	c.write(7)
+	if err := c.recoverTo("n1", 0); err == nil {
+		t.Error("the latest time is one of the replaced data")
+	}
+	c.finishSnapshot(base(second, 1, 8))
+	c.write(8)
+	c.want("n1", "[{100 201} {600 601} {800 801}] gaps [{201 600} {601 800}], node n1: 6")
+}
+
+func TestExpiry(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.useS3()
+	a, dir := c.nodes["n1"], dirName(c.project())
+	c.write(1, 2)
+	must(t, a.collect(t.Context(), dir)) // the pending snapshot may need any file
+	c.finishSnapshot(base(first, 1, 2))
+	c.want("n1", "[{200 201}] gaps [], node n1: 2, S3: 2")
+	must(t, a.collect(t.Context(), dir))
+	c.want("n1", "[{200 201}] gaps [], node n1: 1, S3: 1")
+
+	// A restored cluster reads the former one's directory, and never deletes there.
+	former := a.S3.WAL(remote.ProjectURL(c.State(), c.project()))
+	c.Must(t, fsm.SnapshotsDisown{})
+	must(t, c.own("n1").remove(segments(first, 1, 2)[0]))
+	must(t, c.recoverTo("n1", 200))
+	c.write(3)
+	c.Must(t, fsm.ProjectDelete{Name: "shop"})
+	must(t, a.collect(t.Context(), dir))
+	left, _ := os.ReadDir(a.Dir)
+	if names, err := former.List(t.Context()); err != nil || len(names) != 1 || len(left) != 0 {
+		t.Errorf("after the project's deletion, S3 has %v (%v) and the node %v", names, err, left)
+	}
+}
+
+func TestInterruptedStepsAreRepeated(t *testing.T) {
+	for _, point := range []string{"wal.store.after", "wal.send.before", "wal.collect.before"} {
+		t.Run(point, func(t *testing.T) {
+			c := newCluster(t, "n1", "n2")
+			c.write(1)
+			c.finishSnapshot(base(first, 1, 2))
+			dir := t.TempDir()
+			must(t, fault.Arm(point+"=error", dir))
+			defer fault.Arm("", "")
+			c.write(2, 3)
+			for _, node := range []string{"n1", "n1", "n2"} {
+				_ = c.nodes[node].collect(t.Context(), dirName(c.project())) // the status shows the result
+			}
+			c.want("n1", "[{200 301}] gaps [], node n1: 2, node n2: 2")
+			if _, err := os.Stat(filepath.Join(dir, point+".fired")); err != nil {
+				t.Error("the fault did not fire")
+			}
+		})
+	}
+}
+
+func TestLocalArchiveIsBounded(t *testing.T) {
+	free := int64(1 << 40)
+	l := &local{dir: filepath.Join(t.TempDir(), "shop"), space: func() (int64, int64, error) { return free, 1 << 40, nil }}
+	files := segments(first, 1, 1, 2, 3, 4)
+	put := func(f spool.File) {
+		must(t, l.put(f, []byte("x")))
+		if _, kept := l.sizes[f]; kept { // pretend that it is large
+			l.used, l.sizes[f] = l.used-l.sizes[f]+minLimit/2, minLimit/2
+		}
+	}
+	for _, f := range files[:3] {
+		put(f)
+	}
+	free = 1 << 20
+	put(files[3])
+	put(files[0])
+	got, full, err := l.list()
+	if stored, _ := os.ReadDir(l.dir); err != nil || !full || !slices.Equal(got, files[1:]) || len(stored) != 3 {
+		t.Errorf("on a full disk, it has %v in %d files; full is %v, %v", got, len(stored), full, err)
+	}
+	if skipped := slices.SortedFunc(maps.Keys(holdings(listing{Files: files[1:3], Full: true}, files)), spool.Compare); !slices.Equal(skipped, files[:3]) {
+		t.Errorf("a full store is not sent %v", skipped)
+	}
+}

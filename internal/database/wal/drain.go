@@ -1,0 +1,152 @@
+package wal
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/database/archiver"
+	"kontiki/internal/database/spool"
+)
+
+const (
+	// A database that lacks a usable base gets a snapshot at most once per orderInterval.
+	orderInterval = 10 * time.Minute
+	flushTimeout  = 20 * time.Second
+)
+
+// server is the last status of a database on a node.
+type server struct {
+	Workload string `json:"workload"`
+	archiver.Status
+}
+
+// isSource reports whether a primary of the project runs on this node.
+func (p *project) isSource() bool {
+	p.state.Lock()
+	defer p.state.Unlock()
+	for _, x := range p.servers {
+		if x.Primary {
+			return true
+		}
+	}
+	return false
+}
+
+// wanted reports whether a workload's WAL can ever be replayed, which requires a snapshot.
+func wanted(s *fsm.State, p *fsm.Project, w *fsm.Deployment) bool {
+	return !w.Preview && (s.SnapshotPolicy(p).Enabled() || len(basesOf(s, p.Name)) > 0 || creating(s, p))
+}
+
+// creating reports whether a snapshot of the project is pending. It may need WAL that no other does.
+func creating(s *fsm.State, p *fsm.Project) bool {
+	return slices.ContainsFunc(s.VolumeSnapshots(p.Name), func(v *fsm.VolumeSnapshot) bool { return v.Status == fsm.SnapshotPending })
+}
+
+// drain moves the files in a workload's spool to this node. A database that is down is not an error: it has its own alerts.
+func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) error {
+	var status archiver.Status
+	client, err := a.Connect(ctx, w)
+	if err == nil {
+		status, err = client.Status(ctx)
+	}
+	files := status.Files
+	own.state.Lock()
+	if status.Files = nil; err == nil {
+		own.servers[w.ID] = server{w.ID, status}
+	} else if old, found := own.servers[w.ID]; found { // what it has written must still be sent
+		own.servers[w.ID] = server{w.ID, archiver.Status{Primary: old.Primary, Gap: old.Gap}}
+	}
+	own.state.Unlock()
+	s := a.Replica.State() // after the status, so that it has each snapshot that these files continue
+	p := s.Project(w.Project)
+	if err != nil || p == nil {
+		return nil
+	}
+	for _, f := range files {
+		if wanted(s, p, w) {
+			err = a.collectFile(ctx, own, client, p.Name, f)
+		}
+		if err == nil {
+			err = client.Remove(ctx, f)
+		}
+		if err != nil {
+			return fmt.Errorf("failed to store WAL on node %s: %w", a.Node, err)
+		}
+	}
+	if status.Primary && !w.Preview {
+		return a.ensureBase(ctx, own, p, status.Archive, len(files) > 0)
+	}
+	return nil
+}
+
+func (a *Archive) collectFile(ctx context.Context, own *project, client archiver.Client, project string, f spool.File) error {
+	key, err := a.Key(ctx, project)
+	if err != nil {
+		return err
+	}
+	content, err := client.Read(ctx, f)
+	if err != nil {
+		return err
+	}
+	if err := own.put(f, key.Seal(f.String(), content)); err != nil {
+		return err
+	}
+	return fault.Point("wal.store.after")
+}
+
+// ensureBase requests a snapshot unless one can be rolled forward to the end of an archive. That is not so for a new or restored
+// database, or after a gap.
+func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, archive string, grown bool) error {
+	s := a.Replica.State()
+	own.state.Lock()
+	last, seen := own.ordered[archive]
+	own.state.Unlock()
+	if seen && !grown || time.Since(last) < orderInterval || !s.SnapshotPolicy(p).Enabled() || creating(s, p) || s.RestoreBlocks(p) || len(s.SnapshotVolumes(p, a.Node)) == 0 {
+		return nil
+	}
+	files, _, err := own.list()
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(reaches(basesOf(s, p.Name), files), func(r reach) bool { return r.Archive == archive && !r.broken }) {
+		if a.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: a.Node}) != nil {
+			return nil // the cluster has no leader, or a restore has just begun; the next pass retries
+		}
+		last = time.Now()
+	}
+	own.state.Lock()
+	defer own.state.Unlock()
+	own.ordered[archive] = last
+	return nil
+}
+
+// flushHere makes a primary on this node complete its current segment, and waits until the node has that segment.
+func (a *Archive) flushHere(ctx context.Context, workload string) error {
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	s := a.Replica.State()
+	w := s.Deployment(workload)
+	if w == nil || s.Project(w.Project) == nil || a.Connect == nil {
+		return errs.New(errs.NotFound, "the database does not run on node %s", a.Node)
+	}
+	client, err := a.Connect(ctx, w)
+	if err != nil {
+		return err
+	}
+	end, err := client.Flush(ctx)
+	for own := a.project(dirName(s.Project(w.Project))); err == nil; {
+		var files []spool.File
+		if files, _, err = own.list(); err == nil && !slices.ContainsFunc(files, end.Within) {
+			err = backoff.For(ctx, pollInterval/10)
+		} else {
+			break
+		}
+	}
+	return err
+}

@@ -1,0 +1,156 @@
+package wal
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"kontiki/internal/base/disk"
+	"kontiki/internal/database/spool"
+)
+
+// A project's WAL takes at most a tenth of a node's disk, within these bounds. It stops growing when the free space falls below a
+// tenth of the disk or maxReserve, whichever is less.
+const (
+	minLimit   = 128 << 20
+	maxLimit   = 20 << 30
+	maxReserve = 5 << 30
+)
+
+// local is one project's WAL on this node. It is safe for concurrent use.
+type local struct {
+	dir   string
+	space func() (free, total int64, err error)
+
+	mu      sync.Mutex
+	sizes   map[spool.File]int64 // nil until the directory has been read
+	used    int64
+	version uint64 // increases with each new file
+	full    bool   // whether storing the last file has evicted others
+}
+
+// load reads the directory once.
+func (l *local) load() error {
+	if l.sizes != nil {
+		return nil
+	}
+	entries, err := os.ReadDir(l.dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	sizes, used := map[spool.File]int64{}, int64(0)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), disk.NewPrefix) {
+			_ = os.Remove(filepath.Join(l.dir, e.Name())) // the next process tries again
+		} else if f, err := spool.ParseFile(e.Name()); err == nil {
+			info, err := e.Info()
+			if err != nil {
+				return err
+			}
+			sizes[f], used = cost(info.Size()), used+cost(info.Size())
+		}
+	}
+	l.sizes, l.used = sizes, used
+	return nil
+}
+
+// cost returns what a file counts for, so that many small files are limited too.
+func cost(size int64) int64 { return max(size, 16<<10) }
+
+// list returns the sorted files, and whether the directory has reached its limit.
+func (l *local) list() (files []spool.File, full bool, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err = l.load()
+	for f := range l.sizes {
+		files = append(files, f)
+	}
+	slices.SortFunc(files, spool.Compare)
+	return files, l.full, err
+}
+
+func (l *local) changes() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.version
+}
+
+func (l *local) path(f spool.File) string { return filepath.Join(l.dir, f.String()) }
+
+// put durably stores a file, and evicts the oldest segments if the directory exceeds its limit.
+func (l *local) put(f spool.File, sealed []byte) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.load(); err != nil || l.sizes[f] > 0 {
+		return err
+	}
+	if len(l.sizes) == 0 {
+		if err := errors.Join(os.MkdirAll(l.dir, 0o700), disk.SyncDir(filepath.Dir(l.dir))); err != nil {
+			return err
+		}
+	}
+	free, total, err := l.space()
+	if err != nil {
+		return err
+	}
+	limit := max(min(total/10, maxLimit, l.used+free-min(total/10, maxReserve)), minLimit)
+	if free < min(total/10, maxReserve) { // other data is filling the disk, so keep what is there
+		limit = max(min(total/10, maxLimit, l.used), minLimit)
+	}
+	if err := disk.Replace(l.path(f), sealed); err != nil {
+		return err
+	}
+	l.sizes[f] = cost(int64(len(sealed)))
+	l.used, l.version = l.used+l.sizes[f], l.version+1
+	if l.used <= limit {
+		l.full = l.full && l.used > limit/2
+		return nil
+	}
+	l.full = true
+	for _, old := range oldestFirst(l.sizes) {
+		if l.used <= limit || err != nil {
+			break
+		}
+		err = l.removeLocked(old)
+	}
+	return err
+}
+
+// oldestFirst returns the segments in the order in which they were written.
+func oldestFirst[V any](files map[spool.File]V) (segments []spool.File) {
+	ended := map[string]int64{}
+	for f := range files {
+		if !f.History() {
+			segments, ended[f.Archive] = append(segments, f), max(ended[f.Archive], f.LastCommit)
+		}
+	}
+	slices.SortFunc(segments, spool.Compare)
+	// A segment without a commit is as old as the next one that has any.
+	times := map[spool.File]int64{}
+	for _, f := range slices.Backward(segments) {
+		ended[f.Archive] = min(ended[f.Archive], cmp.Or(f.LastCommit, ended[f.Archive]))
+		times[f] = ended[f.Archive]
+	}
+	slices.SortStableFunc(segments, func(a, b spool.File) int { return cmp.Compare(times[a], times[b]) })
+	return segments
+}
+
+func (l *local) remove(f spool.File) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.removeLocked(f)
+}
+
+func (l *local) removeLocked(f spool.File) error {
+	if err := os.Remove(l.path(f)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	l.used -= l.sizes[f]
+	delete(l.sizes, f)
+	return nil
+}

@@ -1,0 +1,109 @@
+package wal
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/internal/database/spool"
+)
+
+const (
+	size   = 16 << 20
+	first  = "aaaaaaaaaaaaaaaa"
+	second = "bbbbbbbbbbbbbbbb"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// segments returns the numbered segments of a timeline. The last commit of each is at 100 times its number, plus the timeline.
+func segments(archive string, timeline uint32, numbers ...uint64) (files []spool.File) {
+	for _, n := range numbers {
+		files = append(files, spool.File{Archive: archive, Timeline: timeline, Start: n * size, End: (n + 1) * size, LastCommit: int64(100*n) + int64(timeline)})
+	}
+	return files
+}
+
+func history(timeline, parent uint32, position uint64) []spool.File {
+	return []spool.File{{Archive: first, Timeline: timeline, Parent: parent, Start: position}}
+}
+
+// base returns a base that ends shortly after the start of a segment.
+func base(archive string, timeline uint32, segment uint64) Base {
+	return Base{segment, fsm.DatabaseBase{Service: "db", Archive: archive, Timeline: timeline, Position: segment*size + 100, Time: fsm.Time(100 * segment)}}
+}
+
+func sorted(files ...[]spool.File) []spool.File {
+	return slices.SortedFunc(slices.Values(slices.Concat(files...)), spool.Compare)
+}
+
+func TestRecoverableRanges(t *testing.T) {
+	for name, c := range map[string]struct {
+		bases  []Base
+		files  []spool.File
+		ranges string
+		broken []bool
+	}{
+		"no WAL yet":            {[]Base{base(first, 1, 2)}, segments(first, 1, 1), "[]", []bool{false}},
+		"bases merge":           {[]Base{base(first, 1, 1), base(first, 1, 3)}, segments(first, 1, 1, 2, 3, 4), "[{100 401}]", []bool{false, false}},
+		"a gap ends a range":    {[]Base{base(first, 1, 1), base(first, 1, 5)}, segments(first, 1, 1, 2, 4, 5, 6), "[{100 201} {500 601}]", []bool{true, false}},
+		"the start has expired": {[]Base{base(first, 1, 1)}, segments(first, 1, 2, 3), "[]", []bool{true}},
+		"a failover": {[]Base{base(first, 1, 1)}, sorted(segments(first, 1, 1, 2), history(3, 1, 3*size+50), segments(first, 3, 3, 4)),
+			"[{100 403}]", []bool{false}},
+		"a former primary continues": {[]Base{base(first, 1, 1)}, sorted(segments(first, 1, 1, 2, 3, 4, 5), history(2, 1, 3*size+50)),
+			"[{100 201}]", []bool{false}},
+		"a failover at a segment's end": {[]Base{base(first, 1, 1)}, sorted(segments(first, 1, 1, 2, 3), history(2, 1, 3*size), segments(first, 2, 3)),
+			"[{100 302}]", []bool{false}},
+		"two failovers in a segment": {[]Base{base(first, 1, 1)}, sorted(segments(first, 1, 1), history(2, 1, 2*size+10), history(3, 2, 2*size+20), segments(first, 2, 2), segments(first, 3, 2)),
+			"[{100 203}]", []bool{false}},
+		"a base on an abandoned branch": {[]Base{base(first, 1, 1), base(first, 1, 3)}, sorted(segments(first, 1, 1, 2, 3), history(2, 1, 3*size+50), segments(first, 2, 3, 4)),
+			"[{100 402}]", []bool{false, true}},
+		"a base on an abandoned timeline": {[]Base{base(first, 2, 3)}, sorted(history(2, 1, 2*size), history(3, 1, 2*size), segments(first, 2, 2, 3), segments(first, 3, 2, 3)),
+			"[]", []bool{true}},
+		"restored data reuses positions": {[]Base{base(first, 1, 1), base(second, 1, 2)}, sorted(segments(first, 1, 1), segments(second, 1, 2, 3)),
+			"[{100 101} {200 301}]", []bool{false, false}},
+	} {
+		all := reaches(c.bases, c.files)
+		var broken []bool
+		for _, r := range all {
+			broken = append(broken, r.broken)
+		}
+		if got := fmt.Sprintf("%d", []api.TimeRange(rangesOf(all))); got != c.ranges || !slices.Equal(broken, c.broken) {
+			t.Errorf("%s: ranges %s and broken %v, want %s and %v", name, got, broken, c.ranges, c.broken)
+		}
+	}
+}
+
+func TestRecoveryReadsOnlyItsBranchAndStopsAfterItsTime(t *testing.T) {
+	failover := history(2, 1, 3*size+50)
+	r := reaches([]Base{base(first, 1, 2)}, sorted(segments(first, 1, 1, 2, 3, 4), failover, segments(first, 2, 3, 4, 5)))[0]
+	if got, want := r.files(302), slices.Concat(failover, segments(first, 1, 2), segments(first, 2, 3, 4)); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestRetentionKeepsWhatTheBasesNeed(t *testing.T) {
+	at := func(b Base, days fsm.Time) Base { b.Time = days * window / 7; return b }
+	files := sorted(segments(first, 1, 1, 2, 3, 4, 5), history(2, 1, size), segments(second, 1, 1, 9))
+	for name, c := range map[string]struct {
+		bases []Base
+		want  []spool.File
+	}{
+		"no base":               {},
+		"from the oldest base":  {[]Base{base(first, 1, 3), base(first, 1, 5)}, sorted(segments(first, 1, 3, 4, 5), history(2, 1, size))},
+		"a whole week":          {[]Base{at(base(first, 1, 1), 1), at(base(first, 1, 4), 10), at(base(first, 1, 5), 20)}, sorted(segments(first, 1, 4, 5), history(2, 1, size))},
+		"replaced data expires": {[]Base{at(base(first, 1, 1), 1), at(base(second, 1, 8), 10), at(base(second, 1, 9), 20)}, segments(second, 1, 9)},
+	} {
+		keep := needed(c.bases)
+		if got := slices.DeleteFunc(slices.Clone(files), func(f spool.File) bool { return !keep(f) }); !slices.Equal(got, c.want) {
+			t.Errorf("%s: kept %v, want %v", name, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,162 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/database/spool"
+	"kontiki/internal/volume/remote"
+)
+
+const (
+	// relistInterval is how often a node that has new files checks what a destination has. The primary's node sends each new file at
+	// once. The others send only after such a check, which completes the copies if that node is lost.
+	relistInterval = 10 * time.Minute
+	maxRetry       = 20 * time.Second
+)
+
+// target is what a node knows about a destination. Only one send uses it at a time.
+type target struct {
+	has      map[spool.File]bool // nil until it has been listed
+	listed   time.Time
+	source   bool   // whether this node had a primary at that time
+	sent     uint64 // local.changes when everything had last been sent
+	failures int
+	retryAt  time.Time
+	err      error
+}
+
+// send copies the files that a destination lacks.
+func (p *project) send(ctx context.Context, to store) error {
+	p.state.Lock()
+	if p.targets[to] == nil {
+		p.targets[to] = &target{}
+	}
+	t := p.targets[to]
+	p.state.Unlock()
+	source, version := p.isSource(), p.changes()
+	current := t.has != nil && time.Since(t.listed) < relistInterval && (t.source || !source)
+	if time.Now().Before(t.retryAt) || t.err == nil && t.has != nil && (t.sent == version || !source && current) {
+		return t.err
+	}
+	if t.err = p.sendFiles(ctx, to, t, !current, source); t.err != nil {
+		t.failures++
+		t.retryAt, t.err = time.Now().Add(backoff.Exponential(pollInterval, t.failures, maxRetry)), fmt.Errorf("failed to send WAL to %s: %w", to, t.err)
+	} else {
+		t.failures, t.sent = 0, version
+	}
+	return t.err
+}
+
+func (p *project) sendFiles(ctx context.Context, to store, t *target, relist, source bool) error {
+	files, _, err := p.list()
+	if err != nil {
+		return err
+	}
+	if relist {
+		var l listing
+		if len(files) > 0 {
+			if l, err = to.list(ctx); err != nil {
+				return err
+			}
+		}
+		t.has, t.listed, t.source = holdings(l, files), time.Now(), source
+	}
+	for _, f := range files {
+		if t.has[f] {
+			continue
+		}
+		sealed, err := os.ReadFile(p.path(f))
+		if errors.Is(err, fs.ErrNotExist) { // it has expired, or was removed by hand
+			if err := p.remove(f); err != nil {
+				return err
+			}
+			continue
+		}
+		if err == nil {
+			err = fault.Point("wal.send.before")
+		}
+		if err == nil {
+			err = to.put(ctx, f, sealed)
+		}
+		if err != nil {
+			return err
+		}
+		t.has[f] = true
+	}
+	return nil
+}
+
+// holdings returns the files that need not be sent to a store: those that it has, and those that it would evict at once.
+func holdings(l listing, own []spool.File) map[spool.File]bool {
+	has := map[spool.File]bool{}
+	for _, f := range l.Files {
+		has[f] = true
+	}
+	if l.Full {
+		all := maps.Clone(has)
+		for _, f := range own {
+			all[f] = true
+		}
+		for _, f := range oldestFirst(all) {
+			if has[f] {
+				break
+			}
+			has[f] = true
+		}
+	}
+	return has
+}
+
+// collect removes the WAL that no snapshot needs from this node and from S3. The WAL of a deleted project stays in S3 as long as
+// its snapshots do.
+func (a *Archive) collect(ctx context.Context, dir string) error {
+	own, s := a.project(dir), a.Replica.State()
+	files, _, err := own.list()
+	if err != nil {
+		return err
+	}
+	var bucket s3Store
+	var stored listing
+	var unlisted error
+	if p := projectOf(s, dir); p != nil && remote.ProjectURL(s, p) != "" {
+		bucket = s3Store{a.S3.WAL(remote.ProjectURL(s, p))}
+		stored, unlisted = bucket.list(ctx)
+	}
+	// Catch up after the listings, so that the state has every snapshot that needs a listed file. The next pass retries.
+	if a.CatchUp(ctx) != nil {
+		return nil
+	}
+	s = a.Replica.State()
+	p := projectOf(s, dir)
+	if p == nil {
+		a.projects.Delete(dir)
+		return os.RemoveAll(own.dir)
+	}
+	if creating(s, p) {
+		return nil
+	}
+	if err := fault.Point("wal.collect.before"); err != nil {
+		return err
+	}
+	keep := needed(basesOf(s, p.Name))
+	for _, f := range slices.DeleteFunc(files, keep) {
+		if err := own.remove(f); err != nil {
+			return err
+		}
+	}
+	for _, f := range slices.DeleteFunc(stored.Files, keep) {
+		if err := bucket.wal.Remove(ctx, f.String()); err != nil {
+			return err
+		}
+	}
+	return unlisted
+}

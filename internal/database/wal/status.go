@@ -1,0 +1,172 @@
+package wal
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/database/spool"
+	"kontiki/internal/peer"
+	"kontiki/internal/volume/remote"
+)
+
+// Status describes the times to which a supervised database can be recovered, and where its WAL is.
+func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database) api.DatabaseRecovery {
+	v := a.survey(ctx, s, p)
+	_, primary := v.primary(db.Workload)
+	all := v.reaches(db.Service)
+	for i, r := range all { // an idle database adds nothing to its archive
+		if idle := primary.Idle; idle != nil && slices.ContainsFunc(r.segments, idle.Within) {
+			all[i].until = max(r.until, fsm.Time(idle.Time.UnixMilli()))
+		}
+	}
+	out := api.DatabaseRecovery{Ranges: rangesOf(all), Gaps: []api.TimeRange{}, Copies: []api.WALCopy{}}
+	for i := 1; i < len(out.Ranges); i++ {
+		if gap := (api.TimeRange{From: out.Ranges[i-1].Until, Until: out.Ranges[i].From}); gap.From < gap.Until {
+			out.Gaps = append(out.Gaps, gap)
+		}
+	}
+	ours := func(f spool.File) bool {
+		return f.Archive == primary.Archive || slices.ContainsFunc(all, func(r reach) bool { return r.Archive == f.Archive })
+	}
+	for i, from := range v.stores {
+		c := api.WALCopy{Location: from.String()}
+		if j := slices.IndexFunc(out.Copies, func(o api.WALCopy) bool { return o.Location == c.Location }); j >= 0 { // another directory in S3
+			c, out.Copies = out.Copies[j], slices.Delete(out.Copies, j, j+1)
+		}
+		for _, f := range v.listings[i].Files {
+			if ours(f) {
+				c.Files, c.Until = c.Files+1, max(c.Until, fsm.Time(f.LastCommit))
+			}
+		}
+		if v.failures[i] != nil {
+			c.Error = describe(v.failures[i].Error())
+		}
+		if c.Files > 0 || c.Error != "" {
+			out.Copies = append(out.Copies, c)
+		}
+		if v.listings[i].Full {
+			out.Warnings = append(out.Warnings, fmt.Sprintf("the WAL on %s has reached its size limit, so the oldest is removed early", from))
+		}
+	}
+	slices.SortFunc(out.Copies, func(x, y api.WALCopy) int {
+		return strings.Compare(strings.ToLower(x.Location), strings.ToLower(y.Location))
+	})
+	out.Warnings = append(out.Warnings, warnings(s, p, len(out.Ranges) == 0)...)
+	return out
+}
+
+func warnings(s *fsm.State, p *fsm.Project, empty bool) (out []string) {
+	switch {
+	case empty && !s.SnapshotPolicy(p).Enabled():
+		out = append(out, `point-in-time recovery requires snapshots; add "snapshots: 1h" to kontiki.yaml and redeploy`)
+	case empty:
+		out = append(out, "recovery becomes possible shortly after the next snapshot; see kontiki volume snapshots "+p.Name)
+	}
+	if remote.ProjectURL(s, p) == "" && len(slices.Collect(s.Nodes())) == 1 {
+		out = append(out, "WAL is stored only on this node, within a size limit, and is lost with it; set snapshots_to or add a node")
+	}
+	for _, x := range s.ArchiveProblems(p) {
+		if x.Failing != "" {
+			out = append(out, fmt.Sprintf("node %s: %s", x.Node, x.Failing))
+		}
+		if x.Gap != "" {
+			out = append(out, fmt.Sprintf("node %s dropped WAL: %s", x.Node, x.Gap))
+		}
+	}
+	return out
+}
+
+// rangesOf merges the times that the bases cover. They must be sorted by time.
+func rangesOf(all []reach) []api.TimeRange {
+	ranges, archive := []api.TimeRange{}, ""
+	for _, r := range all {
+		switch last := len(ranges) - 1; {
+		case r.until < r.Time:
+		case last >= 0 && r.Archive == archive && r.Time <= ranges[last].Until:
+			ranges[last].Until = max(ranges[last].Until, r.until)
+		default:
+			ranges, archive = append(ranges, api.TimeRange{From: r.Time, Until: r.until}), r.Archive
+		}
+	}
+	return ranges
+}
+
+const timeFormat = "2006-01-02 15:04:05.000 MST"
+
+func (v survey) outOfRange(p *fsm.Project, service string, t fsm.Time) error {
+	var ranges, unread []string
+	for _, r := range rangesOf(v.reaches(service)) {
+		ranges = append(ranges, fmt.Sprintf("from %s to %s", r.From.Std().UTC().Format(timeFormat), r.Until.Std().UTC().Format(timeFormat)))
+	}
+	for i, err := range v.failures {
+		if err != nil {
+			unread = append(unread, fmt.Sprintf("; %s may have more WAL, but cannot be read", v.stores[i]))
+		}
+	}
+	problem := "the database has no recoverable range yet"
+	if len(ranges) > 0 {
+		problem = fmt.Sprintf("%s is outside the recoverable range, which is %s", t.Std().UTC().Format(timeFormat), strings.Join(ranges, ", and "))
+	}
+	return errs.New(errs.Conflict, "%s%s", problem, strings.Join(unread, "")).WithField("at").WithHint("see the range in your time zone: kontiki db status %s", p.Name)
+}
+
+// Choose returns the newest base from which a database can be recovered to a time. If the archive does not reach that time yet, or
+// t is 0, it first has a running primary archive its latest commits. For 0, it returns the latest recoverable time.
+func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database, t fsm.Time) (point fsm.PointInTime, base fsm.DatabaseBase, err error) {
+	v := a.survey(ctx, s, p)
+	if node, _ := v.primary(db.Workload); node != "" && (t == 0 || t >= latest(v.reaches(db.Service))) {
+		if node == a.Node {
+			err = a.flushHere(ctx, db.Workload.ID)
+		} else {
+			err = a.Peers.Do(ctx, node, peer.Call{Method: http.MethodPost, Path: "/wal/" + dirName(p) + "/flush", In: db.Workload.ID, Within: flushTimeout + peer.Timeout}, nil)
+		}
+		if err != nil { // the database may be beyond repair, so continue with what has been archived
+			a.Logger.Warn("cannot archive the latest WAL before a recovery", "project", p.Name, "error", err)
+		}
+		s = a.Replica.State()
+		v = a.survey(ctx, s, p)
+	}
+	all := v.reaches(db.Service)
+	if _, primary := v.primary(db.Workload); t == 0 && primary.Archive != "" { // not the data that a restore has replaced
+		all = slices.DeleteFunc(all, func(r reach) bool { return r.Archive != primary.Archive || r.broken })
+		if latest(all) == 0 {
+			return point, base, errs.New(errs.Conflict, "the database's current data cannot be recovered until its next snapshot").
+				WithHint("create one, and try again: kontiki volume snapshot %s", p.Name)
+		}
+	}
+	t = cmp.Or(t, latest(all))
+	for _, r := range slices.Backward(all) {
+		if r.covers(t) {
+			return fsm.PointInTime{Service: db.Service, Base: r.Snapshot, Time: t}, r.DatabaseBase, nil
+		}
+	}
+	return point, base, v.outOfRange(p, db.Service, t)
+}
+
+func latest(all []reach) (t fsm.Time) {
+	for _, r := range all {
+		t = max(t, r.until)
+	}
+	return t
+}
+
+// CloneTarget returns the volume into which a base can be restored for a running database, or an error if the two differ too much.
+func (a *Archive) CloneTarget(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database, base fsm.DatabaseBase) (string, error) {
+	node, primary := a.survey(ctx, s, p).primary(db.Workload)
+	volume, _, found := primary.Volume(db.Workload)
+	switch {
+	case node == "" || !found:
+		return "", errs.New(errs.Conflict, "the database of project %q must be running to receive a clone", p.Name).WithHint("check it: kontiki db status %s", p.Name)
+	case primary.Layout(db.Workload) != base.Layout:
+		return "", errs.New(errs.Conflict, "the databases differ: the source has %s, and the target has %s", base.Layout, primary.Layout(db.Workload)).
+			WithHint("copy the data with kontiki db dump and kontiki db import instead")
+	}
+	return volume, nil
+}

@@ -1,0 +1,122 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/database/spool"
+	"kontiki/internal/volume/remote"
+)
+
+// survey is what all nodes and S3 have of a project's WAL.
+type survey struct {
+	stores   []store // this node first, and S3 last
+	listings []listing
+	failures []error
+	files    []spool.File // of all stores, sorted
+	bases    []Base
+}
+
+func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) survey {
+	v := survey{stores: []store{nodeStore{a, a.Node, dirName(p)}}, bases: basesOf(s, p.Name)}
+	for n := range s.Nodes() {
+		if n.ID != a.Node {
+			v.stores = append(v.stores, nodeStore{a, n.ID, dirName(p)})
+		}
+	}
+	urls := []string{remote.ProjectURL(s, p)}
+	for _, snapshot := range s.VolumeSnapshots(p.Name) {
+		for _, b := range snapshot.Bases {
+			urls = append(urls, b.S3, snapshot.S3)
+		}
+	}
+	for _, url := range slices.Compact(slices.Sorted(slices.Values(urls))) {
+		if url != "" && s.Settings().BackupCredential != "" {
+			v.stores = append(v.stores, s3Store{a.S3.WAL(url)})
+		}
+	}
+	v.listings, v.failures = make([]listing, len(v.stores)), make([]error, len(v.stores))
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for i, from := range v.stores {
+		if n, isNode := from.(nodeStore); isNode && n.node != a.Node && s.Node(n.node).State == fsm.NodeLost {
+			v.failures[i] = errors.New("the node is lost")
+		} else {
+			wg.Go(func() { v.listings[i], v.failures[i] = from.list(ctx) })
+		}
+	}
+	wg.Wait()
+	for _, l := range v.listings {
+		slices.SortFunc(l.Files, spool.Compare)
+		v.files = append(v.files, l.Files...)
+	}
+	slices.SortFunc(v.files, spool.Compare)
+	v.files = slices.Compact(v.files)
+	return v
+}
+
+// reaches returns the reach of each base of a service, oldest first.
+func (v survey) reaches(service string) []reach {
+	return slices.DeleteFunc(reaches(v.bases, v.files), func(r reach) bool { return r.Service != service })
+}
+
+// primary returns the node and the status of a workload's primary. node is "" if none is known to run.
+func (v survey) primary(w *fsm.Deployment) (node string, status server) {
+	for i, l := range v.listings {
+		for _, x := range l.Servers {
+			// A primary that is cut off may not know yet that it has been replaced.
+			if x.Workload == w.ID && x.Primary && x.Archive != "" && x.Timeline >= status.Timeline {
+				node, status = v.stores[i].(nodeStore).node, x
+			}
+		}
+	}
+	return node, status
+}
+
+// Recovery is the WAL that rolls a base forward to a time.
+type Recovery struct {
+	Base  Base
+	Files []spool.File // the last one is a segment of the timeline to follow
+	// Read returns one of the files in the format of a spool, from the first store that has an intact copy.
+	Read func(ctx context.Context, f spool.File) ([]byte, error)
+}
+
+// Recovery locates the WAL for a pending snapshot of a point in time.
+func (a *Archive) Recovery(ctx context.Context, project string, target fsm.PointInTime) (Recovery, error) {
+	key, err := a.Key(ctx, project)
+	s := a.Replica.State()
+	p := s.Project(project)
+	if err != nil {
+		return Recovery{}, err
+	} else if p == nil {
+		return Recovery{}, fsm.NotFound("project", project)
+	}
+	v := a.survey(ctx, s, p)
+	all := v.reaches(target.Service)
+	i := slices.IndexFunc(all, func(r reach) bool { return r.Snapshot == target.Base && r.covers(target.Time) })
+	if i < 0 {
+		return Recovery{}, v.outOfRange(p, target.Service, target.Time)
+	}
+	return Recovery{Base: all[i].Base, Files: all[i].files(target.Time), Read: func(ctx context.Context, f spool.File) (content []byte, failed error) {
+		for i, from := range v.stores {
+			if _, has := slices.BinarySearchFunc(v.listings[i].Files, f, spool.Compare); !has {
+				continue
+			}
+			sealed, err := from.get(ctx, f)
+			if err == nil {
+				if content, err = key.Open(f.String(), sealed); err == nil {
+					return content, nil
+				}
+			}
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", from, err))
+		}
+		return nil, errs.New(errs.Unavailable, "no intact copy of WAL file %s is available: %w", f.PostgresName(), failed).
+			WithHint("start the nodes that have a copy, or choose an earlier time")
+	}}, nil
+}

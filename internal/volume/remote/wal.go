@@ -1,0 +1,68 @@
+package remote
+
+import (
+	"context"
+	"io"
+
+	"kontiki/fsm"
+	"kontiki/internal/volume/remote/layout"
+)
+
+// ProjectURL returns the project's directory in the generation that the cluster writes to, or "" if it stores no snapshots in S3.
+func ProjectURL(s *fsm.State, p *fsm.Project) string {
+	if generation := layout.OwnGeneration(s); generation != "" {
+		return generation + "/" + projectDir(p)
+	}
+	return ""
+}
+
+// WAL is the archived WAL in a project's directory. Unlike snapshots, any node writes it.
+type WAL struct {
+	storage *Storage
+	url     string
+}
+
+// WAL returns the archived WAL in the project directory at url.
+func (r *Storage) WAL(url string) WAL { return WAL{r, url + "/" + walDir} }
+
+// List returns the names of the files that can be read.
+func (w WAL) List(ctx context.Context) (names []string, err error) {
+	dir, err := w.storage.open(ctx, w.url)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := dir.list(ctx)
+	for _, e := range entries {
+		if !e.Dir && !e.Archived {
+			names = append(names, e.Name)
+		}
+	}
+	return names, err
+}
+
+// Read calls read with the content of a file.
+func (w WAL) Read(ctx context.Context, name string, read func(io.Reader) error) error {
+	dir, err := w.storage.open(ctx, w.url)
+	if err != nil {
+		return err
+	}
+	return dir.read(ctx, name, read)
+}
+
+// Write stores a file and verifies it.
+func (w WAL) Write(ctx context.Context, name string, content []byte) error {
+	dir, err := w.storage.open(ctx, w.url)
+	if err != nil {
+		return err
+	}
+	return dir.putBytes(ctx, name, content)
+}
+
+// Remove deletes a file.
+func (w WAL) Remove(ctx context.Context, name string) error {
+	dir, err := w.storage.open(ctx, w.url)
+	if err != nil {
+		return err
+	}
+	return dir.remove(ctx, name)
+}
