@@ -97,7 +97,7 @@ var arrows = map[string][]string{
 	"internal/database/groups":            {"api", "errs", "fsm", "internal/base/fault", "internal/base/loop", "internal/database/failover", "internal/engine", "internal/peer", "internal/reconcile/placement", "internal/secret"},
 	"internal/database/replay":            {"errs", "internal/database/spool"},
 	"internal/database/spool":             {"internal/base/bytesize", "internal/base/disk"},
-	"internal/database/supervisor":        {"errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/database/failover"},
+	"internal/database/supervisor":        {"errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/database/archiver", "internal/database/failover", "internal/database/spool"},
 	"internal/database/attach":            {"errs", "fsm"},
 	"internal/database/wal":               {"api", "errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/base/loop", "internal/database/archiver", "internal/database/spool", "internal/peer", "internal/propose", "internal/volume/remote", "internal/volume/snapshot"},
 	"internal/deploy":                     {"api", "errs", "fsm", "internal/base/feature", "internal/reconcile/placement"},

@@ -1,5 +1,5 @@
-// Package archiver is the part of the WAL archive that runs in a PostgreSQL container's supervisor. It configures archive_command,
-// completes segments in time, hands the spool to the node, and runs base backups. See docs/design/wal.md.
+//go:build linux
+
 package archiver
 
 import (
@@ -36,7 +36,7 @@ type Archiver struct {
 	DataDir string
 	Program []string // the command line that runs spool.Run
 	Names   string   // describes the server's roles and database; see Status.Identity
-	// Connect opens a session as a superuser.
+	// Connect opens a superuser's session that has no timeouts, and whose commits do not wait for a standby.
 	Connect func(context.Context) (*pgconn.PgConn, error)
 
 	mu      sync.Mutex
@@ -52,9 +52,9 @@ type flush struct {
 	at           time.Time
 }
 
-// Settings returns the arguments for a server that is about to start. group identifies a replicated service's data, and is "" for
+// Settings returns the settings for a server that is about to start. group identifies a replicated service's data, and is "" for
 // a single server.
-func (a *Archiver) Settings(group string) ([]string, error) {
+func (a *Archiver) Settings(group string) (map[string]string, error) {
 	version := filepath.Join(a.DataDir, "PG_VERSION")
 	major, err := os.ReadFile(version)
 	if err != nil {
@@ -77,7 +77,7 @@ func (a *Archiver) Settings(group string) ([]string, error) {
 	defer a.mu.Unlock()
 	a.status = Status{Archive: archive, DataDir: a.DataDir, Identity: "PostgreSQL " + strings.TrimSpace(string(major)) + ", " + a.Names}
 	// Standbys archive too, because a primary may fail before it has archived its last segments.
-	return []string{"-c", "archive_mode=always", "-c", "archive_library=", "-c", "archive_command=" + a.Spool.ArchiveCommand(a.Program, archive)}, nil
+	return map[string]string{"archive_mode": "always", "archive_library": "", "archive_command": a.Spool.ArchiveCommand(a.Program, archive)}, nil
 }
 
 // chown gives a file to the owner of the data, if this process runs as root.
@@ -96,7 +96,7 @@ func (a *Archiver) Run(ctx context.Context) {
 	for range loop.Every(ctx, pollInterval) {
 		var err error
 		if conn == nil {
-			conn, err = a.connect(ctx)
+			conn, err = a.Connect(ctx)
 		}
 		if err == nil {
 			err = a.poll(ctx, conn)
@@ -107,21 +107,6 @@ func (a *Archiver) Run(ctx context.Context) {
 			conn = nil
 		}
 	}
-}
-
-func (a *Archiver) connect(ctx context.Context) (*pgconn.PgConn, error) {
-	conn, err := a.Connect(ctx)
-	if err != nil {
-		return nil, err
-	}
-	// A barrier holds no data, so it need not wait for a standby.
-	err = conn.Exec(ctx, `SET log_statement = none; SET log_min_duration_statement = -1; SET synchronous_commit = local; SET statement_timeout = 0;
-		SET idle_session_timeout = 0; SET search_path = pg_catalog`).Close()
-	if err != nil {
-		closeSession(conn)
-		return nil, err
-	}
-	return conn, nil
 }
 
 func closeSession(conn *pgconn.PgConn) {
@@ -219,7 +204,7 @@ func (a *Archiver) mark(position, segment, millis string) (m Mark, err error) {
 func (a *Archiver) Serve(mux *http.ServeMux) {
 	mux.Handle("GET /wal", respond(func(*http.Request) (Status, error) { return a.report() }))
 	mux.Handle("POST /wal/flush", respond(func(r *http.Request) (Mark, error) {
-		conn, err := a.connect(r.Context())
+		conn, err := a.Connect(r.Context())
 		if err != nil {
 			return Mark{}, err
 		}

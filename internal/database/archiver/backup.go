@@ -1,3 +1,5 @@
+//go:build linux
+
 package archiver
 
 import (
@@ -21,16 +23,6 @@ import (
 	"kontiki/internal/database/spool"
 )
 
-const overlayPrefix = "kontiki_backup_"
-
-var overlayName = regexp.MustCompile(`^` + overlayPrefix + `[a-z0-9]{1,32}$`)
-
-// Excluded lists what a base backup omits from the data directory, in the syntax of snapshot.Online. The overlay has the label, the
-// control file and the WAL.
-var Excluded = []string{"/" + overlayPrefix + "*", "/backup_label", "/global/pg_control", "/pg_wal/*",
-	"/postmaster.pid", "/postmaster.opts", "/standby.signal", "/recovery.signal", "/pg_replslot/*",
-	"/pg_dynshmem/*", "/pg_notify/*", "/pg_serial/*", "/pg_snapshots/*", "/pg_stat_tmp/*", "/pg_subtrans/*", "pgsql_tmp*", "pg_internal.init*"}
-
 // backup is a session that has called pg_backup_start.
 type backup struct {
 	sync.Mutex // held while conn is used
@@ -51,7 +43,7 @@ func (a *Archiver) serveBackup(w http.ResponseWriter, r *http.Request) {
 		_ = os.RemoveAll(filepath.Join(a.DataDir, name)) // removeOverlays tries again
 	}()
 	var err error
-	if b.conn, err = a.connect(r.Context()); err == nil {
+	if b.conn, err = a.Connect(r.Context()); err == nil {
 		err = a.startBackup(r.Context(), b.conn, name)
 	}
 	if err != nil {

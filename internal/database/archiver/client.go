@@ -1,3 +1,5 @@
+// Package archiver is the part of the WAL archive that runs in a PostgreSQL container's supervisor. It configures archive_command,
+// completes segments in time, hands the spool to the node, and runs base backups. See docs/design/wal.md.
 package archiver
 
 import (
@@ -8,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"path"
+	"regexp"
 	"strings"
 	"time"
 
@@ -123,6 +126,16 @@ func (c Client) Flush(ctx context.Context) (m Mark, err error) {
 	err = c.call(ctx, callTimeout, http.MethodPost, "/wal/flush", decode(&m))
 	return m, err
 }
+
+const overlayPrefix = "kontiki_backup_"
+
+var overlayName = regexp.MustCompile(`^` + overlayPrefix + `[a-z0-9]{1,32}$`)
+
+// Excluded lists what a base backup omits from the data directory, in the syntax of snapshot.Online. The overlay has the label, the
+// control file and the WAL.
+var Excluded = []string{"/" + overlayPrefix + "*", "/backup_label", "/global/pg_control", "/pg_wal/*",
+	"/postmaster.pid", "/postmaster.opts", "/standby.signal", "/recovery.signal", "/pg_replslot/*",
+	"/pg_dynshmem/*", "/pg_notify/*", "/pg_serial/*", "/pg_snapshots/*", "/pg_stat_tmp/*", "/pg_subtrans/*", "pgsql_tmp*", "pg_internal.init*"}
 
 // Backup is a base backup in progress. It must be closed.
 type Backup struct {

@@ -8,9 +8,6 @@ import (
 	"strings"
 )
 
-// Command is the hidden command of Kontiki's binary that calls Run.
-const Command = "postgres-wal"
-
 // exitAbort makes PostgreSQL abort a recovery, instead of concluding that the WAL ends there.
 const exitAbort = 255
 

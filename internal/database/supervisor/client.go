@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/database/archiver"
 	"kontiki/internal/database/failover"
 )
 
@@ -38,6 +39,9 @@ func NewClient(dial func(context.Context) (net.Conn, error), token string) *Clie
 
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
+
+// Archiver returns the client of the supervisor's WAL spool and base backups.
+func (c *Client) Archiver() archiver.Client { return archiver.Client{Do: c.do} }
 
 // Report returns the supervisor's state.
 func (c *Client) Report(ctx context.Context) (failover.Report, error) {

@@ -11,6 +11,9 @@ package supervisor
 //	release PGDATA                 call Release
 const Command = "postgres-supervisor"
 
+// WALAction is the action that PostgreSQL runs as its archive_command and restore_command; see spool.Run.
+const WALAction = "wal"
+
 // The defaults of a supervised container.
 const (
 	// StateDir is where the supervisor's own volume is mounted.

@@ -23,7 +23,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kontiki/fsm"
+	"kontiki/internal/database/archiver"
 	"kontiki/internal/database/failover"
+	"kontiki/internal/database/spool"
 )
 
 // Main runs an action of Command. It takes over the process: its signals, children and user.
@@ -35,6 +37,8 @@ func Main(args []string) error {
 		return checkHealth()
 	case len(args) == 2 && args[0] == "release":
 		return Release(args[1])
+	case len(args) > 1 && args[0] == WALAction:
+		os.Exit(spool.Run(args[1:], os.Stderr))
 	}
 	return errors.New("expected run ENTRYPOINT..., health or release PGDATA")
 }
@@ -44,6 +48,7 @@ var logger = log.New(os.Stderr, "kontiki: ", log.Ldate|log.Ltime|log.Lmicrosecon
 // supervisor is the state of the process. Only the goroutine of run uses the fields above mu; image is constant.
 type supervisor struct {
 	*image
+	archiver *archiver.Archiver
 	children *children
 	state    state
 	settings settings
@@ -73,6 +78,9 @@ func run(command []string) error {
 	if err := s.load(); err != nil {
 		return err
 	}
+	if s.archiver, err = s.newArchiver(); err != nil {
+		return err
+	}
 	listener, err := net.Listen("tcp", listenAddress())
 	if err != nil {
 		return fmt.Errorf("%w: port %d is reserved for Kontiki's supervisor", err, Port)
@@ -83,6 +91,7 @@ func run(command []string) error {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	go s.forward(signals, stop)
+	go s.archiver.Run(ctx)
 	if s.mode == fsm.PostgresReplicated {
 		s.runMember(ctx)
 	} else {
@@ -113,6 +122,7 @@ func (s *supervisor) forward(signals <-chan os.Signal, stop func()) {
 
 func (s *supervisor) routes() *http.ServeMux {
 	mux := http.NewServeMux()
+	s.archiver.Serve(mux)
 	mux.HandleFunc("GET /report", s.writeReport)
 	mux.HandleFunc("PUT /order", func(w http.ResponseWriter, r *http.Request) {
 		var o failover.Order

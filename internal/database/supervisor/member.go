@@ -284,7 +284,7 @@ func (m *member) keepSlots(ctx context.Context, oldest string) error {
 		return nil
 	}
 	_, err := m.query(ctx, fmt.Sprintf(`
-		select pg_terminate_backend(active_pid, 1000) from pg_replication_slots where starts_with(slot_name, '%[1]s') and slot_name <> all (%[2]s) and active;
+		select pg_terminate_backend(active_pid, 1000) from pg_replication_slots where starts_with(slot_name, '%[1]s') and slot_name <> all (%[2]s) and active and not temporary;
 		select pg_drop_replication_slot(slot_name) from pg_replication_slots
 			where starts_with(slot_name, '%[1]s') and not active and (slot_name <> all (%[2]s) or wal_status = 'lost' or restart_lsn is null);
 		select pg_create_physical_replication_slot(name, true) from unnest(%[2]s) name where name not in (select slot_name from pg_replication_slots);

@@ -136,7 +136,7 @@ func (m *member) lead(ctx context.Context) error {
 	m.r.Barrier = server.barrier.Load()
 	// Until its barrier is on a standby, a new primary may have commits that the next one will not.
 	c.clients = m.r.Barrier != 0 || server.standbyNames == ""
-	slotErr := m.keepSlots(ctx, fmt.Sprintf("(select coalesce(min(restart_lsn), pg_current_wal_lsn()) from pg_replication_slots where starts_with(slot_name, '%s') and slot_name <> '%[1]s%s')", slotPrefix, m.Member))
+	slotErr := m.keepSlots(ctx, fmt.Sprintf("(select coalesce(min(restart_lsn), pg_current_wal_lsn()) from pg_replication_slots where starts_with(slot_name, '%s') and not temporary and slot_name <> '%[1]s%s')", slotPrefix, m.Member))
 	if err := errors.Join(m.undoAlterSystem(), m.configure(c)); err != nil {
 		return err
 	}

@@ -46,7 +46,11 @@ func (s *supervisor) start(l launch) error {
 	if _, err := s.writeConfig(config{}); err != nil {
 		return err
 	}
-	fixed := s.fixedSettings(l)
+	fixed, err := s.archiver.Settings(s.currentOrder().Group)
+	if err != nil {
+		return err
+	}
+	maps.Copy(fixed, s.fixedSettings(l))
 	// No server is running, but the process IDs in these files may be in use again after a restart of the container.
 	_ = os.Remove(s.inData("postmaster.pid"))
 	for dir := range strings.SplitSeq(fixed["unix_socket_directories"], ",") {

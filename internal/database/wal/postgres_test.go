@@ -36,7 +36,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == spool.Command {
+	if len(os.Args) > 1 && os.Args[1] == "wal" {
 		os.Exit(spool.Run(os.Args[2:], os.Stderr))
 	}
 	os.Exit(m.Run())
@@ -64,7 +64,7 @@ func newLab(t *testing.T) *lab {
 	dir, err := scratch.New("/tmp", "kwal-", nil)
 	must(t, err)
 	t.Cleanup(func() { must(t, dir.Remove()) })
-	l := &lab{T: t, dir: dir.Path, program: []string{filepath.Join(dir.Path, "kontiki"), spool.Command}, spool: spool.Spool{Dir: filepath.Join(dir.Path, "spool")}}
+	l := &lab{T: t, dir: dir.Path, program: []string{filepath.Join(dir.Path, "kontiki"), "wal"}, spool: spool.Spool{Dir: filepath.Join(dir.Path, "spool")}}
 	if os.Getuid() == 0 {
 		u, err := user.Lookup("nobody")
 		must(t, err)
@@ -132,8 +132,12 @@ func (l *lab) start(root, group string) *postgres {
 	}}
 	settings, err := p.archiver.Settings(group)
 	must(l.T, err)
+	var args []string
+	for name, value := range settings {
+		args = append(args, "-c", name+"="+value)
+	}
 	var log bytes.Buffer
-	cmd := l.command("postgres", append(settings, "-D", p.archiver.DataDir, "-k", root, "-h", "", "-F", "-B", "2MB", "--max_wal_size=4MB", "--min_wal_size=2MB",
+	cmd := l.command("postgres", append(args, "-D", p.archiver.DataDir, "-k", root, "-h", "", "-F", "-B", "2MB", "--max_wal_size=4MB", "--min_wal_size=2MB",
 		"--wal_keep_size="+map[bool]string{true: "0", false: "64MB"}[group == ""], "--wal_retrieve_retry_interval=100ms", "--max_prepared_transactions=2")...)
 	cmd.Stderr = &log
 	must(l.T, cmd.Start())
