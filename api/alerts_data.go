@@ -17,6 +17,6 @@ const (
 
 // DataAlerts returns a project's alerts about failovers, damaged snapshots and databases outside volumes, which its health does not show.
 func DataAlerts(all []Alert, project string) []Alert {
-	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, AlertDatabaseOutsideVolume, AlertContainerDataSaved, "failover_blocked"}
+	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, AlertDatabaseOutsideVolume, AlertContainerDataSaved, AlertWALFailing, AlertWALGap, "failover_blocked"}
 	return slices.DeleteFunc(slices.Clone(all), func(a Alert) bool { return a.Project != project || !slices.Contains(kinds, a.Kind) })
 }

@@ -15,6 +15,8 @@ type DatabaseOptions struct {
 	Replace bool `json:"replace,omitempty"`
 	// NoSnapshot skips the snapshot that an import takes before it replaces data.
 	NoSnapshot bool `json:"no_snapshot,omitempty"`
+	// Snapshot is the number of the snapshot to inspect.
+	Snapshot uint64 `json:"snapshot,omitempty"`
 }
 
 // DatabaseImport is the result of an import, which its session writes to stdout.

@@ -11,6 +11,8 @@ const (
 // DatabaseStatus describes one database in detail.
 type DatabaseStatus struct {
 	Database Database `json:"database"`
+	// Replication is nil unless the database has members.
+	Replication *Replication `json:"replication,omitempty"`
 	// Recovery is nil unless the database is a supervised PostgreSQL server.
 	Recovery *DatabaseRecovery `json:"recovery,omitempty"`
 	// Recovered lists the snapshots that hold the database as it was at an earlier time, oldest first.

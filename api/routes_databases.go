@@ -6,6 +6,13 @@ import "kontiki/fsm"
 var databaseRoutes = []Route{
 	{Name: "ListAllDatabases", Method: "GET", Path: "/api/databases", Role: fsm.Viewer, Of: OfAny, Response: of[Databases](),
 		Summary: "Lists the databases of all projects that the caller may view."},
+	{Name: "GetDatabaseStatus", Method: "GET", Path: "/api/projects/:project/databases/:service/status", Role: fsm.Viewer, Of: OfProject,
+		Response: of[DatabaseStatus](), Commands: []string{"db status"}, Summary: "Describes a database, the times to which it can be recovered, and where its WAL is."},
+	{Name: "RecoverDatabase", Method: "POST", Path: "/api/projects/:project/databases/:service/recover", Role: fsm.Operator, Of: OfProject, Write: true,
+		Request: of[RecoverDatabase](), Response: of[fsm.VolumeSnapshot](), Commands: []string{"db restore", "db clone"},
+		Summary: "Requests a snapshot of a PostgreSQL database as it was at an earlier time. Changes no database: restore that snapshot to use it."},
+	{Name: "InspectDatabase", Method: "GET", Path: "/api/projects/:project/databases/:service/inspect", Role: fsm.Operator, Of: OfProject, Stream: true, WebSocket: true,
+		Commands: []string{"db inspect"}, Summary: "WebSocket. Runs psql on a temporary copy of the database in a snapshot."},
 	{Name: "ListDatabases", Method: "GET", Path: "/api/projects/:project/databases", Role: fsm.Viewer, Of: OfProject,
 		Response: of[Databases](), Commands: []string{"db list"}, Summary: "Lists the project's databases, including those in its compose file."},
 	{Name: "AddDatabase", Method: "POST", Path: "/api/projects/:project/databases", Role: fsm.Deployer, Of: OfProject, Write: true,

@@ -107,14 +107,22 @@ func applyDatabaseRecover(t *tx, _ Command, b DatabaseRecover) (any, error) {
 				WithHint("wait for it to finish, or cancel it: kontiki volume delete-snapshot %s %d", p.Name, v.Number)
 		}
 	}
-	// The service's nodes have its image. The one with the base need not fetch it.
-	nodes := slices.DeleteFunc(slices.Concat(db.Workload.nodes(), db.Workload.Targets), func(node string) bool { return !s.isReady(node) })
+	nodes := s.RecoveryNodes(db.Workload) // prefer the one that has the base
 	if len(nodes) == 0 {
 		return nil, errs.New(errs.Conflict, "no node that runs the database is ready").WithHint("start the node, or fail over first: kontiki node failover <node>")
 	}
 	v := VolumeSnapshot{Project: p.Name, Node: nodes[max(slices.Index(nodes, from.Node), 0)], Volumes: []string{b.Volume}, Discarded: []string{b.Volume},
 		Trigger: SnapshotPointInTime, Recovered: &b.Target}
 	return SnapshotsCreated{Numbers: []uint64{t.addSnapshot(v)}}, nil
+}
+
+// RecoveryNodes returns the ready nodes that can run a copy of a database, because they run it or did so before it was stopped.
+func (s *State) RecoveryNodes(w *Deployment) []string {
+	nodes := w.nodes()
+	if len(nodes) == 0 {
+		nodes = slices.Clone(w.Targets)
+	}
+	return slices.DeleteFunc(nodes, func(node string) bool { return !s.isReady(node) })
 }
 
 // CheckCloneTarget refuses to copy a database into the preview of a fork, whose code would be able to read it.

@@ -214,7 +214,7 @@ func TestTheDocumentHasTheShapeOfEveryBody(t *testing.T) {
 	c := document()
 	without := []string{"get /metrics", "post /api/backup", "post /api/projects/{project}/snapshots/{number}/export", "post /api/projects/{project}/trash/{entry}/export", "get /api/openapi.json", "get /api/events", "get /api/deployments/{id}/events",
 		"get /api/projects/{project}/exec", "get /api/projects/{project}/run", "get /api/projects/{project}/port-forward",
-		"get /api/projects/{project}/databases/{service}/shell", "get /api/projects/{project}/databases/{service}/dump", "get /api/projects/{project}/databases/{service}/import",
+		"get /api/projects/{project}/databases/{service}/inspect", "get /api/projects/{project}/databases/{service}/shell", "get /api/projects/{project}/databases/{service}/dump", "get /api/projects/{project}/databases/{service}/import",
 		"get /api/projects/{project}/upload", "get /api/projects/{project}/download", "delete /api/projects/{project}",
 		"delete /api/projects/{project}/hook", "delete /api/tokens/{id}", "delete /api/credentials/{name}", "delete /api/channels/{name}",
 		"delete /api/projects/{project}/previews", "delete /api/projects/{project}/pull-requests/{number}/preview",

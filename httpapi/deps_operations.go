@@ -49,6 +49,8 @@ type Operations struct {
 	VolumeData volumes.VolumeData
 	// VolumeArchives imports and exports volumes. It is nil if the node has no snapshot store.
 	VolumeArchives volumes.VolumeArchives
+	// WALArchive finds the times to which databases can be recovered. It may be nil.
+	WALArchive databases.Archive
 	// VolumeReader measures volumes and exports trash entries. It may be nil.
 	VolumeReader volumes.VolumeReader
 	// CheckRecipients rejects keys that a backup cannot be encrypted to. If nil, all keys are accepted.

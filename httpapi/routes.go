@@ -69,6 +69,7 @@ func newServer(d Deps) (*server, map[string]handler) {
 		Observer:       leader,
 		NormalizeImage: d.NormalizeImage,
 		Replication:    d.Replication,
+		Archive:        d.WALArchive,
 	})
 	bind(handlers, monitors)
 	bind(handlers, &projects.Handlers{Sessions: d.Exec, ProjectLogs: d.ProjectLogs, CheckDNS: d.CheckDNS, LogPause: cmp.Or(d.LogPause, 500*time.Millisecond)})

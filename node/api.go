@@ -83,7 +83,7 @@ func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {
 	return httpapi.Operations{Monitor: n.leader, SetLogLevel: n.logLevel.Set, Usage: n.usageOf, Traffic: n.trafficOf, CheckDNS: certs.CheckDNS, Elsewhere: leader.DrainTargets,
 		Backup: n.backupCreator.Backup, Authority: n.ca.Status, ReplaceAuthority: n.ca.Replace,
 		CheckRecipients: create.CheckRecipients, Metrics: n.metrics, Mirror: n.apiMirror(),
-		Imports: n.apiImports(), Replication: n.groupLink, VolumeData: volumeData{n.staging}, VolumeArchives: n.snapshots, VolumeReader: n.trash(), OwnedResources: n.ownedResourcesOf, CleanupLine: teardown.CleanupLine,
+		Imports: n.apiImports(), Replication: n.groupLink, VolumeData: volumeData{n.staging}, VolumeArchives: n.snapshots, WALArchive: n.archive, VolumeReader: n.trash(), OwnedResources: n.ownedResourcesOf, CleanupLine: teardown.CleanupLine,
 		Ingress: func() monitor.IngressStats { return monitor.IngressStats(in.Stats()) }, Raft: func() monitor.RaftStats {
 			_, _, term := n.cluster.Leader()
 			stats := n.cluster.Stats()

@@ -19,6 +19,7 @@ import (
 	"kontiki/internal/certs"
 	"kontiki/internal/dashboard"
 	"kontiki/internal/database/groups"
+	"kontiki/internal/database/wal"
 	"kontiki/internal/engine"
 	imagetransfer "kontiki/internal/engine/transfer"
 	"kontiki/internal/exec"
@@ -93,6 +94,7 @@ type Node struct {
 	backupCreator *create.Creator
 	volumes       *volumetransfer.Volumes
 	snapshots     *snapshotter.Snapshotter
+	archive       *wal.Archive
 	leases        *lease.Keeper // nil without a Docker engine
 	s3            *remote.Uploader
 	staging       *volumetransfer.Staging // volume data that is waiting to be restored
@@ -177,6 +179,7 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.openS3(); err != nil {
 		return err
 	}
+	n.openArchive()
 	if err := n.bind(); err != nil {
 		return err
 	}

@@ -126,6 +126,7 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 	wg.Go(func() { n.backups.Run(ctx) })
 	wg.Go(func() { n.volumes.PruneStaged(ctx) })
 	wg.Go(func() { n.snapshots.Run(ctx) })
+	wg.Go(func() { n.archive.Run(ctx) })
 	wg.Go(func() { n.trash().Run(ctx) })
 }
 

@@ -59,6 +59,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	n.images.Serve(mux)
 	n.volumes.Serve(mux)
 	n.snapshots.Serve(mux)
+	n.archive.Serve(mux)
 	n.trash().Serve(mux)
 	n.stateCheck.Serve(mux)
 	n.inventories.Serve(mux)

@@ -34,6 +34,7 @@ type Engine interface {
 	Images         // pulls, builds, saves and loads images
 	Containers     // runs applications and manages their volumes
 	VolumeWriter   // replaces the data of volumes
+	StageReader    // runs programs on staged data
 	Jobs           // runs the containers of jobs
 	network.Engine // runs the containers of the project network
 	Leases         // enforces the leases of automatic failover

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 
+	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/volume"
 )
@@ -22,6 +23,15 @@ type VolumeWriter interface {
 	DiscardStage(ctx context.Context, s Stage) error
 	// FillVolumes stages an archive for volume.Unpack, switches the deployment's named volumes to it, and discards the stage.
 	FillVolumes(ctx context.Context, d *fsm.Deployment, names []string, r io.Reader) error
+}
+
+// StageReader uses staged data without switching to it. The caller must hold the stage's writer.
+type StageReader interface {
+	// StartOnStage runs Kontiki's binary as root in a new container of a deployment's image, with no network and no volume but the
+	// stage. c.Args is replaced by the result of args, which is given the directory that has the staged volumes.
+	StartOnStage(ctx context.Context, d *fsm.Deployment, s Stage, c api.ExecCommand, args func(root string) []string) (Process, error)
+	// ScanStage is like Engine.ScanVolumes for the staged volumes.
+	ScanStage(ctx context.Context, s Stage, session ScanSession) error
 }
 
 // StageWriter writes one stage. It is not safe for concurrent use.

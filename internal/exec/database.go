@@ -15,12 +15,15 @@ import (
 
 // OfDatabase reports whether a session of this kind uses a database's client programs.
 func (k Kind) OfDatabase() bool {
-	return k == DatabaseShell || k == DatabaseDump || k == DatabaseImport
+	return k == DatabaseShell || k == DatabaseDump || k == DatabaseImport || k == DatabaseInspect
 }
 
 // SelectDatabase is like Select for a service that runs a database. Without a service name, it chooses the project's only database.
 // Of a replicated database, it chooses the primary.
 func SelectDatabase(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
+	if kind == DatabaseInspect {
+		return selectInspection(s, t.Project, t.Service)
+	}
 	if p := s.Project(t.Project); p != nil && (t.Deployment == "" || t.Service == "") {
 		db, err := s.Database(p, t.Service)
 		if err != nil {

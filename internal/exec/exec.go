@@ -31,9 +31,10 @@ const (
 	Upload      Kind = "upload"
 	Download    Kind = "download"
 
-	DatabaseShell  Kind = "database-shell"
-	DatabaseDump   Kind = "database-dump"
-	DatabaseImport Kind = "database-import"
+	DatabaseShell   Kind = "database-shell"
+	DatabaseDump    Kind = "database-dump"
+	DatabaseImport  Kind = "database-import"
+	DatabaseInspect Kind = "database-inspect"
 )
 
 // Request describes a session.
@@ -53,6 +54,8 @@ type Config struct {
 	Env func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error)
 	// Snapshot takes a snapshot that includes a workload's volumes, and returns its number once it is complete.
 	Snapshot func(ctx context.Context, w *fsm.Deployment) (uint64, error)
+	// Inspect starts psql on a temporary copy of a workload's database in a snapshot.
+	Inspect func(ctx context.Context, w *fsm.Deployment, snapshot uint64, c api.ExecCommand) (engine.Process, error)
 	// SpoolDir is where uploads are stored until they are complete.
 	SpoolDir string
 	Peers    peer.Members

@@ -20,10 +20,11 @@ import (
 type session struct {
 	*Service
 	Request
-	conn    *stream.Conn
-	stdin   chan []byte          // closed at the end of the input
-	control chan api.ExecMessage // start, resize and signal messages
-	wg      sync.WaitGroup
+	conn     *stream.Conn
+	stdin    chan []byte          // closed at the end of the input
+	control  chan api.ExecMessage // start, resize and signal messages
+	wg       sync.WaitGroup
+	snapshot uint64 // the number of the snapshot to inspect
 	// cleanup, if set, releases what the session has opened. It runs after the client has been sent the result.
 	cleanup func() error
 }
@@ -154,7 +155,8 @@ func (x *session) serve(ctx context.Context) (code int, err error) {
 		return 0, errs.New(errs.Invalid, "the first message must have the type %q", api.ExecStart)
 	case x.cfg.Engine == nil:
 		return 0, errs.New(errs.NoEngine, "node %s has no Docker engine", x.cfg.Node)
-	case x.Kind == Exec || x.Kind == Run:
+	case x.Kind == Exec || x.Kind == Run || x.Kind == DatabaseInspect:
+		x.snapshot = start.Database.Snapshot
 		return x.command(ctx, start.Command)
 	case x.Kind.OfDatabase():
 		return x.database(ctx, start)
@@ -190,6 +192,9 @@ func checkCommand(kind Kind, c api.ExecCommand) error {
 func (x *session) startProcess(ctx context.Context, c api.ExecCommand) (_ engine.Process, err error) {
 	if err := checkCommand(x.Kind, c); err != nil {
 		return nil, err
+	}
+	if x.Kind == DatabaseInspect {
+		return x.cfg.Inspect(ctx, x.Workload, x.snapshot, c)
 	}
 	if x.Kind != Run {
 		return x.cfg.Engine.StartExec(ctx, x.Workload, c)

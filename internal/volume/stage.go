@@ -15,7 +15,7 @@ import (
 
 // A staging directory holds new data for volumes until Switch renames it into place. It has these entries.
 const (
-	stageNew     = "new"     // one directory per volume
+	stageNew     = StagedDir // one directory per volume
 	stageOld     = "old"     // the directories that Switch replaced; exists once a switch has begun
 	stageVersion = "version" // identifies the content of stageNew; exists only while that is complete and durable
 )

@@ -52,3 +52,6 @@ func readPiece(r io.Reader) (p Range, err error) {
 	}
 	return Range{int64(binary.BigEndian.Uint64(head[:8])), int64(binary.BigEndian.Uint64(head[8:]))}, nil
 }
+
+// StagedDir is the entry of a staging directory that has one directory per volume.
+const StagedDir = "new"

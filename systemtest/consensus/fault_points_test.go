@@ -88,6 +88,8 @@ var covered = map[string]string{
 	"volume.import.":     "systemtest/volume.TestRestoreExportAndImport",
 	"restore.report.":    "systemtest/volume.TestRestoreExportAndImport",
 	"wal.":               "internal/database/wal.TestInterruptedStepsAreRepeated",
+	"snapshot.backup.":   "systemtest/volume.TestPointInTimeRecoveryOutlivesTheCluster",
+	"snapshot.replay.":   "systemtest/volume.TestPointInTimeRecoveryOutlivesTheCluster",
 	"snapshot.hook.":     "systemtest/volume.TestSnapshotHookReplacesThePause",
 	"snapshot.s3.":       "systemtest/volume.TestSnapshotsInS3OutliveTheCluster",
 	"project.import.":    "systemtest/volume.TestProjectRestore",

@@ -36,6 +36,7 @@ var exempt = map[string][]string{
 	},
 	"the soak test's applications declare their own databases": {
 		"POST /api/projects/:project/databases", "PATCH /api/projects/:project/databases/:service", "POST /api/projects/:project/databases/:service/remove",
+		"POST /api/projects/:project/databases/:service/recover",
 	},
 	"the soak test has no replicated database; systemtest/database covers these": {
 		"POST /api/projects/:project/databases/:service/switchover", "POST /api/projects/:project/databases/:service/promote",

@@ -20,6 +20,10 @@ func Command(a *cli.App) *cobra.Command {
 		newShell(a),
 		newDump(a),
 		newImport(a),
+		newStatus(a),
+		newRestore(a),
+		newInspect(a),
+		newClone(a),
 	)
 }
 

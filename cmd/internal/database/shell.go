@@ -31,15 +31,7 @@ program. You can omit the service if the project has only one database. Exits wi
 		Example: `  kontiki db shell shop
   kontiki db shell shop db -- -c 'SELECT count(*) FROM orders'
   kontiki db shell shop db < changes.sql`,
-		Args: func(c *cobra.Command, args []string) error {
-			if command.Args = nil; c.ArgsLenAtDash() >= 0 {
-				command.Args = c.Flags().Args()[c.ArgsLenAtDash():]
-			}
-			if args = args[:len(args)-len(command.Args)]; len(args) > 2 {
-				return cli.Usage(c.CommandPath()+" shop db -- -c 'SELECT 1'", "too many arguments: put -- before the client's options")
-			}
-			return cobra.MinimumNArgs(1)(c, args)
-		},
+		Args: clientArgs(&command),
 		RunE: func(c *cobra.Command, args []string) error {
 			command.Stdin, command.TTY = true, a.Terminal && a.Screen
 			s.target.Project, s.target.Service = target(args[:len(args)-len(command.Args)])
@@ -50,4 +42,17 @@ program. You can omit the service if the project has only one database. Exits wi
 	}
 	s.addFlags(c)
 	return c
+}
+
+// clientArgs checks the arguments "<project> [service] [-- option...]", and stores the options in command.
+func clientArgs(command *api.ExecCommand) cobra.PositionalArgs {
+	return func(c *cobra.Command, args []string) error {
+		if command.Args = nil; c.ArgsLenAtDash() >= 0 {
+			command.Args = c.Flags().Args()[c.ArgsLenAtDash():]
+		}
+		if args = args[:len(args)-len(command.Args)]; len(args) > 2 {
+			return cli.Usage(c.CommandPath()+" shop db -- -c 'SELECT 1'", "too many arguments: put -- before the client's options")
+		}
+		return cobra.MinimumNArgs(1)(c, args)
+	}
 }

@@ -21,7 +21,7 @@ import (
 
 // Commands returns the commands that run or create a node.
 func Commands(a *cli.App) []*cobra.Command {
-	return []*cobra.Command{newInit(a), newJoin(a), newRestore(a), newRecover(a), newServer(a), newServe(a), newVolumeData(a), newExecHelper(a), newPostgresSupervisor(), newBuildLimits(a), newNetwork(a), newWatchdog(a), newDemo(a)}
+	return []*cobra.Command{newInit(a), newJoin(a), newRestore(a), newRecover(a), newServer(a), newServe(a), newVolumeData(a), newExecHelper(a), newPostgresSupervisor(), newPostgresReplay(), newBuildLimits(a), newNetwork(a), newWatchdog(a), newDemo(a)}
 }
 
 // newExecHelper returns the command that runs in a node's helper containers.

@@ -123,7 +123,7 @@ func (v *volumeExportCmd) selectNode(ctx context.Context, c *client.Client, proj
 // awaitSnapshot waits until a snapshot is complete.
 func awaitSnapshot(ctx context.Context, c *client.Client, project string, number uint64) error {
 	for {
-		s, err := findSnapshot(ctx, c, project, number)
+		s, err := FindSnapshot(ctx, c, project, number)
 		switch {
 		case err != nil || s.Status == fsm.SnapshotComplete:
 			return err

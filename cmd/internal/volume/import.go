@@ -70,7 +70,7 @@ func (v *volumeImportCmd) run(ctx context.Context, project, volume, file string)
 	if err != nil {
 		return importError(err, project)
 	}
-	return followRestore(ctx, v.app, c, project, started.Restore)
+	return FollowRestore(ctx, v.app, c, project, started.Restore)
 }
 
 // importError replaces a hint that suggests --volume. The API shares its hints with kontiki volume restore, but an import

@@ -24,7 +24,8 @@ var restorePhases = map[fsm.RestorePhase]string{
 	fsm.RestoreWriting:      "Replacing the volume data",
 }
 
-func findSnapshot(ctx context.Context, c *client.Client, project string, number uint64) (fsm.VolumeSnapshot, error) {
+// FindSnapshot returns one of a project's snapshots.
+func FindSnapshot(ctx context.Context, c *client.Client, project string, number uint64) (fsm.VolumeSnapshot, error) {
 	all, err := c.Snapshots(ctx, project)
 	if err != nil {
 		return fsm.VolumeSnapshot{}, err
@@ -41,7 +42,7 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 	if err != nil {
 		return err
 	}
-	s, err := findSnapshot(ctx, c, project, v.snapshot)
+	s, err := FindSnapshot(ctx, c, project, v.snapshot)
 	if err != nil {
 		return err
 	}
@@ -71,7 +72,7 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 	if err != nil {
 		return err
 	}
-	if err = followRestore(ctx, v.app, c, target, started.Restore); err == nil && create {
+	if err = FollowRestore(ctx, v.app, c, target, started.Restore); err == nil && create {
 		v.app.Notice("To use the restored data, deploy project %s with the same volume names.", target)
 	}
 	return err
@@ -93,8 +94,8 @@ func (v *volumeRestoreCmd) cancelRestore(ctx context.Context, project string) er
 	return followRestart(ctx, v.app, c, project, canceled.Restore)
 }
 
-// followRestore follows a restore, and then the deployment that starts its services again.
-func followRestore(ctx context.Context, a *cli.App, c *client.Client, project string, started *fsm.Restore) error {
+// FollowRestore follows a restore, and then the deployment that starts its services again.
+func FollowRestore(ctx context.Context, a *cli.App, c *client.Client, project string, started *fsm.Restore) error {
 	r, err := awaitRestore(ctx, a, c, project, started)
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ type Handlers struct {
 	Observer       *rest.Observer
 	NormalizeImage func(string) (string, error)
 	Replication    Replication
+	Archive        Archive
 }
 
 // lookup returns the database that the request's path names. If engines are given, it must have one of them.

@@ -143,7 +143,7 @@ func (s *Handlers) execRecord(c *rest.Call, r exec.Request) fsm.Command {
 	a := fsm.ContainerAccess{Project: r.Workload.Project, Service: r.Workload.Service, Node: r.Node, Port: r.Port}
 	cmd := c.Command(map[exec.Kind]fsm.Body{exec.Exec: fsm.ContainerExec(a), exec.Run: fsm.ContainerRunCommand(a),
 		exec.PortForward: fsm.ContainerPortForward(a), exec.Upload: fsm.ContainerUpload(a), exec.Download: fsm.ContainerDownload(a),
-		exec.DatabaseShell: fsm.DatabaseShell(a), exec.DatabaseDump: fsm.DatabaseDump(a), exec.DatabaseImport: fsm.DatabaseImport(a)}[r.Kind])
+		exec.DatabaseShell: fsm.DatabaseShell(a), exec.DatabaseInspect: fsm.DatabaseShell(a), exec.DatabaseDump: fsm.DatabaseDump(a), exec.DatabaseImport: fsm.DatabaseImport(a)}[r.Kind])
 	// Use one command ID per forwardAuditPeriod. Commands with the same ID are applied once, so only one record is
 	// added.
 	if r.Kind == exec.PortForward {
@@ -193,3 +193,5 @@ func (s *Handlers) DatabaseShell(c *rest.Call) error { return s.execSession(c, e
 func (s *Handlers) DumpDatabase(c *rest.Call) error { return s.execSession(c, exec.DatabaseDump) }
 
 func (s *Handlers) ImportDatabase(c *rest.Call) error { return s.execSession(c, exec.DatabaseImport) }
+
+func (s *Handlers) InspectDatabase(c *rest.Call) error { return s.execSession(c, exec.DatabaseInspect) }

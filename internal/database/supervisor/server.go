@@ -90,14 +90,14 @@ func (s *supervisor) stop(fast time.Duration) {
 	s.server = nil
 }
 
-// checkpoint shortens the shutdown that follows it.
+// checkpoint shortens the shutdown that follows it. A primary also commits, so that its archive reaches this time.
 func (s *supervisor) checkpoint(ctx context.Context, limit time.Duration) {
 	if s.server == nil || s.server.exited() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if _, err := s.queryUntil(ctx, "checkpoint"); err != nil {
+	if _, err := s.queryUntil(ctx, "select pg_current_xact_id() where not pg_is_in_recovery(); checkpoint"); err != nil {
 		logger.Printf("checkpoint: %v", err)
 	}
 }

@@ -159,8 +159,11 @@ func (a *Archive) start(key string, task func()) {
 
 // supervised returns the project's supervised workloads that have a container on this node.
 func (a *Archive) supervised(s *fsm.State, p *fsm.Project) (out []*fsm.Deployment) {
+	if a.Connect == nil || len(p.Volumes) == 0 {
+		return nil
+	}
 	for w := range s.WorkloadsOf(p.Name) {
-		if a.Connect != nil && w.Spec.Container.Postgres != "" && w.Live() && !w.Stopped && w.Serves(a.Node) {
+		if w.Supervised() && w.Live() && !w.Stopped && w.Serves(a.Node) {
 			out = append(out, w)
 		}
 	}

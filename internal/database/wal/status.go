@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/database/spool"
 	"kontiki/internal/peer"
 	"kontiki/internal/volume/remote"
@@ -160,6 +161,9 @@ func latest(all []reach) (t fsm.Time) {
 // CloneTarget returns the volume into which a base can be restored for a running database, or an error if the two differ too much.
 func (a *Archive) CloneTarget(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database, base fsm.DatabaseBase) (string, error) {
 	node, primary := a.survey(ctx, s, p).primary(db.Workload)
+	for retries := 4; node == "" && retries > 0 && backoff.For(ctx, pollInterval) == nil; retries-- { // it may have just started
+		node, primary = a.survey(ctx, s, p).primary(db.Workload)
+	}
 	volume, _, found := primary.Volume(db.Workload)
 	switch {
 	case node == "" || !found:

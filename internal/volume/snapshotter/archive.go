@@ -17,7 +17,7 @@ func (m *Snapshotter) Import(ctx context.Context, project, volume string, strip 
 	}
 	defer unlock()
 	defer m.imports.Add(1)
-	key, err := m.key(ctx, project)
+	key, err := m.Key(ctx, project)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (m *Snapshotter) Export(ctx context.Context, v *fsm.VolumeSnapshot, volume 
 		return err
 	}
 	defer unlock()
-	key, err := m.key(ctx, v.Project)
+	key, err := m.Key(ctx, v.Project)
 	if err != nil {
 		return err
 	}

@@ -56,7 +56,7 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names
 	rand.Read(key[:])
 	previous, maxPause := m.previous(project), backupMaxPause
 	if previous != "" {
-		if key, err = m.key(ctx, project); err != nil {
+		if key, err = m.Key(ctx, project); err != nil {
 			return false, err
 		}
 	}
@@ -68,9 +68,12 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names
 	}
 	var result snapshot.Result
 	err = retryScan(func() error {
-		builder := m.Store.NewBuilder(key, previous)
-		return m.Engine.ScanVolumes(ctx, project, names, names, maxPause, func(in io.Writer, out io.Reader, pause engine.Pause) (err error) {
-			result, err = builder.Create(ctx, in, io.TeeReader(out, iofunc.AfterWrite(io.Discard, func(int64) { progress() })), pause)
+		builder, online := m.Store.NewBuilder(key, previous), m.startBackups(ctx, project, names)
+		defer online.close()
+		builder.Online = online.dirs
+		return m.Engine.ScanVolumes(ctx, project, names, online.pausing(names), maxPause, func(in io.Writer, out io.Reader, pause engine.Pause) (err error) {
+			result, err = builder.Create(ctx, in, io.TeeReader(out, iofunc.AfterWrite(io.Discard, func(int64) { progress() })),
+				func(during func() error) (time.Duration, error) { return online.pause(ctx, pause, during) })
 			return err
 		})
 	})

@@ -38,10 +38,14 @@ func (m *Snapshotter) create(ctx context.Context, v *fsm.VolumeSnapshot) error {
 		return err
 	}
 	defer unlock()
+	scan := m.scan
+	if v.Recovered != nil {
+		scan = m.recoverDatabase
+	}
 	var scanned bool
 	var reportErr error
 	err = retryScan(func() error {
-		err := m.scan(ctx, v, seen, func(r fsm.SnapshotReport) { scanned, reportErr = true, m.report(ctx, r) })
+		err := scan(ctx, v, seen, func(r fsm.SnapshotReport) { scanned, reportErr = true, m.report(ctx, r) })
 		if scanned { // the snapshot is complete, whatever happens to the helper afterwards
 			return nil
 		}
@@ -78,7 +82,7 @@ func retryScan(scan func() error) error {
 // previous returns the root of the stored snapshot that a new one is most likely to share blocks with, or "".
 func (m *Snapshotter) previous(project string) (root string) {
 	for _, old := range m.Replica.State().VolumeSnapshots(project) {
-		if slices.Contains(old.Copies, m.Node) && (old.Node == m.Node || root == "") {
+		if slices.Contains(old.Copies, m.Node) && (old.Recovered == nil || len(old.Discarded) == 0) && (old.Node == m.Node || root == "") {
 			root = old.Root
 		}
 	}
@@ -87,7 +91,7 @@ func (m *Snapshotter) previous(project string) (root string) {
 
 // scan stores a snapshot. It calls done as soon as the snapshot is durable, and then waits for the removal of the helper.
 func (m *Snapshotter) scan(ctx context.Context, v *fsm.VolumeSnapshot, seen time.Time, done func(fsm.SnapshotReport)) error {
-	key, err := m.key(ctx, v.Project)
+	key, err := m.Key(ctx, v.Project)
 	if err != nil {
 		return err
 	}
@@ -107,13 +111,19 @@ func (m *Snapshotter) scan(ctx context.Context, v *fsm.VolumeSnapshot, seen time
 			return m.runHook(ctx, v)
 		}}
 	}
-	return m.scanVolumes(ctx, v, func(in io.Writer, out io.Reader, pause engine.Pause) error {
+	online := new(baseBackups)
+	if v.Trigger != fsm.SnapshotStale && !stopsForMove(m.Replica.State(), v) {
+		online = m.startBackups(ctx, v.Project, v.PausedVolumes())
+	}
+	defer online.close()
+	builder.Online = online.dirs
+	return m.scanVolumes(ctx, v, online.pausing(v.PausedVolumes()), func(in io.Writer, out io.Reader, pause engine.Pause) error {
 		result, err := builder.Create(ctx, in, out, func(during func() error) (time.Duration, error) {
 			delay = cmp.Or(delay, time.Since(seen))
-			return pause(during)
+			return online.pause(ctx, pause, during)
 		})
 		if err == nil {
-			done(fsm.SnapshotReport{Ref: v.Ref(), Root: result.Root, Size: result.Size, Sizes: result.Sizes, Added: result.Added,
+			done(fsm.SnapshotReport{Ref: v.Ref(), Root: result.Root, Size: result.Size, Sizes: result.Sizes, Added: result.Added, Bases: online.bases,
 				Pause: fsm.Millis(result.Pause.Milliseconds()), Delay: fsm.Millis(delay.Milliseconds())})
 		}
 		return err

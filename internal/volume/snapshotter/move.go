@@ -133,10 +133,10 @@ func (m *Snapshotter) trackProgress(ctx context.Context, v *fsm.VolumeSnapshot) 
 }
 
 // scanVolumes is like Engine.ScanVolumes. For a snapshot of a move, it also reports the progress and stops the services.
-func (m *Snapshotter) scanVolumes(ctx context.Context, v *fsm.VolumeSnapshot, session engine.ScanSession) error {
+func (m *Snapshotter) scanVolumes(ctx context.Context, v *fsm.VolumeSnapshot, pausing []string, session engine.ScanSession) error {
 	progress, stop := m.trackProgress(ctx, v)
 	defer stop()
-	names, pausing := v.Volumes, v.PausedVolumes()
+	names := v.Volumes
 	if v.Trigger == fsm.SnapshotStale { // nothing writes to stale volumes
 		names, pausing = nil, nil
 		for _, name := range v.Volumes {
@@ -154,13 +154,20 @@ func (m *Snapshotter) scanVolumes(ctx context.Context, v *fsm.VolumeSnapshot, se
 	})
 }
 
+// stopsForMove reports whether v is the final snapshot of a move.
+func stopsForMove(s *fsm.State, v *fsm.VolumeSnapshot) bool {
+	p := moveUsing(s, v)
+	return p != nil && p.Restore.Phase != fsm.RestoreCopying
+}
+
 // stopForMove stops the services if v is the final snapshot of a move, and waits until no container uses the volumes. It is called
 // after the passes that run while the services write, so that only the files that changed are read during the downtime.
 func (m *Snapshotter) stopForMove(ctx context.Context, v *fsm.VolumeSnapshot) error {
-	p := moveUsing(m.Replica.State(), v)
-	if p == nil || p.Restore.Phase == fsm.RestoreCopying {
+	s := m.Replica.State()
+	if !stopsForMove(s, v) {
 		return nil
 	}
+	p := s.Project(v.Project)
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	if p.Restore.Phase == fsm.RestoreSyncing {

@@ -57,6 +57,7 @@ type Snapshotter struct {
 	DownloadS3 func(ctx context.Context, dir, digest string, read func(io.Reader) error) error
 	// ExportBackup writes the named volumes of queued backup data as an archive for volume.Unpack.
 	ExportBackup func(ctx context.Context, data fsm.KeptVolumes, names []string, w io.Writer) error
+	Databases    *Databases // nil if the node cannot run supervised databases
 	Logger       *slog.Logger
 
 	files   lock.Locks    // held exclusively during garbage collection
@@ -217,8 +218,8 @@ func describe(err error) string {
 	return strings.ToValidUTF8(text[:min(len(text), fsm.MaxSnapshotError)], "")
 }
 
-// key returns the key of a project's snapshots, and creates it if necessary.
-func (m *Snapshotter) key(ctx context.Context, project string) (key snapshot.Key, err error) {
+// Key returns the key of a project's snapshots, and creates it if necessary.
+func (m *Snapshotter) Key(ctx context.Context, project string) (key snapshot.Key, err error) {
 	scope := secret.ScopeSnapshots(project)
 	if p := m.Replica.State().Project(project); p != nil && p.SnapshotKey == nil {
 		rand.Read(key[:])

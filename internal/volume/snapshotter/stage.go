@@ -44,7 +44,7 @@ func stageVersion(root string, volumes []string) string {
 // errors for those steps to report.
 func (w *stageWriter) prepare(ctx context.Context, base *fsm.VolumeSnapshot) {
 	w.Prepare(ctx)
-	if key, err := w.m.key(ctx, w.project); err == nil && base != nil {
+	if key, err := w.m.Key(ctx, w.project); err == nil && base != nil {
 		w.delta, w.deltaBase = w.takeDelta(key, base.Root), base.Root
 	}
 }
@@ -97,7 +97,7 @@ func (m *Snapshotter) read(ctx context.Context, v *fsm.VolumeSnapshot, read func
 		return err
 	}
 	defer unlock()
-	key, err := m.key(ctx, v.Project)
+	key, err := m.Key(ctx, v.Project)
 	if err != nil {
 		return err
 	}

@@ -43,9 +43,12 @@ type Helper struct {
 	Purpose string // completes "create a helper container to" in errors
 	Project string // "" if it serves the whole node
 	Image   string // "" for this binary's image, which is created if necessary
+	// Program is where the container has Kontiki's binary; "" for BinaryPath.
+	Program string
 	// Args is the command. A helper without one is never started, and only gives the engine access to its mounts.
 	Args []string
 	Env  []string
+	TTY  bool
 	// Host has the mounts, limits and privileges. A helper has no capabilities and no network, unless Host grants them.
 	Host container.HostConfig
 }
@@ -60,7 +63,7 @@ func (tb *Toolbox) RunHelper(ctx context.Context, h Helper, in io.Reader, out io
 func (tb *Toolbox) WithHelper(ctx context.Context, h Helper, use func(id string) error) (err error) {
 	var id string
 	for range 3 { // the image may be removed with a site's server just before it is used here
-		if id, err = tb.createHelper(ctx, h); !cerrdefs.IsNotFound(err) {
+		if id, err = tb.CreateHelper(ctx, h); !cerrdefs.IsNotFound(err) {
 			break
 		}
 	}
@@ -68,19 +71,19 @@ func (tb *Toolbox) WithHelper(ctx context.Context, h Helper, use func(id string)
 		return err
 	}
 	defer func() { // remove it even if it never started or does not exit
-		if err := tb.removeHelper(context.WithoutCancel(ctx), id, h); err != nil {
+		if err := tb.RemoveHelper(context.WithoutCancel(ctx), id, h); err != nil {
 			tb.Config.Logger.Warn("cannot remove a helper container", "container", id, "error", err)
 		}
 	}()
 	return use(id)
 }
 
-// removeHelper removes a helper container. If that fails, it records the container for RetryHelperRemovals.
-func (tb *Toolbox) removeHelper(ctx context.Context, id string, h Helper) error {
+// RemoveHelper removes a helper container. If that fails, it records the container for RetryHelperRemovals.
+func (tb *Toolbox) RemoveHelper(ctx context.Context, id string, h Helper) error {
 	ctx, cancel := context.WithTimeout(ctx, tb.Limits.Call)
 	defer cancel()
 	// Only an application's image declares anonymous volumes.
-	err := tb.API.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: h.Args == nil})
+	err := tb.API.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: h.Image != ""})
 	if cerrdefs.IsConflict(err) { // the engine is already removing it, and its volumes are in use until then
 		err = tb.WaitRemoved(ctx, id, err)
 	}
@@ -96,15 +99,15 @@ func (tb *Toolbox) removeHelper(ctx context.Context, id string, h Helper) error 
 func (tb *Toolbox) RetryHelperRemovals(ctx context.Context, project string) (err error) {
 	for id, h := range tb.leftovers.Range {
 		if h := h.(Helper); h.Project == project {
-			err = errors.Join(err, tb.removeHelper(ctx, id.(string), h))
+			err = errors.Join(err, tb.RemoveHelper(ctx, id.(string), h))
 		}
 	}
 	return err
 }
 
-// createHelper creates a helper container. The engine removes it when it exits, even if this process is gone by then. If it
+// CreateHelper creates a helper container. The engine removes it when it exits, even if this process is gone by then. If it
 // never starts, SweepHelpers removes it after a crash.
-func (tb *Toolbox) createHelper(ctx context.Context, h Helper) (id string, err error) {
+func (tb *Toolbox) CreateHelper(ctx context.Context, h Helper) (id string, err error) {
 	if h.Image == "" {
 		if h.Image, err = tb.EnsureImage(ctx, DiscardProgress); err != nil {
 			return "", err
@@ -116,7 +119,8 @@ func (tb *Toolbox) createHelper(ctx context.Context, h Helper) (id string, err e
 	if h.Args == nil {
 		config.Entrypoint, config.Labels[daemon.LabelImage] = []string{"none"}, h.Image
 	} else {
-		config.Entrypoint, config.Cmd, config.Env, config.User = []string{BinaryPath}, h.Args, h.Env, "0:0"
+		config.Entrypoint, config.Cmd, config.Env, config.User = []string{cmp.Or(h.Program, BinaryPath)}, h.Args, h.Env, "0:0"
+		config.Tty, config.Healthcheck = h.TTY, &container.HealthConfig{Test: []string{"NONE"}}
 		config.AttachStdin, config.OpenStdin, config.StdinOnce, config.AttachStdout, config.AttachStderr = true, true, true, true, true
 		h.Host.CapDrop, h.Host.SecurityOpt = []string{"ALL"}, append([]string{"no-new-privileges:true"}, h.Host.SecurityOpt...)
 		h.Host.ReadonlyRootfs, h.Host.AutoRemove, h.Host.LogConfig = true, true, container.LogConfig{Type: "none"}

@@ -110,7 +110,20 @@ func (vm *Manager) ScanVolumes(ctx context.Context, project string, names, pausi
 		return err
 	}
 	pausedMounts := slices.DeleteFunc(slices.Clone(mounts), func(m mount.Mount) bool { return !slices.Contains(pausing, path.Base(m.Target)) })
-	return vm.toolbox.WithHelper(ctx, Copier(project, helperScan, mounts...), func(id string) error {
+	return vm.scan(ctx, Copier(project, helperScan, mounts...), pausedMounts, maxPause, session)
+}
+
+// ScanStage implements engine.StageReader.
+func (vm *Manager) ScanStage(ctx context.Context, s engine.Stage, session engine.ScanSession) error {
+	m, root := vm.StageMount(s)
+	m.ReadOnly = true
+	h := Copier(s.Project, helperScan, m)
+	h.Args[len(h.Args)-1] = root
+	return vm.scan(ctx, h, nil, time.Minute, session)
+}
+
+func (vm *Manager) scan(ctx context.Context, h toolbox.Helper, pausedMounts []mount.Mount, maxPause time.Duration, session engine.ScanSession) error {
+	return vm.toolbox.WithHelper(ctx, h, func(id string) error {
 		stdin, in := io.Pipe()
 		out, stdout := io.Pipe()
 		ended := make(chan error, 1)
@@ -121,7 +134,7 @@ func (vm *Manager) ScanVolumes(ctx context.Context, project string, names, pausi
 			ended <- err
 		}()
 		err := session(in, out, func(during func() error) (time.Duration, error) {
-			return vm.pauseWriters(ctx, project, pausedMounts, maxPause, func(ctx context.Context) error {
+			return vm.pauseWriters(ctx, h.Project, pausedMounts, maxPause, func(ctx context.Context) error {
 				defer context.AfterFunc(ctx, func() { out.Close() })() // do not keep the containers locked for a scan that will be discarded
 				return during()
 			})

@@ -29,6 +29,11 @@ const (
 
 func (vm *Manager) stageName(s engine.Stage) string { return vm.VolumeName(s.Project, "stage."+s.ID) }
 
+// StageMount returns the mount of a stage for a helper container, and the directory in which the helper finds the staged volumes.
+func (vm *Manager) StageMount(s engine.Stage) (m mount.Mount, root string) {
+	return mount.Mount{Type: mount.TypeVolume, Source: vm.stageName(s), Target: volumesMount}, path.Join(volumesMount, volume.StagedDir)
+}
+
 func (vm *Manager) lockStage(ctx context.Context, s engine.Stage) (unlock func(), err error) {
 	return vm.Lock(ctx, daemon.Part{Role: roleStage, Project: s.Project, Deployment: s.ID})
 }

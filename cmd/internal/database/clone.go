@@ -1,0 +1,73 @@
+package database
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/volume"
+)
+
+type cloneCmd struct {
+	app     *cli.App
+	at      string
+	preview uint64
+	yes     bool
+}
+
+func newClone(a *cli.App) *cobra.Command {
+	v := &cloneCmd{app: a}
+	c := &cobra.Command{
+		Use: "clone <source>[/service] <target>[/service]", Short: "Copy a PostgreSQL database into another project or a preview", Args: cobra.ExactArgs(2),
+		Long: `Replaces the data of the target project's database with a copy of the source's, now or as it was at an earlier time. The source keeps
+running. The target is stopped briefly, and keeps its own passwords; any other role in the copy has none. The target's data is
+saved as a snapshot first, unless it belongs to a preview deployment.
+
+Requires the operator role on both projects. The preview of a pull request from a fork cannot be a target.`,
+		Example: `  kontiki db clone shop staging
+  kontiki db clone shop pr12--shop --at "09:00"
+  kontiki db clone shop shop --preview 14`,
+		RunE: a.WithClient(v.run),
+	}
+	c.Flags().StringVar(&v.at, "at", "latest", "the `time` to copy, "+atHelp)
+	c.Flags().Uint64Var(&v.preview, "preview", 0, "copy into the target's preview deployment with this `number`")
+	cli.AddYesFlag(c, &v.yes)
+	return c
+}
+
+func (v *cloneCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	at, err := parseAt(v.at, time.Now())
+	if err != nil {
+		return err
+	}
+	project, service, _ := strings.Cut(args[0], "/")
+	into := api.CloneTarget{Preview: v.preview}
+	into.Project, into.Service, _ = strings.Cut(args[1], "/")
+	question := fmt.Sprintf("Stop the database of %s, and replace its data with a copy of %s?", args[1], args[0])
+	if v.preview != 0 {
+		question = fmt.Sprintf("Permanently replace the database in preview #%d of %s with a copy of %s?", v.preview, args[1], args[0])
+	}
+	if err := v.app.Confirm(v.yes, question); err != nil {
+		return err
+	}
+	copied, err := recoverTo(ctx, v.app, c, project, service, api.RecoverDatabase{At: at, Clone: &into})
+	if err != nil {
+		return err
+	}
+	started, err := c.RestoreSnapshot(ctx, project, copied.Number, api.RestoreSnapshot{Into: into.Project, Preview: v.preview, Confirm: into.Project})
+	if err == nil {
+		if err = volume.FollowRestore(ctx, v.app, c, into.Project, started.Restore); err != nil {
+			return err // the restore may still need the snapshot, which expires by itself
+		}
+	}
+	if failed := c.DeleteSnapshot(ctx, project, copied.Number); failed != nil && err == nil {
+		v.app.Notice("Snapshot %d of %s is no longer needed, but could not be deleted: %v", copied.Number, project, failed)
+	}
+	return err
+}

@@ -1,0 +1,34 @@
+package monitor
+
+import (
+	"fmt"
+	"strings"
+
+	"kontiki/api"
+)
+
+// walAlerts returns alerts for WAL that cannot be archived or was dropped.
+func (o View) walAlerts() (out []api.Alert) {
+	for p := range o.State.Projects("") {
+		var failing, dropped []string
+		for _, x := range o.State.ArchiveProblems(p) {
+			if x.Failing != "" {
+				failing = append(failing, fmt.Sprintf("%s (on node %s)", x.Failing, x.Node))
+			}
+			if x.Gap != "" {
+				dropped = append(dropped, fmt.Sprintf("%s (on node %s)", x.Gap, x.Node))
+			}
+		}
+		if len(failing) > 0 {
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertWALFailing, Object: p.Name, Project: p.Name,
+				Message: fmt.Sprintf("the WAL of project %s is not being archived: %s", p.Name, strings.Join(failing, "; ")),
+				Hint:    "fix the cause; the WAL is sent as soon as possible. To see where it is: kontiki db status " + p.Name})
+		}
+		if len(dropped) > 0 {
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertWALGap, Object: p.Name, Project: p.Name,
+				Message: fmt.Sprintf("project %s dropped WAL, so some times may not be recoverable: %s", p.Name, strings.Join(dropped, "; ")),
+				Hint:    "check the node and its free disk space. To see the recoverable range: kontiki db status " + p.Name})
+		}
+	}
+	return out
+}

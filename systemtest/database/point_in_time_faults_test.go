@@ -1,0 +1,86 @@
+//go:build faults
+
+package database
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/systemtest/harness"
+)
+
+// Writers commit through a power-off of the primary and a switchover. A recovery to a time in each epoch has exactly the rows that
+// PostgreSQL had committed by then, and the recovered data is replicated again after the switch.
+func TestRecoveryToATimeAcrossFailovers(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	const project = harness.ReplicatedProject
+	c := harness.StartReplicated(t, harness.ReplicatedOptions{})
+	c.AwaitLive(t, c.Deploy(t, harness.ReplicatedApp{Version: "v1", Mode: fsm.PostgresReplicated, DB: "command: [postgres, -c, track_commit_timestamp=on]"}))
+	primary := c.AwaitProtected(t)
+	writers := c.StartWriters(t, 50*time.Millisecond)
+	harness.Await(t, "a recoverable range", 3*time.Minute, func() error {
+		status, err := c.Client(t).DatabaseStatus(t.Context(), project, "db")
+		if err == nil && len(status.Recovery.Ranges) == 0 {
+			err = fmt.Errorf("the status is %+v", status.Recovery)
+		}
+		return err
+	})
+	var times []time.Time
+	mark := func() {
+		writers.AwaitWrites(t, time.Now())
+		times = append(times, time.Now().Truncate(time.Millisecond))
+		writers.AwaitWrites(t, time.Now())
+	}
+	mark() // these commits are in a segment that the primary never archives
+	c.PowerOff(t, primary)
+	mark()
+	c.PowerOn(t, primary)
+	c.AwaitProtected(t)
+	c.CLI(t, primary, "db", "switchover", project, "--to", primary.Name)
+	mark()
+	writers.Check(t)
+	writers.Stop()
+	c.AwaitProtected(t)
+
+	const ids = "SELECT id FROM commits WHERE body = md5(id::text)"
+	var got []string
+	for _, at := range slices.Backward(times) {
+		c.CLI(t, primary, "db", "restore", project, "--at", at.Format(time.RFC3339Nano))
+		got = strings.Fields(c.CLIUser(t, primary, c.Token).Launch(t, strings.NewReader(ids+" ORDER BY id"), "db inspect "+project+" -- -At").Exits(t, 0, ""))
+		// Concurrent commits can have their records and their times in different orders, so the rows of that instant may go either way.
+		until := func(t0 time.Time) []string {
+			return strings.Fields(c.SQL(t, ids+" AND pg_xact_commit_timestamp(xmin) < '"+t0.Format(time.RFC3339Nano)+"' ORDER BY id"))
+		}
+		want := until(at.Add(time.Millisecond))
+		if !slices.Equal(got, want) && !slices.Equal(got, until(at)) {
+			t.Errorf("at %s, %d rows are recovered, want %d", at, len(got), len(want))
+		}
+		commits, _ := writers.Commits()
+		for _, commit := range commits {
+			if has := slices.Contains(got, strconv.FormatInt(commit.ID, 10)); commit.Acked.Before(at) && !has || commit.Sent.After(at.Add(time.Millisecond)) && has {
+				t.Errorf("at %s, the presence of %+v is %v", at, commit, has)
+			}
+		}
+		t.Logf("recovered %d rows at %s, and expected %d", len(got), at.Format(time.TimeOnly), len(want))
+	}
+	status, err := c.Client(t).DatabaseStatus(t.Context(), project, "db")
+	if err != nil || len(status.Recovery.Ranges) != 1 {
+		t.Errorf("the failovers have left a gap: %+v, %v", status.Recovery, err)
+	}
+	t.Log(c.CLI(t, primary, "db", "status", project))
+
+	c.CLI(t, primary, "db", "restore", project, "--switch", "--yes")
+	c.AwaitProtected(t)
+	if now := strings.Fields(c.SQL(t, ids+" ORDER BY id")); !slices.Equal(now, got) {
+		t.Errorf("after the switch, the database has %d rows, want %d", len(now), len(got))
+	}
+	c.StartWriters(t, 50*time.Millisecond).Check(t)
+}

@@ -1,0 +1,136 @@
+//go:build faults
+
+package volume
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
+)
+
+// awaitCopy waits until a location has the commits before a time, and logs how long that took.
+func (a archived) awaitCopy(location, at string) {
+	a.t.Helper()
+	committed, _ := time.Parse(time.RFC3339Nano, at)
+	a.awaitStatus("the WAL is on "+location, func(r api.DatabaseRecovery) bool {
+		return slices.ContainsFunc(r.Copies, func(c api.WALCopy) bool { return c.Location == location && c.Until >= fsm.TimeOf(committed) })
+	})
+	a.t.Logf("the commit was on %s after %s", location, time.Since(committed).Round(time.Second))
+}
+
+func (a archived) owner() *harness.Node { return a.Node(a.Process(a.t, "db").Node) }
+
+// The node is killed during a base backup and during a recovery. The database is then restored from an ordinary snapshot and from a
+// backup, neither of which has paused it. Finally the cluster is lost, and its successor recovers the WAL in S3.
+func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	const backupPoint, replayPoint = "snapshot.backup.stop.before", "snapshot.replay.started"
+	o := harness.SeparateHosts(t, 1)
+	o.Unprivileged, o.Env = false, func(n *harness.Node) []string {
+		return n.FaultEnv(t, map[string]string{backupPoint: "kill", replayPoint: "kill"})
+	}
+	a := startArchived(t, o)
+	n := a.Nodes[0]
+	objects := a.StoreSnapshotsInS3(t, dockertest.LANGateway.String())
+	a.create()
+	keptRunning := a.KeepsRunning(t, "db")
+	crash := func(point string, trigger func() error) (newest fsm.VolumeSnapshot) {
+		n.Arm(t, point)
+		if err := trigger(); err != nil {
+			t.Fatal(err)
+		}
+		n.AwaitFired(t, point)
+		<-n.Ended
+		n.Start(t)
+		a.AwaitReady(t, n)
+		return a.AwaitS3(t, "shop")
+	}
+	a.insert(1, 10)
+	online := crash(backupPoint, func() error {
+		_, err := a.Client(t).CreateSnapshot(t.Context(), "shop", api.CreateSnapshot{})
+		return err
+	})
+	if len(online.Bases) != 1 || online.Pause != 0 {
+		t.Fatalf("the snapshot is %+v", online)
+	}
+	a.insert(11, 20)
+	crash(replayPoint, func() error {
+		_, err := a.Client(t).RecoverDatabase(t.Context(), "shop", "", api.RecoverDatabase{})
+		return err
+	})
+	if got := a.CLI(t, "db", "inspect", "shop", "--", "-Atc", listOrders) + a.sql("shop", "SELECT count(*) FROM pg_replication_slots"); got != "{[1,21)}0" {
+		t.Errorf("the recovered orders and the number of slots are %s", got)
+	}
+	keptRunning()
+
+	a.CLI(t, "volume", "restore", "shop", "--snapshot", fmt.Sprint(online.Number), "--yes")
+	a.wantOrders("shop", "{[1,11)}")
+	a.awaitStatus("a range for the restored data", func(r api.DatabaseRecovery) bool { return len(r.Ranges) == 2 })
+	a.AwaitS3(t, "shop")
+	a.insert(21, 30)
+	backup := a.BackUp(t)
+	lastCommit := a.insert(31, 40)
+	a.awaitCopy("S3", lastCommit)
+
+	n.Kill(t)
+	former := objects()
+	a.Restore(t, backup[0], backup[2], nil)
+	harness.ImportImage(t, a.Engines[0], "postgres", archivedImage)
+	a.wantOrders("shop", "{[1,11),[21,31)}")
+	a.CLI(t, "db", "restore", "shop", "--at", lastCommit, "--switch", "--yes")
+	a.wantOrders("shop", "{[1,11),[21,41)}")
+	if now := objects(); slices.ContainsFunc(former, func(key string) bool { return !slices.Contains(now, key) }) {
+		t.Errorf("the restored cluster has deleted objects of %q", former)
+	}
+
+	a.CLI(t, "projects", "delete", "shop", "--yes")
+	harness.Await(t, "the project's WAL is removed", time.Minute, func() error {
+		if left, err := os.ReadDir(a.Nodes[0].Data("wal")); err != nil || len(left) > 0 {
+			return fmt.Errorf("the node has %v, %v", left, err)
+		}
+		return nil
+	})
+}
+
+// A database is moved, and its new node is lost. The commits after its last snapshot are recovered from the WAL on another node.
+func TestPointInTimeRecoveryAfterAMoveAndAFailover(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	a := startArchived(t, harness.SeparateHosts(t, 3))
+	a.create()
+	first := a.owner()
+	second, third := a.Others(first)[0], a.Others(first)[1]
+	beforeMove := a.insert(1, 10)
+	a.insert(11, 20)
+	a.awaitCopy("node "+third.Name, beforeMove)
+	a.CLI(t, "volume", "move", "shop", "--to", second.Name, "--yes")
+	a.wantOrders("shop", "{[1,21)}")
+	a.awaitStatus("a range on the new node", func(r api.DatabaseRecovery) bool { return len(r.Ranges) == 2 })
+	lastCommit := a.insert(21, 30)
+	a.awaitCopy("node "+first.Name, lastCommit)
+
+	second.Kill(t)
+	a.SetNodeTimeouts(t, "3s", "5s")
+	a.AwaitState(t, second, fsm.NodeLost)
+	a.CLI(t, "node", "failover", second.Name, "--yes")
+	a.wantOrders("shop", "{[1,21)}")
+	if status := a.CLI(t, "db", "status", "shop"); !strings.Contains(status, "the node is lost") {
+		t.Errorf("the status is\n%s", status)
+	}
+	a.CLI(t, "db", "restore", "shop", "--at", lastCommit, "--switch", "--yes")
+	a.wantOrders("shop", "{[1,31)}")
+	a.wantRecovered(beforeMove, "{[1,11)}")
+}
