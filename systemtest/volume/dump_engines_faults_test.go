@@ -109,18 +109,19 @@ func TestMariaDBDumpsAndImports(t *testing.T) {
 		t.Errorf("got %v, want a failed switch", err)
 	}
 	check(t)
-	// A routine in the way makes it fail after it has exchanged the tables.
+	// A trigger in the way makes it fail after it has exchanged the tables.
 	racing := s.withVariables()
 	racing.Start = func(ctx context.Context, c api.ExecCommand) (engine.Process, error) {
 		if strings.HasSuffix(c.Args[2], `step_evaluate "$@"`) {
-			s.ask(t, "CREATE PROCEDURE late() DO 0")
+			s.ask(t, "CREATE TABLE late (a int); CREATE TRIGGER late BEFORE INSERT ON late FOR EACH ROW SET @a = 1")
 		}
 		return s.start(ctx, c)
 	}
-	_, err = racing.tryImport(t.Context(), true, strings.NewReader("CREATE TABLE orders (a int); CREATE PROCEDURE late() DO 1;"))
+	_, err = racing.tryImport(t.Context(), true, strings.NewReader("CREATE TABLE orders (a int); CREATE TRIGGER late BEFORE INSERT ON orders FOR EACH ROW SET @a = 2;"))
 	if err == nil || !strings.Contains(err.Error(), "The database is unchanged") {
 		t.Errorf("got %v, want a failed switch", err)
 	}
+	s.ask(t, "DROP TABLE late")
 	check(t)
 
 	withoutRoot := s.withVariables("MARIADB_ROOT_PASSWORD=wrong")

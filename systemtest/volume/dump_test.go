@@ -80,7 +80,7 @@ secrets: {password: {file: password.txt}}
 
 	want("DELETE FROM orders WHERE n > 7", "")
 	operator.Launch(t, nil, "db import shop "+file).Exits(t, 2, "the database has data (1 table)")
-	operator.Launch(t, strings.NewReader(string(dump[:len(dump)/2])), "db import shop - --yes").Exits(t, 4, "the file is incomplete")
+	operator.Launch(t, strings.NewReader(string(dump[:len(dump)/2])), "db import shop - --yes").Exits(t, 1, "the file is incomplete")
 
 	// The client dies after a complete statement.
 	r, w, err := os.Pipe()
