@@ -15,7 +15,7 @@ CROSS   := CGO_ENABLED=0 go build -trimpath -gcflags='all=-N -l -dwarf=false' -l
 SYSTEM  := ^TestSystem[A-Z]
 # make test-system runs these packages in full. make test runs only the quick tests of LONG, and the SMOKE tests of AREAS.
 # The slowest packages are listed first, so that they start first.
-AREAS   := $(addprefix ./systemtest/,consensus deploy soak manual volume database compose access upgrade dashboard)
+AREAS   := $(addprefix ./systemtest/,consensus deploy soak manual volume database compose postgres access upgrade dashboard)
 LONG    := ./internal/engine/docker/... ./node ./fsm
 SMOKE   := ^Test(ImageDeployments|AKilledLeaderLosesNoWrite|EveryFaultPoint.*|EveryDocumentedFailure.*|ManualLinksResolve|TheManualHasEveryFolder)$$
 OTHERS   = $$(go list ./... | grep -vxFf <(go list $(AREAS) $(LONG)))

@@ -180,6 +180,8 @@ var arrows = map[string][]string{
 	"testdata/canary":                     {},
 	"testdata/gensite":                    {},
 
+	"internal/database/failover/failovertest": {"fsm", "internal/database/failover"},
+
 	// Programs that users could write: public packages only.
 	"examples/compose":                   {},
 	"examples/deploy":                    {"api", "client", "errs", "fsm"},

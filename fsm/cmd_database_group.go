@@ -36,8 +36,7 @@ type DatabaseProtect struct {
 type DatabaseFence struct {
 	Group  GroupRef `cbor:"group"`
 	Reason string   `cbor:"reason"`
-	Avoid  string   `cbor:"avoid,omitempty"`  // a member that should not be promoted if another can be
-	Stable bool     `cbor:"stable,omitempty"` // the ending epoch has served long enough to reset the backoff
+	Avoid  string   `cbor:"avoid,omitempty"` // a member that should not be promoted if another can be
 }
 
 // FenceReport says that a member has stored an epoch, receives and writes no WAL, and has replayed all that it has.
@@ -54,7 +53,8 @@ type DatabasePromote struct {
 	Reports []FenceReport `cbor:"reports"`
 }
 
-// DatabaseAdvance ends the phase From, which is GroupPromoting or GroupConfirming.
+// DatabaseAdvance records that the phase From has succeeded. That ends GroupPromoting and GroupConfirming. While the
+// group serves clients, it resets the backoff.
 type DatabaseAdvance struct {
 	Group GroupRef   `cbor:"group"`
 	From  GroupPhase `cbor:"from"`
@@ -237,9 +237,6 @@ func (b DatabaseFence) change(_ *State, g *DatabaseGroup) error {
 	if err := g.requirePhase(GroupUnprotected, GroupServing, GroupSwitching, GroupPromoting, GroupConfirming); err != nil {
 		return err
 	}
-	if b.Stable {
-		g.Attempts = 0
-	}
 	if g.Phase != GroupSwitching {
 		g.Prefer, g.Attempts = "", g.Attempts+1
 	}
@@ -305,6 +302,8 @@ func (b DatabaseAdvance) change(_ *State, g *DatabaseGroup) error {
 		g.Phase = GroupUnprotected
 	case b.From == GroupConfirming && g.Eligible() > 1:
 		g.Phase = GroupServing
+	case g.Routed() != nil:
+		g.Attempts = 0
 	default:
 		return errs.New(errs.Conflict, "the database cannot leave the phase %s", g.Phase)
 	}

@@ -28,6 +28,7 @@ func (w *world) volumeData() Body {
 	all := []Body{
 		deploy, ProjectDelete{Name: "blog"}, ProjectStop{Project: "blog"}, ProjectStop{Project: "blog"},
 		ClusterUptime{Uptime: s.Uptime() + Longest/4},
+		w.groupCommand(node), w.groupCommand(node),
 		VolumeDelete{Project: "blog", Name: name}, VolumeDelete{Project: "blog", Name: name, Node: node},
 		TrashAdd{Project: "blog", Name: name, Node: node, Generation: generation, Reason: "left"},
 		RecoveryStart{ID: id, Project: "blog", Volume: name, Node: node}, StaleVolumeSnapshot{Project: "blog", Name: name, Node: node, Generation: generation},

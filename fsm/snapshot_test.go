@@ -58,6 +58,7 @@ func full(t testing.TB) *machine {
 	m.ok(SnapshotCreate{Project: "reports"})
 	m.ok(LeaseRenew{Node: "n5", Projects: map[string]Millis{"reports": defaultLease}})
 	m.ok(TrashAdd{Project: "deleted", Name: "data", Node: "n5", Reason: "test"})
+	m.ok(DatabaseGroupCreate{Project: "reports", Service: "db", Volume: "pg", Node: "n5", Secret: box("replication")})
 	for _, table := range tables {
 		if _, err := m.f.State().txn.First(table.name, byID); err != nil {
 			t.Fatal(err)

@@ -48,6 +48,23 @@ func TestRotationResealsTheVariablesInTheTrash(t *testing.T) {
 	}
 }
 
+func TestRotationResealsAReplicationPassword(t *testing.T) {
+	l := newLone(t, true)
+	sealed, err := l.SealSecret(t.Context(), ScopeDatabaseGroup("p"), "value")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.f.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.ProjectCreate{Name: "p"}, fsm.DatabaseGroupCreate{Project: "p", Service: "db", Volume: "data", Node: "n1", Secret: sealed})
+	r, err := l.Rotate(t.Context(), "root")
+	if err != nil {
+		t.Fatal(err)
+	}
+	sealed = l.f.State().DatabaseGroup("p", "db").Secret
+	if got, err := l.OpenSecret(t.Context(), ScopeDatabaseGroup("p"), sealed); err != nil || got != "value" || sealed.Key != r.Key {
+		t.Errorf("got %q, encrypted with %s instead of %s: %v", got, sealed.Key, r.Key, err)
+	}
+}
+
 func TestRotationResealsAllAndRemovesTheOldKey(t *testing.T) {
 	l := newLone(t, true)
 	first := l.currentID()

@@ -95,6 +95,9 @@ var covered = map[string]string{
 	"project.import.":    "systemtest/volume.TestProjectRestore",
 	"static.leave.":      "internal/static.TestSIGKILLAtEveryPointThenEnsureAgain",
 	"upgrade.":           "internal/upgrade.TestBinaryIsAlwaysComplete",
+
+	"postgres.":            "systemtest/postgres.TestKillAtEveryFaultPoint",
+	"postgres.initialize.": "systemtest/postgres.TestSystemServerWithoutReplication",
 }
 
 // coveredBy returns the test that covered lists for a point, or "". The longest prefix wins.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -122,9 +123,14 @@ func TestSystemServerWithoutReplication(t *testing.T) {
 
 func (h *host) requireFired(point string) {
 	h.t.Helper()
-	if _, err := os.Stat(h.volumes + "/faults/" + point + ".fired"); err != nil {
-		h.t.Fatalf("the fault did not fire: %v", err)
+	if !h.fired(point) {
+		h.t.Fatalf("%s did not fire", point)
 	}
+}
+
+func (h *host) fired(point string) bool {
+	found, _ := filepath.Glob(filepath.Dir(h.volumes) + "/*/faults/" + point + ".fired")
+	return len(found) > 0
 }
 
 // checkMemory checks the supervisor's own memory. The pages of the binary are shared with the node, and reclaimable.

@@ -42,6 +42,7 @@ type cluster struct {
 	decide  func(*fsm.DatabaseGroup, fsm.Body) fsm.Body
 	// newLeaders makes a new leader take over after each command.
 	newLeaders bool
+	restart    bool // containers that exit
 	trace      []string
 
 	next         atomic.Int64
@@ -88,11 +89,16 @@ func (c *cluster) run() {
 
 func startCluster(t *testing.T, m image) *cluster {
 	c := newCluster(t, m)
+	c.begin()
+	return c
+}
+
+// begin runs a new database until it is protected.
+func (c *cluster) begin() {
 	c.run()
 	c.await("the group is serving", func(g *fsm.DatabaseGroup) bool { return g.Routed() != nil })
 	c.primary().sql(createTables)
 	c.settle()
-	return c
 }
 
 const createTables = "create table t (id bigint primary key); create table pad (x text); grant all on t to app; create extension amcheck"
@@ -124,6 +130,9 @@ func (c *cluster) runNode(ctx context.Context, h *host) {
 		g := c.group()
 		member, silent := g.MemberOn(h.name), false
 		c.locked(func() {
+			if c.restart && !h.running() {
+				h.start()
+			}
 			if silent = c.silent[h]; member != nil && member.Generation != h.generation && !silent {
 				h.kill()
 				h.generation = member.Generation
@@ -162,6 +171,9 @@ func (c *cluster) lead(h *host, r failover.Report) {
 	}
 	if b == nil {
 		return
+	}
+	if s, ok := b.(fsm.DatabaseSuspend); ok && s.Discard {
+		c.t.Logf("discarding %s: %s", s.Member, s.Reason)
 	}
 	if c.note("%T%+v: %v", b, b, c.log.Try(b)); c.newLeaders {
 		c.monitor = &failover.Monitor{}

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -91,19 +92,8 @@ var (
 		c.heal()
 		c.awaitFailover(epoch)
 	}}
-	// The first primary returns with more WAL, of an older timeline, as the second one dies.
 	staleTail = round{"stale tail", func(c *cluster, epoch uint32, p, a, b *host) {
-		c.silence(p, true)
-		c.cut(p, a, b)
-		p.writeUnreplicated()
-		c.kill(p)
-		c.awaitFailover(epoch)
-		c.writeSome()
-		epoch = c.group().Epoch
-		c.kill(c.primary())
-		c.reconnect()
-		c.silence(p, false)
-		c.start(p)
+		epoch = c.returnWithStaleTail(epoch, p, a, b)
 		c.awaitFailover(epoch)
 	}}
 	// A promoted member dies before any other has its timeline.
@@ -131,15 +121,38 @@ var (
 	}}
 )
 
+// returnWithStaleTail lets the first primary return with more WAL, of an older timeline, as the second one dies. It
+// returns the second one's epoch.
+func (c *cluster) returnWithStaleTail(epoch uint32, p, a, b *host) uint32 {
+	c.silence(p, true)
+	c.cut(p, a, b)
+	p.writeUnreplicated()
+	c.kill(p)
+	c.awaitFailover(epoch)
+	c.writeSome()
+	epoch = c.group().Epoch
+	c.kill(c.primary())
+	c.reconnect()
+	c.silence(p, false)
+	c.start(p)
+	return epoch
+}
+
 // lag makes a standby miss some commits.
 func (c *cluster) lag(primary, standby *host) {
 	c.cut(primary, standby)
 	c.writeSome()
 }
 
+// endBackoff does at once what the leader does after the group has served for a while.
+func (c *cluster) endBackoff() {
+	_ = c.log.Try(fsm.DatabaseAdvance{Group: c.group().Ref(), From: fsm.GroupServing}) // refused if it is not serving
+}
+
 func (c *cluster) play(r round) {
 	c.t.Helper()
 	c.locked(func() { c.note("round: %s", r.name); c.newLeaders = c.rand.IntN(2) == 0 })
+	c.endBackoff()
 	began := time.Now()
 	p, a, b := c.roles()
 	r.run(c, c.group().Epoch, p, a, b)
@@ -157,6 +170,9 @@ func TestSystemFailover(t *testing.T) {
 	c := startCluster(t, unpack(t))
 	for _, r := range []round{switchover, powerOff, partition, crash} {
 		c.play(r)
+	}
+	if logs := c.hosts[0].log() + c.hosts[1].log() + c.hosts[2].log(); c.group().Named > 3 || !strings.Contains(logs, "rewinding member") {
+		t.Error("the members that diverged were not rewound")
 	}
 	for _, h := range c.hosts {
 		h.checkPasswords()

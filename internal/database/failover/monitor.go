@@ -24,7 +24,7 @@ const (
 	waitForBetter  = 2 * time.Second // for the report of a member that would be a better primary
 	handoverLimit  = 45 * time.Second
 	promotionLimit = 5 * time.Minute
-	stableAfter    = time.Minute
+	stableAfter    = 15 * time.Second
 	caughtUp       = 16 << 20 // bytes of lag
 )
 
@@ -182,7 +182,8 @@ func (v view) failure() string {
 			return ""
 		}
 	}
-	if witnesses < 2 { // only the primary could be promoted
+	// With one standby, only a restart of the primary could help, and only if its server is hung.
+	if witnesses == 0 || witnesses == 1 && r.Error == "" {
 		return ""
 	}
 	return "the standbys cannot reach the primary"
@@ -196,7 +197,7 @@ func (v view) fence() fsm.Body {
 	if v.Phase != fsm.GroupSwitching && v.elapsed < delay(v.Attempts, time.Second, 30*time.Second) {
 		return nil
 	}
-	return fsm.DatabaseFence{Group: v.Ref(), Reason: reason, Avoid: v.Primary, Stable: v.Routed() != nil && v.elapsed > stableAfter}
+	return fsm.DatabaseFence{Group: v.Ref(), Reason: reason, Avoid: v.Primary}
 }
 
 // canPromote reports whether the members that respond could complete a promotion.
@@ -210,7 +211,7 @@ func (v view) promote() fsm.Body {
 	peers := append([]peer{v.primary}, v.standbys...)
 	for _, p := range peers {
 		switch r := p.report; {
-		case !p.usable():
+		case !p.usable() || r.Position.Timeline >= v.Epoch:
 		case !r.Fenced:
 			pending = append(pending, p)
 		case r.Position.Compare(p.Position) >= 0:
@@ -260,7 +261,8 @@ func (v view) advance() fsm.Body {
 	}
 	// The barrier may have been acknowledged by a member that is not yet eligible. Wait for one that is.
 	confirmed := r.Ready && r.Barrier != 0 && slices.ContainsFunc(v.standbys, func(p peer) bool { return p.State == fsm.MemberEligible && p.report.Ready })
-	if v.Phase == fsm.GroupPromoting && (v.Synchronous || r.Ready) || v.Phase == fsm.GroupConfirming && confirmed {
+	stable := v.Routed() != nil && v.Attempts > 0 && r.Ready && v.elapsed > stableAfter && v.failure() == ""
+	if v.Phase == fsm.GroupPromoting && (v.Synchronous || r.Ready) || v.Phase == fsm.GroupConfirming && confirmed || stable {
 		return fsm.DatabaseAdvance{Group: v.Ref(), From: v.Phase}
 	}
 	return nil

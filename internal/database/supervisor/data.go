@@ -31,12 +31,19 @@ type state struct {
 	Group  string `json:"group,omitempty"`
 	Member string `json:"member,omitempty"`
 	Epoch  uint32 `json:"epoch,omitempty"`
+	// Index is that of the order that last changed Epoch or Synchronous. A node that is replaying its log can send an
+	// older one, or one for FormerGroup, which must not make commits asynchronous again.
+	Index       uint64 `json:"index,omitempty"`
+	Synchronous bool   `json:"synchronous,omitempty"`
+	FormerGroup string `json:"former_group,omitempty"`
 	// Promoted is the last epoch in which the member began a promotion, and Following the last in which its data was
 	// found to be a prefix of the primary's.
 	Promoted  uint32 `json:"promoted,omitempty"`
 	Following uint32 `json:"following,omitempty"`
 	// Changing is failover.Copying or failover.Rewinding while the data is unusable.
 	Changing failover.Role `json:"changing,omitempty"`
+	// Damage is why the data is unusable permanently, or "".
+	Damage string `json:"damage,omitempty"`
 }
 
 func (s *supervisor) load() error {

@@ -51,6 +51,8 @@ type supervisor struct {
 	archiver *archiver.Archiver
 	children *children
 	state    state
+	loaded   state     // as of the start; constant
+	busyAt   time.Time // when the main loop was last notified, or started a server
 	settings settings
 	server   *server // nil if PostgreSQL is not running
 	conn     *pgconn.PgConn
@@ -81,6 +83,7 @@ func run(command []string) error {
 	if s.archiver, err = s.newArchiver(); err != nil {
 		return err
 	}
+	s.loaded = s.state
 	listener, err := net.Listen("tcp", listenAddress())
 	if err != nil {
 		return fmt.Errorf("%w: port %d is reserved for Kontiki's supervisor", err, Port)
@@ -179,7 +182,7 @@ func (s *supervisor) notify() {
 
 // The main loop runs at these intervals, depending on whether the server has reached its role.
 const (
-	settledInterval = 250 * time.Millisecond
+	settledInterval = 500 * time.Millisecond
 	busyInterval    = 25 * time.Millisecond
 )
 
@@ -191,6 +194,7 @@ func (s *supervisor) wait(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-s.wake:
+		s.busyAt = time.Now()
 	case <-exited:
 	case <-time.After(d):
 	}

@@ -41,11 +41,11 @@ func (s *supervisor) accept(o failover.Order) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	old := s.order
+	old, stored := s.order, s.loaded
 	switch {
-	case o.Group == s.report.Group && o.Member != s.report.Member:
-		return fmt.Errorf("this volume belongs to member %s", s.report.Member)
-	case o.Index < old.Index || o.Group == s.report.Group && o.Epoch < s.report.Epoch:
+	case o.Group == old.Group && o.Member != old.Member, o.Group == stored.Group && o.Member != stored.Member:
+		return errors.New("this volume belongs to another member")
+	case o.Index < old.Index, o.Group == stored.Group && o.Index < stored.Index, o.Group == stored.FormerGroup:
 		return nil
 	case o.Group != old.Group || o.Epoch != old.Epoch || o.State == fsm.MemberDiscarded && old.State != o.State:
 		s.endEpoch()
@@ -80,6 +80,11 @@ type member struct {
 type damage struct{ error }
 
 func damaged(format string, args ...any) error { return damage{fmt.Errorf(format, args...)} }
+
+// giveUp records that the member's data can never be used again.
+func (m *member) giveUp(cause error) error {
+	return errors.Join(damage{cause}, m.save(func(st *state) { st.Damage = cause.Error() }))
+}
 
 // Limits of a fast shutdown. A deposed primary has nothing to save, and may wait for standbys that are gone.
 const (
@@ -125,9 +130,6 @@ func (m *member) announce(role failover.Role) {
 }
 
 func (m *member) step(ctx context.Context) error {
-	if m.Group == m.state.Group && (m.Epoch < m.state.Epoch || m.Member != m.state.Member) {
-		return errors.New("the order is out of date")
-	}
 	m.noteExit()
 	if m.server != nil && (m.Group != m.state.Group || m.State == fsm.MemberDiscarded ||
 		m.server.primary && m.Phase != fsm.GroupAdopting && (!m.Leads() || m.state.Promoted != m.Epoch)) {
@@ -157,6 +159,10 @@ func (m *member) step(ctx context.Context) error {
 			return err
 		}
 	}
+	if !exists(m.inData("standby.signal")) { // its new timeline would outrank the epoch's
+		m.stop(0)
+		return m.giveUp(errors.New("it was promoted by someone else"))
+	}
 	if err := m.undoAlterSystem(); err != nil {
 		return err
 	}
@@ -185,7 +191,7 @@ func (m *member) noteExit() {
 }
 
 func (m *member) storeEpoch() error {
-	if m.Group == m.state.Group && m.Epoch == m.state.Epoch {
+	if m.Group == m.state.Group && m.Epoch == m.state.Epoch && m.Synchronous == m.state.Synchronous {
 		return nil
 	}
 	if err := fault.Point("postgres.epoch.before"); err != nil {
@@ -193,9 +199,9 @@ func (m *member) storeEpoch() error {
 	}
 	err := m.save(func(st *state) {
 		if st.Group != m.Group {
-			*st = state{InitializingSince: st.InitializingSince, Group: m.Group, Member: m.Member}
+			*st = state{InitializingSince: st.InitializingSince, FormerGroup: st.Group, Group: m.Group, Member: m.Member}
 		}
-		st.Epoch = m.Epoch
+		st.Epoch, st.Index, st.Synchronous = m.Epoch, m.Index, m.Synchronous
 	})
 	if err != nil {
 		return err
@@ -227,6 +233,8 @@ func (m *member) startMember(ctx context.Context, l launch) error {
 	switch {
 	case err != nil:
 		return err
+	case m.state.Damage != "":
+		return damaged("%s", m.state.Damage)
 	case m.state.Changing == failover.Rewinding:
 		return damaged("pg_rewind did not finish")
 	case m.state.Changing == failover.Copying || len(names) == 0 && m.State == fsm.MemberJoining && m.state.Following == 0:

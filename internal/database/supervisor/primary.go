@@ -150,8 +150,20 @@ func (m *member) lead(ctx context.Context) error {
 			}
 		}()
 	}
+	if server.standby && !server.checkpointed {
+		server.checkpointed = true
+		go m.recordTimeline(ctx)
+	}
 	m.r.Ready = c.clients
 	return slotErr
+}
+
+// recordTimeline hurries the checkpoint after a promotion. Before version 16, a member cannot be rewound without it.
+func (s *supervisor) recordTimeline(ctx context.Context) {
+	if conn, err := s.connect(ctx, ""); err == nil {
+		_, _ = execute(ctx, conn, "checkpoint") // the member is copied instead
+		hangUp(conn)
+	}
 }
 
 // commitBarrier makes a commit that waits for a standby. Every commit that did not wait precedes it.
@@ -179,10 +191,6 @@ func (s *supervisor) commitBarrier(ctx context.Context, server *server, standbyN
 		return err
 	}
 	server.barrier.Store(lsn)
-	if server.standbyNames != "" {
-		// Before version 16, pg_rewind knows the timeline of a crashed primary only from its last checkpoint.
-		_, _ = execute(ctx, conn, "checkpoint")
-	}
 	return nil
 }
 

@@ -31,8 +31,9 @@ type server struct {
 	started time.Time
 
 	// primary is set once the server may write WAL, which includes a promotion that has not finished.
-	primary bool
-	setUp   bool // the roles are as configured
+	primary      bool
+	setUp        bool // the roles are as configured
+	checkpointed bool // a checkpoint has been requested since the promotion
 	// received is set once the server has been told to stream, and fenced is the end of its WAL until it is told again.
 	received bool
 	fenced   fsm.WALPosition
@@ -71,6 +72,7 @@ func (s *supervisor) start(l launch) error {
 	}
 	s.server = &server{process: p, launch: l, primary: !l.standby, started: time.Now()}
 	s.children.server.Store(p)
+	s.busyAt = time.Now()
 	return nil
 }
 
@@ -103,7 +105,7 @@ func (s *supervisor) checkpoint(ctx context.Context, limit time.Duration) {
 }
 
 // sessionOptions override the user's defaults. They also keep passwords out of logs and statistics.
-const sessionOptions = "-c search_path=pg_catalog -c synchronous_commit=local -c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed " +
+const sessionOptions = "-c search_path=pg_catalog -c jit=off -c synchronous_commit=local -c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed " +
 	"-c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 -c client_min_messages=warning -c password_encryption=scram-sha-256 " +
 	"-c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1 -c log_min_duration_sample=-1 " +
 	"-c log_transaction_sample_rate=0 -c pg_stat_statements.track_utility=off"
@@ -289,8 +291,8 @@ func (s *supervisor) finishStep(ctx context.Context, r failover.Report, err erro
 	case refused:
 		r.Refused, interval = err.Error(), 5*time.Second
 	case err != nil && !errors.Is(err, errStarting):
-		r.Error, interval = err.Error(), 2*settledInterval
-	case r.Ready || r.Fenced || r.Damaged != "" || s.server == nil || time.Since(s.server.started) > 10*time.Second && err != nil:
+		r.Error, interval = err.Error(), settledInterval
+	case r.Ready || r.Fenced || r.Damaged != "" || s.server == nil || time.Since(s.busyAt) > 5*time.Second:
 		interval = settledInterval
 	}
 	s.publish(func(old *failover.Report) {

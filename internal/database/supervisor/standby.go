@@ -109,6 +109,7 @@ func (m *member) drainWithoutSQL(ctx context.Context, cause error) (fsm.WALPosit
 		m.notify()
 		return fsm.WALPosition{}, errStarting
 	}
+	logger.Printf("reading the position without SQL: %v", cause)
 	c, err := m.readControl(ctx)
 	if err != nil {
 		return fsm.WALPosition{}, err
@@ -286,7 +287,7 @@ func (m *member) rewind(ctx context.Context, address string) error {
 	case c.state != "shut down in recovery" && c.state != "shut down":
 		return errors.New("the standby did not shut down cleanly")
 	case m.major < 16 && c.redo.Timeline != m.r.Position.Timeline:
-		return m.abandonRewind(errors.New("its timeline has no checkpoint"))
+		return m.giveUp(errors.New("cannot be rewound, because its timeline has no checkpoint"))
 	}
 	if err := errors.Join(m.writePassword(), m.save(func(st *state) { st.Changing = failover.Rewinding })); err != nil {
 		return err
@@ -294,22 +295,18 @@ func (m *member) rewind(ctx context.Context, address string) error {
 	if err := fault.Point("postgres.rewind.before"); err != nil {
 		return err
 	}
-	out, err := m.children.run(ctx, m.program("pg_rewind"), "--target-pgdata", m.data, "--source-server", m.conninfo(address)+libpqOptions+" dbname=postgres", "--no-ensure-shutdown")
+	out, err := m.children.run(ctx, m.program("pg_rewind"), "--target-pgdata", m.data, "--source-server", m.conninfo(address)+libpqOptions+" dbname=postgres options='-c jit=off'", "--no-ensure-shutdown")
 	switch {
 	case err != nil && strings.HasPrefix(out, "pg_rewind: error: connection to server"): // nothing has changed
 		return errors.Join(err, m.save(func(st *state) { st.Changing = "" }))
 	case err != nil:
-		return m.abandonRewind(err)
+		return m.giveUp(err)
 	case !exists(m.inData("backup_label")):
-		return m.abandonRewind(fmt.Errorf("pg_rewind found nothing to do: %s", out))
+		return m.giveUp(fmt.Errorf("pg_rewind found nothing to do: %s", out))
 	}
 	if err := fault.Point("postgres.rewind.after"); err != nil {
 		return err
 	}
 	m.notify()
 	return m.save(func(st *state) { st.Changing, st.Following = "", m.Epoch })
-}
-
-func (m *member) abandonRewind(cause error) error {
-	return errors.Join(damaged("cannot be rewound: %w", cause), m.save(func(st *state) { st.Changing = failover.Rewinding }))
 }

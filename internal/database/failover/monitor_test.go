@@ -1,0 +1,87 @@
+package failover_test
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/internal/database/failover"
+)
+
+func TestDecisions(t *testing.T) {
+	at := func(lsn uint64) fsm.WALPosition { return fsm.WALPosition{Timeline: 4, LSN: lsn} }
+	primary := &failover.Report{Role: failover.Primary, Ready: true, Barrier: 1, Position: fsm.WALPosition{Timeline: 5, LSN: 9}}
+	streaming, deposed := &failover.Report{Role: failover.Standby, Ready: true}, &failover.Report{Deposed: true}
+	silent := func(d time.Duration) *failover.Report { return &failover.Report{Role: failover.Standby, Silence: d} }
+	fenced := func(lsn uint64) *failover.Report {
+		return &failover.Report{Role: failover.Standby, Fenced: true, Position: at(lsn)}
+	}
+	diverged := &failover.Report{Role: failover.Standby, Diverged: true, Position: at(8)}
+	fencing := func(g *fsm.DatabaseGroup) { g.Phase, g.Avoid = fsm.GroupFencing, "m1" }
+	replace := failover.Wishes{Join: []failover.Join{{Replaces: "m2", Node: "n2", Generation: 1}}}
+	for name, c := range map[string]struct {
+		edit    func(*fsm.DatabaseGroup)
+		reports [3]*failover.Report
+		wishes  failover.Wishes
+		elapsed time.Duration
+		want    string // the command's type and its member
+	}{
+		"all is well":                     {reports: [3]*failover.Report{primary, streaming, streaming}},
+		"the primary's node restarts":     {reports: [3]*failover.Report{nil, streaming, streaming}, elapsed: time.Hour},
+		"one standby has lost the link":   {reports: [3]*failover.Report{nil, silent(time.Hour), streaming}},
+		"a short outage":                  {reports: [3]*failover.Report{nil, silent(2 * time.Second), silent(2 * time.Second)}},
+		"a new leader does not wait":      {reports: [3]*failover.Report{nil, silent(3 * time.Second), silent(3 * time.Second)}, want: "DatabaseFence"},
+		"two members are down":            {reports: [3]*failover.Report{nil, silent(time.Hour), nil}},
+		"a busy primary gets more time":   {reports: [3]*failover.Report{primary, silent(5 * time.Second), silent(5 * time.Second)}},
+		"an isolated primary":             {reports: [3]*failover.Report{primary, silent(8 * time.Second), silent(8 * time.Second)}, want: "DatabaseFence"},
+		"failures back off":               {edit: func(g *fsm.DatabaseGroup) { g.Attempts = 5 }, reports: [3]*failover.Report{deposed, streaming, streaming}, elapsed: 7 * time.Second},
+		"the backoff expires":             {edit: func(g *fsm.DatabaseGroup) { g.Attempts = 5 }, reports: [3]*failover.Report{deposed, streaming, streaming}, elapsed: 8 * time.Second, want: "DatabaseFence"},
+		"a stable group ends the backoff": {edit: func(g *fsm.DatabaseGroup) { g.Attempts = 5 }, reports: [3]*failover.Report{primary, streaming, streaming}, elapsed: time.Minute, want: "DatabaseAdvance"},
+		"the higher standby":              {edit: fencing, reports: [3]*failover.Report{nil, fenced(5), fenced(6)}, want: "DatabasePromote m3"},
+		"not the primary that failed":     {edit: fencing, reports: [3]*failover.Report{fenced(7), fenced(6), fenced(5)}, want: "DatabasePromote m2"},
+		"one standby is not enough":       {edit: fencing, reports: [3]*failover.Report{nil, fenced(5), nil}, elapsed: time.Hour},
+		"a second report is preferred":    {edit: fencing, reports: [3]*failover.Report{fenced(7), nil, nil}},
+		"the last primary alone":          {edit: fencing, reports: [3]*failover.Report{fenced(7), nil, nil}, elapsed: time.Minute, want: "DatabasePromote m1"},
+		"a diverged standby is rewound":   {reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2"},
+		"but not without its primary":     {reports: [3]*failover.Report{nil, diverged, streaming}},
+		"nor if it may have more commits": {edit: func(g *fsm.DatabaseGroup) { g.Alone = at(7) }, reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2 discard"},
+		"a drain":                         {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: failover.Wishes{Leave: []string{"n1", "n2"}}, want: "DatabaseSwitchover m3"},
+		"a replacement":                   {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
+		"the only working standby stays":  {reports: [3]*failover.Report{primary, streaming, nil}, wishes: replace},
+		"rebuilds back off":               {edit: func(g *fsm.DatabaseGroup) { g.Members[1].State, g.Rebuilds = fsm.MemberDiscarded, 4 }, reports: [3]*failover.Report{primary, nil, streaming}, wishes: replace},
+	} {
+		g := &fsm.DatabaseGroup{ID: "g", Epoch: 5, Phase: fsm.GroupServing, Synchronous: true, Primary: "m1"}
+		for _, node := range nodes {
+			g.Members = append(g.Members, fsm.DatabaseMember{Name: "m" + node[1:], Node: node, State: fsm.MemberEligible})
+		}
+		if c.edit != nil {
+			c.edit(g)
+		}
+		var m failover.Monitor
+		now := time.Unix(1, 0)
+		m.Decide(g, failover.Wishes{}, now)
+		now = now.Add(c.elapsed)
+		for i, r := range c.reports {
+			if r != nil {
+				r.Group, r.Member, r.Epoch = g.ID, g.Members[i].Name, g.Epoch
+				m.Observe(g, nodes[i], *r, now)
+			}
+		}
+		got, b := "", m.Decide(g, c.wishes, now)
+		if b != nil {
+			got = reflect.TypeOf(b).Name()
+		}
+		switch b := b.(type) {
+		case fsm.DatabasePromote:
+			got += " " + b.Member
+		case fsm.DatabaseSwitchover:
+			got += " " + b.To
+		case fsm.DatabaseSuspend:
+			got += " " + b.Member + map[bool]string{true: " discard"}[b.Discard]
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

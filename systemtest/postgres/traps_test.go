@@ -1,0 +1,330 @@
+//go:build linux && faults
+
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"kontiki/fsm"
+	"kontiki/internal/database/failover"
+	"kontiki/internal/engine/docker/dockertest"
+)
+
+func (c *cluster) restartWith(h *host, args ...string) {
+	c.locked(func() {
+		h.end(syscall.SIGINT)
+		h.args = append(h.args, args...)
+		h.start()
+	})
+}
+
+func (h *host) awaitReport(what string, done func(failover.Report) bool) {
+	h.t.Helper()
+	eventually(h.t, what, func() error {
+		if r, err := h.report(); !done(r) {
+			return errors.Join(err, fmt.Errorf("%+v", r))
+		}
+		return nil
+	})
+}
+
+// requireEpoch checks that the group stays in its epoch for longer than a failure takes to detect.
+func (c *cluster) requireEpoch(epoch uint32) {
+	c.t.Helper()
+	time.Sleep(10 * time.Second)
+	if g := c.group(); g.Epoch != epoch {
+		c.t.Fatalf("the group failed over: %s", g.Reason)
+	}
+}
+
+func TestTraps(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	c := startCluster(t, unpack(t))
+	for _, r := range []round{
+		{"an order from before the group was protected", func(c *cluster, epoch uint32, p, _, _ *host) {
+			c.silence(p, true)
+			c.kill(p)
+			c.start(p)
+			index := uint64(1)
+			for g := (*fsm.DatabaseGroup)(nil); g == nil || g.Epoch == 0; index++ {
+				g = c.log.Until(index+1).State().DatabaseGroup("shop", "db")
+			}
+			old := c.log.Until(index).State().DatabaseGroup("shop", "db")
+			eventually(t, "the order is sent", func() error {
+				_, err := p.client.Order(t.Context(), failover.OrderFor(old, old.Members[0], "", "replication: secret"))
+				return err
+			})
+			c.awaitFailover(epoch)
+			if r, err := p.report(); old.Epoch != epoch || old.Synchronous || r.Role != failover.Stopped {
+				t.Errorf("after the order of %+v: %+v, %v", old, r, err)
+			}
+		}},
+		{"a standby is promoted by hand", func(c *cluster, _ uint32, _, a, _ *host) {
+			name := c.group().MemberOn(a.name).Name
+			a.sql("select pg_promote(false)")
+			c.await("the member is replaced", func(g *fsm.DatabaseGroup) bool { return g.Member(name) == nil })
+		}},
+		{"a hung primary with one standby", func(c *cluster, epoch uint32, p, a, _ *host) {
+			c.kill(a)
+			p.signal(syscall.SIGSTOP, "postgres: ")
+			p.signal(syscall.SIGSTOP, "config_file=")
+			c.awaitFailover(epoch)
+		}},
+		{"a standby that refuses SQL", func(c *cluster, epoch uint32, p, a, b *host) {
+			conn, err := connect(t.Context(), p.Addr.String(), "postgres", password, "")
+			must(t, err)
+			defer conn.Close(context.Background())
+			_, err = conn.Exec(t.Context(), "begin; "+strings.Repeat("savepoint s; insert into pad values ('x'); ", 100)).ReadAll()
+			must(t, err)
+			p.sql("checkpoint")
+			c.lag(p, a)
+			b.sql("checkpoint")
+			c.kill(p)
+			c.kill(b)
+			c.start(b)
+			c.awaitFailover(epoch)
+			if c.primary() != b || !strings.Contains(b.log(), "without SQL") {
+				t.Error("the standby with the last commits was not promoted without SQL")
+			}
+		}},
+		{"ALTER SYSTEM", func(c *cluster, epoch uint32, p, a, b *host) {
+			p.sql("alter system set synchronous_standby_names = ''")
+			p.sql("alter system set synchronous_commit = off")
+			p.sql("select pg_reload_conf()")
+			if got := p.sql("select current_setting('synchronous_commit') || left(current_setting('synchronous_standby_names'), 5)"); got != "onANY 1" {
+				t.Errorf("the primary's settings: %s", got)
+			}
+			for _, h := range []*host{a, b} {
+				h.sql("alter system set primary_conninfo = $$" + h.sql("show primary_conninfo") + "$$")
+				h.sql("select pg_reload_conf()")
+			}
+			falseAlarm.run(c, epoch, p, a, b)
+		}},
+		{"paused replay", func(c *cluster, epoch uint32, p, a, b *host) {
+			b.sql("select pg_wal_replay_pause()")
+			powerOff.run(c, epoch, p, a, b)
+		}},
+		{"a limit is raised on the primary first", func(c *cluster, epoch uint32, p, a, b *host) {
+			c.restartWith(a, "-c", "max_connections=150")
+			c.settle()
+			switchover.run(c, epoch, p, a, b)
+			b.awaitReport("the standby has restarted", func(r failover.Report) bool {
+				limit, _ := b.try(t.Context(), "show max_connections")
+				return r.Ready && len(limit) == 1 && limit[0] == "150"
+			})
+		}},
+		{"a limit is lowered", func(c *cluster, epoch uint32, p, a, b *host) {
+			crash.run(c, epoch, p, a, b)
+			if got := c.primary().sql("show max_connections"); c.primary() != p && got != "100" {
+				t.Errorf("max_connections is %s", got)
+			}
+		}},
+		{"a busy primary whose node is down", func(c *cluster, epoch uint32, p, _, _ *host) {
+			var err error
+			for err == nil {
+				var conn *pgconn.PgConn
+				if conn, err = connect(t.Context(), p.Addr.String(), "postgres", password, ""); err == nil {
+					defer conn.Close(context.Background())
+				}
+			}
+			if !isCode(err, "53300") {
+				t.Fatal(err)
+			}
+			c.silence(p, true)
+			c.requireEpoch(epoch)
+			if r, err := p.report(); !r.Ready {
+				t.Errorf("%+v, %v", r, err)
+			}
+		}},
+		{"a lost volume", func(c *cluster, epoch uint32, p, _, _ *host) {
+			c.kill(p)
+			must(t, os.RemoveAll(p.volumes+"/data"), os.Mkdir(p.volumes+"/data", 0o700))
+			name := c.group().Primary
+			c.start(p)
+			c.await("the member is replaced", func(g *fsm.DatabaseGroup) bool { return g.Member(name) == nil })
+		}},
+		{"a bulk load outruns a standby", func(c *cluster, _ uint32, p, a, _ *host) {
+			name, volumes := c.group().MemberOn(a.name).Name, a.volumes
+			c.kill(a)
+			p.sql("alter system set max_slot_wal_keep_size = '2MB'")
+			p.sql("select pg_reload_conf()")
+			for range 4 {
+				p.sql("insert into pad select repeat('x', 500) from generate_series(1, 8000)")
+				p.sql("checkpoint")
+			}
+			p.sql("alter system reset max_slot_wal_keep_size")
+			p.sql("select pg_reload_conf()")
+			c.start(a)
+			c.await("the member is replaced", func(g *fsm.DatabaseGroup) bool { return g.Member(name) == nil })
+			if _, err := os.Stat(volumes + "/data/PG_VERSION"); err != nil {
+				t.Errorf("its old data is gone: %v", err)
+			}
+		}},
+	} {
+		c.play(r)
+	}
+	c.finish()
+}
+
+func TestFullDiskMovesThePrimaryOnce(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	c := newCluster(t, unpack(t))
+	p := c.hosts[0]
+	disk := p.volumes
+	must(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=300m"))
+	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
+	p.newVolumes()
+	c.begin()
+	epoch := c.group().Epoch
+	if err := exec.Command("cp", "/dev/zero", disk+"/filler").Run(); err == nil {
+		t.Fatal("the disk is not full")
+	}
+	c.awaitFailover(epoch)
+	c.requireEpoch(c.group().Epoch)
+	if c.requireNoLoss(); c.primary() == p || c.group().Named > 3 {
+		t.Error("the member on the full disk was promoted or rebuilt")
+	}
+	must(t, os.Remove(disk+"/filler"))
+	c.heal()
+	c.finish()
+}
+
+func TestAcceptLoss(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	c := startCluster(t, unpack(t))
+	acceptLoss := func() (b fsm.DatabaseAcceptLoss, err error) {
+		c.locked(func() { b, err = c.monitor.AcceptLoss(c.group(), time.Now()) })
+		return b, err
+	}
+	if _, err := acceptLoss(); err == nil {
+		t.Fatal("a healthy group accepts a loss")
+	}
+	p, a, b := c.roles()
+	epoch, volumes := c.group().Epoch, p.volumes
+	c.lag(p, a)
+	for _, h := range []*host{p, b} {
+		c.silence(h, true)
+		c.kill(h)
+	}
+	c.requireEpoch(epoch)
+	command, err := acceptLoss()
+	must(t, err, c.log.Try(command))
+	c.awaitFailover(epoch)
+	lost, _, err := c.lost(a)
+	if must(t, err); lost == 0 || c.group().Phase != fsm.GroupUnprotected {
+		t.Errorf("%d commits lost, and the group is %s", lost, c.group().Phase)
+	}
+	c.heal()
+	c.settle()
+	c.stop()
+
+	// The commits that were given up are still in the old primary's volume.
+	p.kill()
+	p.volumes, p.mode = volumes, fsm.PostgresArchived
+	p.start()
+	p.awaitReady()
+	kept, survived := p.sql("select count(*) from t"), a.sql("select count(*) from t where id <= "+p.sql("select max(id) from t"))
+	if kept == survived {
+		t.Errorf("the old primary has %s rows, as the new one does", kept)
+	}
+}
+
+func TestAdoptAndDissolve(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	m := unpack(t)
+	c := newCluster(t, m)
+	first := c.hosts[0]
+	first.mode = fsm.PostgresArchived
+	first.start()
+	first.awaitReady()
+	first.sql(createTables + "; create unlogged table cache as select 7")
+	first.sql("select pg_create_physical_replication_slot('mine')")
+	first.end(syscall.SIGINT)
+
+	args, control := first.args, first.volumes+"/data/global/pg_control"
+	before, err := os.ReadFile(control)
+	must(t, err)
+	first.mode = fsm.PostgresReplicated
+	c.run()
+	for _, refusal := range [][]string{{`replication slot "mine"`}, {"fsync=off", "-c", "fsync=off"}, {"its own replication", "-c", "synchronous_standby_names=*"}} {
+		first.args = args
+		c.restartWith(first, refusal[1:]...)
+		first.awaitReport("the data is refused", func(r failover.Report) bool { return strings.Contains(r.Refused, refusal[0]) })
+		if first.Do(first.command("health").Run) == nil {
+			t.Error("a member that refuses its data is healthy")
+		}
+	}
+	if after, _ := os.ReadFile(control); string(after) != string(before) {
+		t.Error("a refusal changed the data")
+	}
+	must(t, os.RemoveAll(first.volumes+"/data/pg_replslot/mine"))
+	first.args = args
+	c.restartWith(first)
+	c.settle()
+	if g := c.group(); g.Epoch != 1 || first.sql("table cache") != "7" {
+		t.Errorf("the adoption took %d epochs, or emptied an unlogged table", g.Epoch)
+	}
+	c.play(switchover)
+	c.finish()
+
+	// The primary's volume is an ordinary database again.
+	p, standby, _ := c.roles()
+	for _, h := range c.hosts {
+		h.kill()
+	}
+	must(t, p.command("release", dataDir).Run())
+	plain := exec.Command("chroot", "--userspec=999:999", m.root, "/usr/lib/postgresql/"+m.major+"/bin/postgres", "--single", "-c", "dynamic_shared_memory_type=mmap", "-D", dataDir, "app")
+	must(t, syscall.Mount(p.volumes+"/data", m.root+dataDir, "", syscall.MS_BIND, ""), os.Remove(p.volumes+"/data/postmaster.pid"))
+	plain.Stdin = strings.NewReader("insert into t values (-1) returning (select 'slots: ' || count(*) from pg_replication_slots) || current_setting('synchronous_standby_names') || '.'\n")
+	out, err := plain.CombinedOutput()
+	if must(t, syscall.Unmount(m.root+dataDir, 0)); err != nil || !strings.Contains(string(out), `"slots: 0."`) {
+		t.Errorf("%v: %s", err, out)
+	}
+
+	// A standby's volume becomes the first member of another group, although its state names the old one.
+	next := newCluster(t, m)
+	next.hosts[0].volumes = standby.volumes
+	next.next.Store(c.next.Load())
+	c.acknowledged.Range(func(id, _ any) bool { next.acknowledged.Store(id, true); return true })
+	next.run()
+	next.settle()
+	next.play(powerOff)
+	next.finish()
+}
+
+// Version 18 keeps its data two directories below the volume, and Alpine's user has another ID.
+func TestLayoutComesFromTheImage(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	h := newHost(t, unpack(t), "alone", fsm.PostgresArchived)
+	must(t, os.WriteFile(h.root+"/etc/passwd", []byte("root:x:0:0::/:/bin/sh\npostgres:x:70:70::/:/bin/sh\n"), 0o644),
+		os.WriteFile(h.volumes+"/init/password", []byte("from a file\n"), 0o600))
+	h.env = []string{"PGDATA=" + dataDir + "/18/docker", "POSTGRES_USER=Admin", "POSTGRES_PASSWORD_FILE=/docker-entrypoint-initdb.d/password"}
+	h.start()
+	h.awaitReady()
+	conn, err := connect(t.Context(), h.Addr.String(), "Admin", "from a file", "")
+	must(t, err)
+	defer conn.Close(t.Context())
+	if info, err := os.Stat(h.volumes + "/data/18/docker/PG_VERSION"); err != nil || info.Sys().(*syscall.Stat_t).Uid != 70 {
+		t.Errorf("%+v, %v", info, err)
+	}
+}
