@@ -21,6 +21,7 @@ import (
 )
 
 func (c *cluster) restartWith(h *host, args ...string) {
+	h.awaitReport("the supervisor handles signals", func(r failover.Report) bool { return r.Role != "" })
 	c.locked(func() {
 		h.end(syscall.SIGINT)
 		h.args = append(h.args, args...)
@@ -75,6 +76,10 @@ func TestTraps(t *testing.T) {
 			name := c.group().MemberOn(a.name).Name
 			a.sql("select pg_promote(false)")
 			c.await("the member is replaced", func(g *fsm.DatabaseGroup) bool { return g.Member(name) == nil })
+		}},
+		{"a primary that accepts no connections", func(c *cluster, epoch uint32, p, _, _ *host) {
+			p.signal(syscall.SIGSTOP, "config_file=")
+			c.awaitFailover(epoch)
 		}},
 		{"a hung primary with one standby", func(c *cluster, epoch uint32, p, a, _ *host) {
 			c.kill(a)
@@ -222,6 +227,8 @@ func TestAcceptLoss(t *testing.T) {
 		c.silence(h, true)
 		c.kill(h)
 	}
+	c.kill(a) // the survivor restarts too
+	c.start(a)
 	c.requireEpoch(epoch)
 	command, err := acceptLoss()
 	must(t, err, c.log.Try(command))

@@ -370,6 +370,8 @@ func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseA
 	switch {
 	case usable > 1 || reached || v.primary.usable() && !g.Synchronous:
 		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the database has enough members to continue without losing commits").WithHint("check its status")
+	case slices.ContainsFunc(append(v.standbys, v.primary), func(p peer) bool { return p.usable() && p.report.Position.Timeline == 0 }):
+		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the remaining member is still starting").WithHint("try again in a few seconds")
 	case len(survivors) == 0:
 		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no member with usable data responds").WithHint("start one of the database's nodes, or restore a snapshot")
 	}

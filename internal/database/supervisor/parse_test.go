@@ -94,14 +94,13 @@ func TestHistoryFiles(t *testing.T) {
 	}
 }
 
-func TestParseCommand(t *testing.T) {
+func TestServerOptionsOfACommand(t *testing.T) {
 	for command, want := range map[string]string{
 		"sh docker-entrypoint.sh postgres": "", "sh /usr/local/bin/docker-entrypoint.sh -c a=b": "-c a=b", "sh docker-entrypoint.sh postgres -N 5": "-N 5",
 		"sh docker-entrypoint.sh": "refused", "sh docker-entrypoint.sh bash -c postgres": "refused", "sh postgres": "refused",
 	} {
-		var m image
-		err := m.parseCommand(strings.Fields(command))
-		if got := strings.Join(m.args, " "); err == nil && got != want || err != nil && want != "refused" {
+		args, err := CheckContainer(strings.Fields(command), func(name string) string { return map[string]string{"PGDATA": "/data"}[name] })
+		if got := strings.Join(args, " "); err == nil && got != want || err != nil && want != "refused" {
 			t.Errorf("%s: %q, %v", command, got, err)
 		}
 	}

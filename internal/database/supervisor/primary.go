@@ -154,8 +154,45 @@ func (m *member) lead(ctx context.Context) error {
 		server.checkpointed = true
 		go m.recordTimeline(ctx)
 	}
+	if err := m.checkStuck(ctx); err != nil {
+		m.r.Deposed = true
+		return err
+	}
 	m.r.Ready = c.clients
 	return slotErr
+}
+
+// stuckLimit is how long a synchronous primary may be stuck before it is replaced.
+const stuckLimit = 20 * time.Second
+
+// checkStuck returns an error if the primary has long accepted no connection, or waited for its disk without flushing
+// any WAL. It then still responds on open connections, including those of the standbys' probes.
+func (m *member) checkStuck(ctx context.Context) error {
+	server, now := m.server, time.Now()
+	if !m.Synchronous || server.stuckAt.IsZero() && now.Sub(server.checkedAt) < queryTimeout {
+		return nil
+	}
+	attempt, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	conn, err := m.connect(attempt, "")
+	if err == nil {
+		hangUp(conn)
+	}
+	var problem string
+	if attempt.Err() != nil { // a refusal is a response
+		problem = "accepts no connections"
+	} else if v, _ := m.query(ctx, "select 1 from pg_stat_activity where lower(wait_event) in ('walsync', 'walwrite')"); len(v) > 0 && v[0] != "" && m.r.Position.LSN == server.flushed {
+		problem = "cannot flush its WAL"
+	}
+	switch server.checkedAt, server.flushed = now, m.r.Position.LSN; {
+	case problem == "":
+		server.stuckAt = time.Time{}
+	case server.stuckAt.IsZero():
+		server.stuckAt = now
+	case time.Since(server.stuckAt) > stuckLimit:
+		return errors.New("the primary " + problem)
+	}
+	return nil
 }
 
 // recordTimeline hurries the checkpoint after a promotion. Before version 16, a member cannot be rewound without it.

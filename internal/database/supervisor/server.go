@@ -41,6 +41,10 @@ type server struct {
 	confirming atomic.Bool   // a barrier is being committed
 	barrier    atomic.Uint64 // its LSN, once a standby has it
 	slotsAt    time.Time
+
+	// When the primary was last checked, since when it has been stuck or zero, and how far it had flushed then.
+	checkedAt, stuckAt time.Time
+	flushed            uint64
 }
 
 func (s *supervisor) start(l launch) error {
@@ -125,8 +129,12 @@ func (s *supervisor) connect(ctx context.Context, options string) (*pgconn.PgCon
 	if port == "" {
 		return nil, errors.New("PostgreSQL is not running")
 	}
+	session := sessionOptions
+	if s.major >= 17 {
+		session += " -c transaction_timeout=0"
+	}
 	return pgconn.Connect(ctx, fmt.Sprintf("host=%s port=%s user=%s dbname=postgres sslmode=disable application_name=kontiki options=%s %s",
-		quoteOption(s.dir), port, quoteOption(s.superuser), quoteOption(sessionOptions), options))
+		quoteOption(s.dir), port, quoteOption(s.superuser), quoteOption(session), options))
 }
 
 // row is a row of a result, in text format.
@@ -221,7 +229,7 @@ func (s *supervisor) setUpRoles(ctx context.Context, replicationPassword string)
 	}
 	if replicationPassword != "" {
 		ensure(replicationRole, "login replication", replicationPassword)
-		run("grant pg_checkpoint to " + replicationRole + "; grant connect on database postgres to " + replicationRole + "; grant execute on function pg_ls_dir(text, boolean, boolean), " +
+		run("grant pg_checkpoint, pg_read_all_stats to " + replicationRole + "; grant connect on database postgres to " + replicationRole + "; grant execute on function pg_ls_dir(text, boolean, boolean), " +
 			"pg_stat_file(text, boolean), pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) to " + replicationRole)
 	} else if run("select 1 from pg_roles where rolname = " + literal(replicationRole)) {
 		run("drop owned by " + replicationRole + "; drop role " + replicationRole)
@@ -234,7 +242,9 @@ func (s *supervisor) setUpRoles(ctx context.Context, replicationPassword string)
 func (s *supervisor) observePrimary(ctx context.Context, replicationPassword string, r *failover.Report) (string, error) {
 	v, err := s.query(ctx, `select pg_current_wal_flush_lsn(), pg_walfile_name(pg_current_wal_flush_lsn()), current_setting('synchronous_standby_names'),
 		(select system_identifier from pg_control_system()) where not pg_is_in_recovery()`)
-	if err != nil {
+	if failure, ok := errors.AsType[*pgconn.PgError](err); ok && (failure.Code == "28000" || failure.Code == "3D000") && !s.server.setUp && !s.server.standby {
+		return "", refuse("%s: Kontiki requires the database \"postgres\", and the superuser that POSTGRES_USER names", failure.Message)
+	} else if err != nil {
 		return "", err
 	} else if v[0] == "" {
 		return "", errStarting
@@ -269,8 +279,8 @@ func (s *supervisor) runAlone(ctx context.Context) error {
 		if problem == nil {
 			problem = s.configure(config{clients: true})
 		}
-		if failure, ok := errors.AsType[*pgconn.PgError](problem); ok && (failure.Code == "28000" || failure.Code == "3D000") && !s.server.setUp {
-			return fmt.Errorf("%s: Kontiki requires the database \"postgres\", and the superuser that POSTGRES_USER names", failure.Message)
+		if _, refused := errors.AsType[refusal](problem); refused {
+			return problem
 		}
 		r.Ready = problem == nil
 		s.finishStep(ctx, r, problem)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/database/failover"
 )
@@ -152,7 +153,8 @@ const (
 // follow streams from the epoch's primary, after checking that the standby has no WAL that the primary lacks.
 func (m *member) follow(ctx context.Context) error {
 	p := m.upstream.lastProbe()
-	if m.state.Following != m.Epoch {
+	// Without a primary, the position is for an operator who may have to accept a loss.
+	if m.state.Following != m.Epoch || p.address == "" {
 		if err := m.fence(ctx); err != nil || p.address == "" {
 			return err
 		}
@@ -167,11 +169,9 @@ func (m *member) follow(ctx context.Context) error {
 			return err
 		}
 	}
-	var c config
-	if p.address != "" { // so only a server that has responded as the epoch's primary gets acknowledgements
-		c = config{primary: m.conninfo(p.address) + libpqOptions + " application_name=" + m.Member, slot: slotPrefix + m.Member}
-		m.server.received, m.server.fenced = true, fsm.WALPosition{}
-	}
+	// Only a server that has responded as the epoch's primary gets acknowledgements.
+	c := config{primary: m.conninfo(p.address) + libpqOptions + " application_name=" + m.Member, slot: slotPrefix + m.Member}
+	m.server.received, m.server.fenced = true, fsm.WALPosition{}
 	if err := errors.Join(m.writePassword(), m.configure(c)); err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func (m *member) observeStandby(ctx context.Context, p probe) error {
 	if time.Since(m.progress.at) > limit && (err != nil || v[1] == "") && !m.r.DiskFull {
 		return damaged("cannot stream from the primary, which may have removed the WAL that it needs")
 	}
-	if err != nil || p.address == "" {
+	if err != nil {
 		return err
 	}
 	if v[2] != "not paused" {
@@ -243,6 +243,9 @@ func (m *member) copyPrimary(ctx context.Context) error {
 	if err := removeMatching(m.data, func(string) bool { return true }); err != nil { // an earlier attempt
 		return err
 	}
+	if err := m.checkRoom(ctx, p.address); err != nil {
+		return err
+	}
 	logger.Printf("copying the primary into member %s", m.Member)
 	m.announce(failover.Copying)
 	_, err := m.children.run(ctx, m.program("pg_basebackup"), "--pgdata", m.data, "--dbname", m.conninfo(p.address)+libpqOptions, "--no-password",
@@ -260,6 +263,23 @@ func (m *member) copyPrimary(ctx context.Context) error {
 	m.crashes = 0
 	m.notify()
 	return m.save(func(st *state) { st.Changing, st.Following = "", m.Epoch })
+}
+
+// checkRoom returns an error if a copy of the primary would fill the disk, which other containers use too.
+func (m *member) checkRoom(ctx context.Context, address string) error {
+	conn, err := m.connectPrimary(ctx, m.Order, address, "options='-c statement_timeout=0'")
+	if err != nil {
+		return err
+	}
+	defer hangUp(conn)
+	size, err := execute(ctx, conn, "select sum(pg_database_size(oid)) from pg_database")
+	if err != nil {
+		return err
+	}
+	if free, _, err := disk.Space(m.data); err == nil && uint64(free) < number(size[0])+almostFull {
+		return fmt.Errorf("copying the primary requires %d MB, but the disk has %d MB free: delete stale volumes or other data", (number(size[0])+almostFull)>>20, free>>20)
+	}
+	return nil
 }
 
 // rewind undoes the WAL that the primary does not have. The member is not eligible.

@@ -270,7 +270,7 @@ func (s *Server) fence(r *failover.Report) bool {
 }
 
 func (s *Server) follow(o failover.Order, p *Server, r *failover.Report) {
-	if s.following == o.Epoch {
+	if s.following == o.Epoch && (p != nil || s.upstream != "") {
 		if r.Position = s.at(s.replayed); p != nil {
 			s.upstream, r.Ready, r.Lag = o.Address, s.upstream != "", uint64(len(p.wal)-s.replayed)
 		}
