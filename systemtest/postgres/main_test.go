@@ -182,7 +182,18 @@ func (h *host) start() {
 		return
 	}
 	h.cmd, h.exited = cmd, exited
-	go func() { _ = cmd.Wait(); close(exited) }()
+	// The supervisor changes its user, which would clear Pdeathsig. This ends it if the test is killed.
+	guard := exec.Command("sh", "-c", fmt.Sprint("read line || kill -9 ", cmd.Process.Pid))
+	release, err := guard.StdinPipe()
+	if err = errors.Join(err, guard.Start()); err != nil {
+		h.t.Error(err)
+	}
+	go func() {
+		_ = cmd.Wait()
+		_, _ = fmt.Fprintln(release)
+		_ = guard.Wait()
+		close(exited)
+	}()
 }
 
 func (h *host) running() bool {
