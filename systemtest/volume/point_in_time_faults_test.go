@@ -134,3 +134,30 @@ func TestPointInTimeRecoveryAfterAMoveAndAFailover(t *testing.T) {
 	a.wantOrders("shop", "{[1,31)}")
 	a.wantRecovered(beforeMove, "{[1,11)}")
 }
+
+// A preview's empty database receives a copy of production's, which its application reads with the preview's own password.
+func TestCloneIntoAPreview(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	a := startArchived(t, harness.SeparateHosts(t, 1))
+	a.create()
+	a.insert(1, 10)
+	a.Dir = t.TempDir()
+	attachedEngine{image: archivedImage, client: `exec psql "$DATABASE_URL" -qAt -v ON_ERROR_STOP=1 -c "$1"`, migrate: "SELECT"}.writeApplication(t, a.Dir)
+	preview := harness.Follow(t, a.Client(t), a.Start(t, "deploy", a.Dir, "--preview").ID, 3*time.Minute)
+	harness.WantStatus(t, preview, fsm.StatusPreview)
+	a.CLI(t, "db", "clone", "shop", "shop", "--preview", fmt.Sprint(preview.Number), "--yes")
+	harness.Await(t, "the preview has the copy", 2*time.Minute, func() error {
+		got, err := a.Command(t, "exec", "shop", "--deployment", preview.ID, "--", "sh", "/client", "INSERT INTO orders VALUES (11) ON CONFLICT DO NOTHING; "+listOrders).Output()
+		if err == nil && strings.TrimSpace(string(got)) != "{[1,12)}" {
+			t.Fatalf("the preview has the orders %s", got)
+		}
+		return err
+	})
+	a.wantOrders("shop", "{[1,11)}")
+	if all, err := a.Client(t).Snapshots(t.Context(), "shop"); err != nil || slices.ContainsFunc(all.Items, func(v fsm.VolumeSnapshot) bool { return v.Recovered != nil }) {
+		t.Errorf("the clone has left a snapshot: %+v, %v", all.Items, err)
+	}
+}

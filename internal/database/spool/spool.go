@@ -131,7 +131,7 @@ func (s Spool) checkRoom() error {
 	}
 	free, total, err := disk.Space(s.Dir)
 	if err == nil && free < min(total/20, maxReserve) {
-		err = fmt.Errorf("the disk has only %s free", bytesize.Format(free))
+		err = errors.New("the disk is almost full")
 	}
 	return err
 }
