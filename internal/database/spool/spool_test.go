@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 const (
@@ -77,7 +79,7 @@ func must(t *testing.T, err error) {
 }
 
 func TestCommitsAreFoundAcrossPagesAndSegments(t *testing.T) {
-	for seed := range uint64(5) {
+	for seed := range testtier.Size[uint64](1, 20) {
 		random, s := rand.New(rand.NewPCG(seed, 0)), stream{start: 7 * segmentSize}
 		for now := int64(postgresEpoch + 1); len(s.data) < 2*segmentSize+pageSize; now++ {
 			s.add(random.IntN([]int{80, 3 * pageSize}[random.IntN(40)/39]), now*int64(random.IntN(2)))
