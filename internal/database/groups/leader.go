@@ -124,7 +124,7 @@ func (w *watch) decide(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[stri
 		}
 	}
 	if g.Phase == fsm.GroupServing && ready == fsm.DatabaseGroupSize-1 && absent[g.Primary] >= absenceLimit(s) {
-		return fsm.DatabaseFence{Group: g.Ref(), Reason: "node " + g.PrimaryNode() + " does not respond", Avoid: g.Primary, Stable: true}
+		return fsm.DatabaseFence{Group: g.Ref(), Reason: "node " + g.PrimaryNode() + " does not respond", Avoid: g.Primary}
 	}
 	return nil
 }
