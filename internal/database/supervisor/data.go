@@ -113,7 +113,25 @@ func Release(dataDir string) error {
 	return errors.Join(
 		removeMatching(filepath.Join(dataDir, "pg_replslot"), func(name string) bool { return strings.HasPrefix(name, "kontiki_") }),
 		removePlaceholders(filepath.Join(dataDir, "pg_wal")),
-		removeMatching(dataDir, func(name string) bool { return name == "standby.signal" }))
+		endStandby(dataDir))
+}
+
+// endStandby makes a standby's next start replay all of its WAL and then accept writes. Crash recovery would stop at
+// the end of the timeline in the control file, which may not be the newest.
+func endStandby(dataDir string) error {
+	signal := filepath.Join(dataDir, "standby.signal")
+	if !exists(signal) {
+		return nil
+	}
+	f, err := os.OpenFile(filepath.Join(dataDir, autoConf), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString("\nrestore_command = 'exit 1'\n") // recovery requires one, and falls back to pg_wal
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return errors.Join(os.Rename(signal, filepath.Join(dataDir, "recovery.signal")), disk.SyncDir(dataDir))
 }
 
 // initMarker is an option of the servers that run during an initialization. PostgreSQL records it in postmaster.opts.

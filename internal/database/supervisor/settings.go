@@ -104,6 +104,9 @@ func (s *supervisor) fixedSettings(l launch) map[string]string {
 	if v["synchronous_commit"] != "remote_apply" {
 		fixed["synchronous_commit"] = "on"
 	}
+	if !l.standby { // it may have to end a recovery; see endStandby
+		fixed["hot_standby"], fixed["restore_command"] = "false", "exit 1"
+	}
 	if l.standbyNames != "" {
 		fixed["synchronous_standby_names"] = l.standbyNames
 	}
