@@ -15,8 +15,18 @@ const (
 	AlertContainerDataSaved    = "container_data_saved"    // the trash has such data from a removed container
 )
 
+// Kinds of alerts about replicated databases. Their object is the project and the service, separated by a slash.
+const (
+	AlertDatabaseUnavailable = "database_unavailable"    // there is no primary, or no standby to acknowledge commits
+	AlertDatabaseUnprotected = "database_unprotected"    // the loss of a node would stop writes or lose commits
+	AlertDatabaseFailedOver  = "database_failed_over"    // a primary has failed recently
+	AlertDatabaseLagging     = "database_lagging"        // a standby has much WAL to replay
+	AlertDatabaseMember      = "database_member_failing" // a member is refused, damaged or short of disk space
+)
+
 // DataAlerts returns a project's alerts about failovers, damaged snapshots and databases outside volumes, which its health does not show.
 func DataAlerts(all []Alert, project string) []Alert {
-	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, AlertDatabaseOutsideVolume, AlertContainerDataSaved, AlertWALFailing, AlertWALGap, "failover_blocked"}
+	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, AlertDatabaseOutsideVolume, AlertContainerDataSaved, AlertWALFailing, AlertWALGap, "failover_blocked",
+		AlertDatabaseFailedOver, AlertDatabaseLagging, AlertDatabaseMember}
 	return slices.DeleteFunc(slices.Clone(all), func(a Alert) bool { return a.Project != project || !slices.Contains(kinds, a.Kind) })
 }

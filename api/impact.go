@@ -11,7 +11,8 @@ type NodeImpact struct {
 	Services []ServiceImpact `json:"services"`
 	// FailedDeployments lists the queued and running deployments that would fail.
 	FailedDeployments []DeploymentImpact `json:"failed_deployments"`
-	// Volumes lists the volumes on the node. All data written after a volume's ReplicatedSnapshot is at risk.
+	// Volumes lists the volumes on the node. All data written after a volume's ReplicatedSnapshot is at risk, unless it has
+	// Standbys.
 	Volumes []Volume `json:"volumes"`
 	// Warnings lists the newer snapshots that a failover would skip, and the migrations that it would undo.
 	Warnings []string `json:"warnings,omitempty"`
@@ -33,6 +34,7 @@ type Outcome string
 const (
 	OutcomeDown        Outcome = "down"        // no replica runs until the node returns or an operator acts
 	OutcomeFailover    Outcome = "failover"    // the service automatically restarts on another node from a snapshot
+	OutcomePromotion   Outcome = "promotion"   // a standby becomes the database's primary, with every acknowledged commit
 	OutcomeDegraded    Outcome = "degraded"    // the service runs with fewer replicas
 	OutcomeRescheduled Outcome = "rescheduled" // every replica on the node is replaced
 )
@@ -49,7 +51,7 @@ type ServiceImpact struct {
 	To        []string `json:"to,omitempty"` // the nodes that start replacements
 	// After is the time from the failure until the first replacement is ordered. It excludes elections and start-up time.
 	After  fsm.Millis `json:"after,omitempty"`
-	Reason string     `json:"reason,omitempty"` // why a replica is not replaced
+	Reason string     `json:"reason,omitempty"` // why a replica is not replaced, or what happens to a replicated database
 }
 
 // DeploymentImpact is a deployment that would fail.

@@ -20,6 +20,8 @@ type LeaderStatus struct {
 	States   *StateCheck            `json:"states,omitempty"`   // nil if the leader runs an earlier version
 	Clocks   map[string]fsm.Millis  `json:"clocks,omitempty"`   // how far each node's clock is ahead of the leader's
 	Former   []FormerNode           `json:"former,omitempty"`   // nodes that a recovery removed
+	// Replication has the recent status of each live replicated database.
+	Replication []Replication `json:"replication,omitempty"`
 }
 
 // StateCheck is the result of the leader's last comparison of state hashes.

@@ -20,6 +20,23 @@ type Replication struct {
 	// Protected is set if the database would survive the loss of any one node with every commit.
 	Protected bool                `json:"protected"`
 	Members   []ReplicationMember `json:"members"`
+	// LastFailover describes the last failure of a primary.
+	LastFailover fsm.GroupFailover `json:"last_failover,omitzero"`
+}
+
+// Summary says whether the database accepts writes, and which failures it tolerates.
+func (r Replication) Summary() string {
+	switch {
+	case r.Protected:
+		return "tolerates the loss of any node"
+	case r.Primary == "":
+		return "no primary (" + string(r.Phase) + ")"
+	case !r.Writable:
+		return "writes are blocked"
+	case !r.Synchronous:
+		return "not protected yet: commits do not wait for a standby"
+	}
+	return "writes stop if another member fails"
 }
 
 // ReplicationRole is the role of a member.
@@ -44,6 +61,8 @@ type ReplicationMember struct {
 	Position fsm.WALPosition `json:"position,omitzero"`
 	// Lag is how many bytes of WAL a streaming standby has yet to replay.
 	Lag *uint64 `json:"lag,omitempty"`
+	// Problem is why the member needs attention, other than that it does not respond.
+	Problem string `json:"problem,omitempty"`
 }
 
 // Switchover requests that a standby becomes the primary.

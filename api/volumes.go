@@ -46,6 +46,8 @@ type Volume struct {
 	Snapshot *fsm.VolumeSnapshot `json:"snapshot,omitempty"`
 	// ReplicatedSnapshot is the newest snapshot that would survive the loss of the volume's node.
 	ReplicatedSnapshot *fsm.VolumeSnapshot `json:"replicated_snapshot,omitempty"`
+	// Standbys lists the reachable nodes that replicate the volume, if it is the primary's of a replicated database.
+	Standbys []string `json:"standbys,omitempty"`
 	// Size is the number of bytes of data, as measured by Snapshot. It is unknown without a snapshot.
 	Size int64 `json:"size,omitempty"`
 	// Manual says how to restore a missing volume manually: on the volume's node or, if that node was removed, on any node
@@ -55,6 +57,9 @@ type Volume struct {
 
 // Lost reports whether the volume is missing, with or without a restore in progress.
 func (v Volume) Lost() bool { return v.Status == VolumeMissing || v.Status == VolumeRestoring }
+
+// SurvivesNode reports whether the volume's standbys have every acknowledged commit between them.
+func (v Volume) SurvivesNode() bool { return len(v.Standbys) == fsm.DatabaseGroupSize-1 }
 
 // CopiesElsewhere returns where ReplicatedSnapshot is stored, apart from the volume's own node.
 func (v Volume) CopiesElsewhere() []string {

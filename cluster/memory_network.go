@@ -73,6 +73,13 @@ func (m *MemoryNetwork) Partition(ids ...string) {
 // Heal restores traffic between all nodes.
 func (m *MemoryNetwork) Heal() { m.update(func() { clear(m.cut) }) }
 
+// IsCut reports whether traffic from one node to another is dropped.
+func (m *MemoryNetwork) IsCut(from, to string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.cut[[2]string{from, to}]
+}
+
 func (m *MemoryNetwork) update(change func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -46,6 +46,8 @@ type DatabaseGroup struct {
 	Reason string `json:"reason,omitempty"`
 	// PhaseAt is when the current phase began. It is for display only.
 	PhaseAt Time `json:"phase_at"`
+	// LastFailover is zero until a primary has failed.
+	LastFailover GroupFailover `json:"last_failover,omitzero"`
 	Indexes
 }
 
@@ -170,6 +172,7 @@ func (s *State) DatabaseGroupsOf(project string) func(yield func(*DatabaseGroup)
 func (t *tx) putGroup(g *DatabaseGroup) {
 	old := t.state().DatabaseGroup(g.Project, g.Service)
 	t.assignVolumes(old, g)
+	t.recordFailover(old, g)
 	put(t, tableDatabaseGroups, g, &g.Indexes)
 	t.followGroup(old, g)
 }

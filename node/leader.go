@@ -25,6 +25,7 @@ func (n *Node) openLeader() {
 	n.leader = &leader.Leader{Node: n.ID(), Replica: n.fsm, Raft: n.cluster, Peers: n.peers(), FullPass: n.cfg.FullPass,
 		Complete: func(s *api.LeaderStatus) {
 			s.Mirror, s.States, s.Clocks, s.Former = n.mirror.Status(), n.stateCheck.Result(), n.clocks.Offsets(), n.fence.Former()
+			s.Replication = n.groupPoller.Latest()
 		}}
 }
 
@@ -62,6 +63,7 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	wg.Go(func() { n.clocks.Poll(ctx, n.ID(), n.fsm.State, n.peers()) })
 	wg.Go(func() { n.fence.Lead(ctx) })
 	wg.Go(func() { n.leadDatabases(ctx, term) })
+	wg.Go(func() { n.groupPoller.Run(ctx, n.groupLink) })
 	uptime := leader.Uptime{Node: n.ID(), State: n.fsm.State, Propose: n.proposeCommand, Logger: n.cfg.Logger}
 	wg.Go(func() { uptime.Lead(ctx) })
 	scheduler := &jobs.Scheduler{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, EngineDown: n.engineDown, Logger: n.cfg.Logger}

@@ -82,6 +82,7 @@ type Node struct {
 	proxy       *proxy.Proxy           // forwards requests to containers; nil without an engine
 	databases   *agent.DatabaseScanner // nil without an engine
 	groupLink   *groups.Link
+	groupPoller groups.Poller
 	local       *static.Sites
 	images      *imagetransfer.Images
 	blobs       *replicate.Store

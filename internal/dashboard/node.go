@@ -142,6 +142,8 @@ func (v *request) destinations(plan api.DrainPlan) []destination {
 	}
 	for _, m := range plan.Moves {
 		switch {
+		case m.Role != "":
+			add(describeMemberMove(plan.Node, m), m)
 		case m.Volumes:
 			add(destination{Where: "Stay on " + plan.Node, Waits: "Blocking the drain:", Why: "these replicas have volumes on this node, or share files with one that does. To move the volumes, run: kontiki node drain " + plan.Node + " --move-volumes"}, m)
 		case len(m.To) > 0:
@@ -171,5 +173,18 @@ func (v *request) describeMove(m api.DrainMove) destination {
 	if len(down) > 0 {
 		d.Waits, d.Why = "Delayed", "until the Docker engine on "+strings.Join(down, " and ")+" responds."
 	}
+	return d
+}
+
+// describeMemberMove describes what a drain does with a member of a replicated database.
+func describeMemberMove(node string, m api.DrainMove) destination {
+	d := destination{Where: "stay on " + node, Waits: "Keeps a standby here:", Why: "no other node can take this member of the database."}
+	if len(m.To) > 0 {
+		d = destination{Where: "copy to " + m.To[0]}
+	}
+	if m.Role == api.RolePrimary {
+		d.Where = "switch over and " + d.Where
+	}
+	d.Where = strings.ToUpper(d.Where[:1]) + d.Where[1:]
 	return d
 }

@@ -38,9 +38,10 @@ type projectPage struct {
 	VolumePaths   []string
 	CommonProblem hostRow // why several hosts have no certificate
 
-	Databases  api.Databases
-	VolumeList api.Volumes
-	Alerts     []api.Alert // see api.DataAlerts
+	Databases   api.Databases
+	Replication []replicationBox
+	VolumeList  api.Volumes
+	Alerts      []api.Alert // see api.DataAlerts
 }
 
 func (v *request) project() string { return v.PathValue("project") }
@@ -60,6 +61,9 @@ func (v *request) showProject(p *projectPage) view {
 	refresh := jobsRefresh(p.Jobs...)
 	if p.PreviewsEnabled() { // previews are other projects, so they are not in this project's event stream
 		refresh = min(refresh, 10*time.Second)
+	}
+	if len(p.Replication) > 0 { // lag is not in the state, so no event announces it
+		refresh = min(refresh, 5*time.Second)
 	}
 	return view{name: "project", title: p.Name, data: p, events: projectEvents(p.Name), refresh: refresh}
 }
@@ -97,6 +101,7 @@ func readProject(v *request) (*projectPage, error) {
 	if p.Databases, err = v.api.Databases(v.Context(), v.project()); err != nil {
 		return nil, err
 	}
+	p.Replication = v.readReplication(p.Databases.Items)
 	if err := v.readJobs(p); err != nil {
 		return nil, err
 	}
@@ -228,6 +233,7 @@ func (s *server) projectActions() {
 	s.handleForm("POST /projects/{project}/maintenance", beginMaintenance)
 	s.handleForm("POST /projects/{project}/maintenance/end", endMaintenance)
 	s.handleForm("POST /projects/{project}/databases", addDatabase)
+	s.handleForm("POST /projects/{project}/switchover", switchOver)
 	s.volumeActions()
 	s.handleForm("POST /projects/{project}/host-rights/grant", changeHostRight((*client.Client).GrantHostRight))
 	s.handleForm("POST /projects/{project}/host-rights/revoke", changeHostRight((*client.Client).RevokeHostRight))

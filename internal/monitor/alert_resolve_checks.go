@@ -37,6 +37,9 @@ var resolveChecks = map[string]resolveCheck{
 
 	"node_silent": fromReport, "leadership_flaps": fromStability,
 
+	api.AlertDatabaseUnavailable: fromMembers, api.AlertDatabaseUnprotected: fromMembers, api.AlertDatabaseLagging: fromMembers,
+	api.AlertDatabaseMember: fromMembers, api.AlertDatabaseFailedOver: fromState,
+
 	"node_behind": fromNode, "disk_slow": fromNode,
 	"engine_down": fromReport, "port_taken": fromReport, "disk_low": fromDisk, "blob_damaged": fromBlobCheck,
 	"network_down": fromReport, "network_rules_restored": fromReport, "tunnel_blocked": fromReport, "published_port_taken": fromAllReports,

@@ -30,6 +30,7 @@ func (o View) Alerts() []api.Alert {
 	all = append(all, o.walAlerts()...)
 	all = append(all, o.failoverAlerts()...)
 	all = append(all, o.leaseAlerts()...)
+	all = append(all, o.replicationAlerts()...)
 	all = append(all, o.damagedCopyAlerts()...)
 	all = append(all, o.jobAlerts()...)
 	all = append(all, o.publishedPortAlerts()...)

@@ -18,6 +18,9 @@ func (o View) volumeAlerts() (out []api.Alert) {
 			if r.Missing == "" || !o.State.VolumeInUse(p.Name, r.Name) {
 				continue
 			}
+			if len(o.State.StandbyNodes(p.Name, r.Name)) > 0 { // a standby has the data, so neither a restore nor an empty volume would be right
+				continue
+			}
 			problem := o.State.RecoveryProblem(p, r)
 			if p.Restoring(r) && r.RestoreError == "" && stopped(o.State, p, r.Name) { // no alert: the restore is only waiting for the service to be started
 				continue

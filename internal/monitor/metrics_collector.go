@@ -34,6 +34,7 @@ func (x *collector) Collect(ch chan<- prometheus.Metric) {
 	x.backups(e, state)
 	x.jobs(e, state)
 	x.volumes(e, state)
+	x.databaseGroups(e, state)
 	if m := state.Mirror(); m != nil {
 		e.send("kontiki_mirror_overflow_total", float64(m.Overflow))
 	}
@@ -211,6 +212,7 @@ func (x *collector) leader(e emitter, state *fsm.State) {
 	if status.Mirror != nil {
 		x.mirror(e, status.Mirror)
 	}
+	x.replication(e, status.Replication)
 	x.alerts(e, state, status)
 }
 

@@ -48,7 +48,11 @@ func showImpact(a *cli.App, impact api.NodeImpact) error {
 	}
 	for _, v := range impact.Volumes {
 		risk, copies := "all data", "none"
-		if s := v.ReplicatedSnapshot; s != nil {
+		if len(v.Standbys) > 0 {
+			if risk, copies = "nothing", strings.Join(v.Standbys, ", ")+" (replicated)"; !v.SurvivesNode() {
+				risk = "commits that the standby has not received"
+			}
+		} else if s := v.ReplicatedSnapshot; s != nil {
 			risk, copies = fmt.Sprintf("writes since snapshot %d (%s)", s.Number, cli.Age(s.Instant())), strings.Join(v.CopiesElsewhere(), ", ")
 		}
 		volumes = append(volumes, []string{v.Project, v.Name, volume.Size(v), copies, risk})

@@ -38,7 +38,7 @@ func showMembers(a *cli.App, r api.Replication) error {
 	for _, m := range r.Members {
 		rows = append(rows, []string{m.Name, m.Node, string(m.Role), string(m.State), lag(m), cli.Visible(m.Activity)})
 	}
-	a.Say("%s: %s", r.Service, summary(r))
+	a.Say("%s: %s", r.Service, r.Summary())
 	return a.Table([]string{"member", "node", "role", "state", "lag", "activity"}, rows)
 }
 
@@ -47,20 +47,6 @@ func lag(m api.ReplicationMember) string {
 		return "-"
 	}
 	return bytesize.Format(int64(min(*m.Lag, 1<<62)))
-}
-
-func summary(r api.Replication) string {
-	switch {
-	case r.Protected:
-		return "tolerates the loss of any node"
-	case r.Primary == "":
-		return fmt.Sprintf("no primary (%s)", r.Phase)
-	case !r.Writable:
-		return "writes are blocked"
-	case !r.Synchronous:
-		return "not protected yet: commits do not wait for a standby"
-	}
-	return "writes stop if another member fails"
 }
 
 // Replicated returns the status of a deployment's running replicated databases, as far as it is available. d may be nil.
@@ -81,7 +67,7 @@ func Replicated(ctx context.Context, c *client.Client, d *fsm.Deployment) (out [
 
 // StatusRows returns the rows of kontiki status for a replicated database.
 func StatusRows(r api.Replication) [][]string {
-	rows := [][]string{{"database", r.Service + ": " + summary(r)}}
+	rows := [][]string{{"database", r.Service + ": " + r.Summary()}}
 	for _, m := range r.Members {
 		text := fmt.Sprintf("%s on %s: %s", m.Role, m.Node, cli.Visible(m.Activity))
 		if m.Lag != nil {

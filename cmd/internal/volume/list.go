@@ -57,7 +57,9 @@ func volumeTable(a *cli.App, volumes []api.Volume) error {
 		if s := v.Snapshot; s != nil {
 			newest = fmt.Sprintf("%d (%s)", s.Number, cli.Age(s.Instant()))
 		}
-		if s := v.ReplicatedSnapshot; s != nil {
+		if len(v.Standbys) > 0 {
+			copies = strings.Join(v.Standbys, ", ") + " (replicated)"
+		} else if s := v.ReplicatedSnapshot; s != nil {
 			if copies = strings.Join(v.CopiesElsewhere(), ", "); s.Number != v.Snapshot.Number {
 				copies += fmt.Sprintf(" (snapshot %d)", s.Number)
 			}

@@ -133,7 +133,7 @@ func unreplicatedVolumes(state *fsm.State, p *fsm.Project) (names []string) {
 		return nil
 	}
 	for _, r := range state.ExpectedVolumes(p) {
-		if r.Missing == "" && state.LatestReplicatedSnapshot(p.Name, r.Name, r.Node) == nil {
+		if r.Missing == "" && state.LatestReplicatedSnapshot(p.Name, r.Name, r.Node) == nil && len(state.StandbyNodes(p.Name, r.Name)) == 0 {
 			names = append(names, p.Name+"/"+r.Name)
 		}
 	}

@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -42,7 +43,8 @@ func (l *Link) PlanPromotion(ctx context.Context, g *fsm.DatabaseGroup) (fsm.Dat
 }
 
 func describe(s *fsm.State, g *fsm.DatabaseGroup, report func(fsm.DatabaseMember) (failover.Report, bool)) api.Replication {
-	out := api.Replication{Project: g.Project, Service: g.Service, Phase: g.Phase, Since: g.PhaseAt, Reason: g.Reason, Epoch: g.Epoch, Synchronous: g.Synchronous}
+	out := api.Replication{Project: g.Project, Service: g.Service, Phase: g.Phase, Since: g.PhaseAt, Reason: g.Reason, Epoch: g.Epoch, Synchronous: g.Synchronous,
+		LastFailover: g.LastFailover}
 	if w, _ := s.GroupWorkloads(g); w != nil {
 		out.Health = w.Health
 	}
@@ -50,7 +52,7 @@ func describe(s *fsm.State, g *fsm.DatabaseGroup, report func(fsm.DatabaseMember
 	for _, member := range g.Members {
 		r, responds := report(member)
 		m := api.ReplicationMember{Name: member.Name, Node: member.Node, Role: api.RoleStandby, State: member.State, Responds: responds,
-			Ready: r.Ready && r.Epoch == g.Epoch, Activity: r.Describe(), Position: r.Position}
+			Ready: r.Ready && r.Epoch == g.Epoch, Activity: r.Describe(), Position: r.Position, Problem: problem(member, r)}
 		switch {
 		case !responds:
 			m.Activity = "not responding"
@@ -71,4 +73,14 @@ func describe(s *fsm.State, g *fsm.DatabaseGroup, report func(fsm.DatabaseMember
 	out.Writable = out.Primary != "" && (streaming > 0 || primaryReady && !g.Synchronous)
 	out.Protected = g.Phase == fsm.GroupServing && primaryReady && eligible == fsm.DatabaseGroupSize-1
 	return out
+}
+
+func problem(member fsm.DatabaseMember, r failover.Report) string {
+	switch {
+	case r.DiskFull:
+		return cmp.Or(r.Refused, r.Damaged, "the disk is almost full")
+	case member.State == fsm.MemberDiscarded:
+		return member.Reason
+	}
+	return cmp.Or(r.Refused, r.Damaged)
 }

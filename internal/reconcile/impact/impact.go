@@ -71,7 +71,7 @@ type service struct {
 	preview       uint64
 }
 
-var severity = []api.Outcome{api.OutcomeDown, api.OutcomeFailover, api.OutcomeDegraded, api.OutcomeRescheduled}
+var severity = []api.Outcome{api.OutcomeDown, api.OutcomeFailover, api.OutcomePromotion, api.OutcomeDegraded, api.OutcomeRescheduled}
 
 func (p *prediction) services() []api.ServiceImpact {
 	replicas := map[service][]*fsm.Deployment{}
@@ -101,13 +101,17 @@ func (p *prediction) services() []api.ServiceImpact {
 
 // losesLease reports whether the deployment is stopped because its node cannot renew the project's lease without a quorum.
 func (p *prediction) losesLease(d *fsm.Deployment) bool {
-	return !p.quorum.Holds && d.HasVolumes() && !d.Preview &&
+	return !p.quorum.Holds && d.HasVolumes() && !d.Preview && !d.Replicated() &&
 		slices.ContainsFunc(p.reachable(d), func(node string) bool { return p.State.Lease(node).Expiry(d.Project) != 0 })
 }
 
 // service returns the outcome for a service that the failure affects.
 func (p *prediction) service(key service, replicas []*fsm.Deployment) api.ServiceImpact {
 	out := api.ServiceImpact{Project: key.project, Service: key.name, Preview: key.preview}
+	if g := p.State.GroupOf(replicas[0]); g != nil {
+		p.database(&out, replicas[0], g)
+		return out
+	}
 	for _, d := range replicas {
 		if p.losesLease(d) {
 			out.Reason = "the service stops when its failover lease expires, because the lease cannot be renewed without quorum"

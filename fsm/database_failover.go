@@ -1,0 +1,53 @@
+package fsm
+
+// GroupFailover is a period in which a group had no primary, because its primary had failed. It is for display only.
+type GroupFailover struct {
+	From    string `json:"from"` // the node of the primary that failed
+	Reason  string `json:"reason"`
+	BeganAt Time   `json:"began_at"`
+	// The remaining fields are set once the group has a primary again. To may equal From.
+	To      string `json:"to,omitempty"`
+	EndedAt Time   `json:"ended_at,omitzero"`
+	// Lossless is set if the group kept its synchronous commits throughout.
+	Lossless bool `json:"lossless,omitempty"`
+}
+
+// recordFailover updates the LastFailover of a group that is about to change from old to g. The epochs of switchovers, new members and
+// deployments do not count.
+func (t *tx) recordFailover(old, g *DatabaseGroup) {
+	if old == nil || old.Phase == GroupAdopting {
+		return
+	}
+	f := &g.LastFailover
+	pending, givenUp := f.BeganAt != 0 && f.EndedAt == 0, old.Synchronous && !g.Synchronous
+	switch {
+	case pending && givenUp:
+		f.Reason = g.Reason
+	case pending && g.Routed() != nil:
+		f.To, f.EndedAt, f.Lossless = g.PrimaryNode(), t.now, g.Synchronous
+	case pending || g.Epoch == old.Epoch:
+	case givenUp || old.Phase != GroupSwitching && g.Named == old.Named && t.state().isSteady(g):
+		*f = GroupFailover{From: old.PrimaryNode(), Reason: g.Reason, BeganAt: t.now}
+	}
+}
+
+// isSteady reports whether a group's service is live, and no deployment is restarting it.
+func (s *State) isSteady(g *DatabaseGroup) bool {
+	active, next := s.GroupWorkloads(g)
+	return active != nil && active.Live() && next == nil
+}
+
+// StandbyNodes returns the reachable nodes whose eligible standbys replicate a volume. An acknowledged commit is on at least one of
+// two such nodes.
+func (s *State) StandbyNodes(project, volume string) (nodes []string) {
+	g := s.GroupOfVolume(project, volume)
+	if g == nil {
+		return nil
+	}
+	for _, m := range g.Members {
+		if n := s.Node(m.Node); m.Name != g.Primary && m.State == MemberEligible && n != nil && n.State != NodeAway && n.State != NodeLost {
+			nodes = with(nodes, m.Node)
+		}
+	}
+	return nodes
+}
