@@ -44,6 +44,10 @@ groups:
         expr: max by (node) (increase(kontiki_container_restarts_total[15m])) > 10
         labels: {severity: "warning"}
         annotations: {summary: "Containers on {{ $labels.node }} keep restarting: kontiki status"}
+      - alert: KontikiDatabaseFlaps
+        expr: max by (project, service) (changes(kontiki_database_epoch[1h])) > 5
+        labels: {severity: "warning"}
+        annotations: {summary: "The replicated database {{ $labels.project }}/{{ $labels.service }} has interrupted writes more than five times within an hour: kontiki db members"}
       - alert: KontikiDiskFillsUp
         expr: max by (node) (predict_linear(kontiki_node_disk_free_bytes[6h], 86400)) < 0
         for: 1h

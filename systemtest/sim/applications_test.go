@@ -28,7 +28,7 @@ func TestSimulationOfApplications(t *testing.T) {
 	var want []string
 	if len(all) >= 10 {
 		want = []string{"kill leader", "restart engine", "crashes", "migrations", "superseded", "failed", "carried over", "snapshots", "job runs",
-			"shared folders released", "services that finish"}
+			"shared folders released", "services that finish", "databases changed"}
 	}
 	if len(all) >= 200 {
 		want = append(want, "cancelled", "restores complete", "moves complete", "moves failed", "incremental copies", "manual failovers", "automatic failovers",
@@ -54,9 +54,12 @@ func simulateApplication(t *testing.T, seed uint64) (p played) {
 		w.startModels()
 		defer w.stopModels()
 		all := w.newClients()
-		user := &user{client: &client{clients: all, name: "user", rng: rand.New(rand.NewPCG(seed, 10))}}
+		user := &user{client: &client{clients: all, name: "user", rng: rand.New(rand.NewPCG(seed, 10))}, operations: operations}
 		operator := &client{clients: all, name: "operator", rng: rng}
 		user.deployUntilLive("1")
+		if seed%3 == 1 { // the mix of operations may have no db add
+			user.addDatabase(w.latest().Project("shop"), fsm.EnginePostgres, false)
+		}
 		all.wg.Go(user.run)
 		all.upgradeWithin(time.Minute)
 		operator.disturb()
@@ -199,7 +202,13 @@ func (w *world) servicesAsCommitted() string {
 		if d.Health.Finished() || d.Service == "spare" && d.Stopped && len(d.Instances) == 0 {
 			continue
 		}
-		if len(d.Instances) != int(d.Spec.Replicas) && (d.Spec.Replicas != fsm.ReplicasAuto || len(d.Instances) != 1) {
+		want := int(d.Spec.Replicas)
+		if d.Replicated() {
+			want = fsm.DatabaseGroupSize
+		} else if d.Spec.Replicas == fsm.ReplicasAuto {
+			want = 1
+		}
+		if len(d.Instances) != want {
 			return fmt.Sprintf("%q of #%d has the instances %+v", d.Service, d.Number, d.Instances)
 		}
 		for _, i := range d.Instances {

@@ -59,9 +59,11 @@ func (a *auditor) observe(was, s *fsm.State, requests []fsm.Body) {
 			a.w.book.logStep("cluster: #%d is %s %s", d.Number, d.Status, failureOf(d))
 			if d.Status == fsm.StatusActive {
 				a.checkSettings(s, d, activeID(was))
+				a.checkStore(was, s, d)
 			}
 		}
 	}
+	a.observeGroup(was, s)
 	for _, c := range a.containers {
 		for _, b := range requests {
 			stop, ok := b.(fsm.ProjectStop)
@@ -97,7 +99,7 @@ func (a *auditor) variable(env map[string]fsm.Sealed) string {
 func (a *auditor) checkSettings(s *fsm.State, d *fsm.Deployment, previous string) {
 	got := settings{}
 	for _, w := range s.Workloads(d) {
-		if c := w.Spec.Container; !w.OneShot {
+		if c := w.Spec.Container; !w.OneShot && w.Attached == "" {
 			got[w.Service] = serviceSettings{w.Source.Image.Reference, describeVolumes(c.Volumes), a.variable(w.Spec.Env), c.Resources.Memory, s.ReplicasOf(d, w.Service)}
 		}
 		if w.Number < d.Number {
@@ -160,7 +162,7 @@ func (a *auditor) mayStop(s *fsm.State, c *container) bool {
 		return slices.ContainsFunc(c.mounts, func(v *dockerVolume) bool { return slices.Contains(names, v.Name) })
 	}
 	switch {
-	case p == nil || d == nil || d.Preview || d.Status.InVain() || !c.taskEnd.IsZero():
+	case p == nil || d == nil || d.Preview || d.Status.InVain() || !c.taskEnd.IsZero() || leftGroup(s, c):
 		return true
 	case p.Restore.Active() && mounts(p.Restore.Volumes), p.Failover != nil && p.Failover.From == c.node && mounts(p.Failover.Volumes) && (p.Failover.Active() || !d.Serves(c.node)):
 		return true
@@ -185,8 +187,11 @@ func (a *auditor) mayStop(s *fsm.State, c *container) bool {
 // replaces reports whether a later deployment changes or removes the service of a workload, or names it.
 func replaces(s *fsm.State, next, old *fsm.Deployment) bool {
 	w := s.Workload(next, old.Service)
+	if old.Attached != "" {
+		return next.Update(old.Service) != nil
+	}
 	return old.Service == "" || next.Update(old.Service) != nil || w == nil && next.ServicesKnown() ||
-		w != nil && (w.Input != old.Input || old.Replica >= int(s.ReplicasOf(next, old.Service)))
+		w != nil && (w.Input != old.Input || !maps.Equal(w.Connections, old.Connections) || old.Replica >= int(s.ReplicasOf(next, old.Service)))
 }
 
 // checkStop is called when a node stops a running container. It checks nothing once the auditor no longer follows the log.

@@ -271,6 +271,8 @@ func describe(b fsm.Body) string {
 	switch b := b.(type) {
 	case fsm.DeploymentCreate:
 		arguments = []any{b.Project, b.Source.Label, b.Source.Image, b.Spec.Container.Volumes, map[string]bool{"preview": b.Preview}}
+	case fsm.DatabaseAdd:
+		arguments = []any{b.Database.Image, b.Database.Spec.Container.Postgres, map[string]bool{"reuse": b.ReuseVolume}}
 	case fsm.ProjectImport:
 		arguments = b.Data
 	}

@@ -33,6 +33,7 @@ type engines struct {
 	spareWanted bool              // the user has tried to start or scale the service with 0 replicas
 	ledger      *ledger
 	auditor     *auditor
+	postgres    *postgres // nil unless the store may be replicated
 }
 
 type container struct {
@@ -40,7 +41,8 @@ type container struct {
 	d        *fsm.Deployment
 	job      *engine.JobContainer // nil unless it runs a job
 	mounts   []*dockerVolume
-	stopped  bool // it has not started, or was killed
+	address  string // of a member's PostgreSQL
+	stopped  bool   // it has not started, or was killed
 	paused   bool
 	started  time.Time // zero until then
 	taskEnd  time.Time // zero unless it is a task, a job or a service that finishes
@@ -193,7 +195,9 @@ func (e nodeEngine) start(ctx context.Context, c *container, started func()) err
 		for _, v := range c.mounts {
 			v.hasData = v.acceptsWrites()
 		}
-		started()
+		if started(); e.postgres != nil {
+			e.postgres.started(c, e.n.fsm.State())
+		}
 		d := e.ledger.state.Deployment(c.d.ID)
 		c.mayStop = c.mayStop || d != nil && d.Stopped || e.auditor.mayStop(e.ledger.state, c) // the node may not know yet
 		return nil
@@ -221,6 +225,11 @@ func (e nodeEngine) checkAlone(c *container) {
 func containerID(deployment string) string { return digestOf([]byte(deployment))[len("sha256:"):] }
 
 func (e nodeEngine) EnsureContainer(ctx context.Context, d *fsm.Deployment, _ map[string]string) (fsm.Instance, error) {
+	if d.Replicated() {
+		if err := e.attach(ctx, d); err != nil {
+			return fsm.Instance{}, err
+		}
+	}
 	return fsm.Instance{Node: e.n.id, Container: containerID(d.ID)}, e.run(ctx, d, false)
 }
 
@@ -264,6 +273,8 @@ func (e nodeEngine) CheckContainer(ctx context.Context, d *fsm.Deployment) (bool
 			return errs.New(errs.Unhealthy, "%w", exitError{errs.New(errs.Unhealthy, "the container is not running")})
 		case c.paused:
 			return errs.New(errs.Unhealthy, "the health check timed out")
+		case d.Replicated():
+			return checkMember(c, d)
 		case d.Service == "web" && db != nil && db.paused:
 			c.mayStop = c.mayStop || db.node != c.node && e.w.recentlyFaulty() // the node may be unable to learn of the pause
 			e.w.tally.count("checks during a pause")

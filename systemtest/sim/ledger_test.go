@@ -103,7 +103,7 @@ func (l *ledger) writers() (volumes []*dockerVolume) {
 		for _, v := range c.mounts {
 			d := l.state.Deployment(c.d.ID)
 			v.wasLive = v.wasLive || d != nil && d.Live() && d.Serves(v.node)
-			if v.acceptsWrites() && (v.wasLive || v.content != 0) && !slices.Contains(volumes, v) && l.state.TrashEntryOf(v.Project, v.Name, v.node, v.Generation) == nil {
+			if v.acceptsWrites() && v.server == nil && (v.wasLive || v.content != 0) && !slices.Contains(volumes, v) && l.state.TrashEntryOf(v.Project, v.Name, v.node, v.Generation) == nil {
 				volumes = append(volumes, v)
 			}
 		}
@@ -173,12 +173,18 @@ func (l *ledger) observe(s *fsm.State, requests []fsm.Body) {
 	}
 	if p.Active != was.Active {
 		l.schema = cmp.Or(l.migrated[s.ActiveOf(p).Number], l.schema)
+		if s.ActiveOf(p).Operation == fsm.OperationRemoveDatabase {
+			l.observeDeletion(was, storeVolume)
+		}
 	}
 	if r := p.Restore; r != nil && !r.Active() && was.Restore.Active() {
 		l.observeRestore(r)
 	}
 	if f := p.Failover; f != nil && f.Phase == fsm.FailoverComplete && was.Failover.Active() {
 		l.observeFailover(f)
+		if l.postgres != nil && slices.Contains(f.Volumes, storeVolume) {
+			l.postgres.failOverFromSnapshot(before, f)
+		}
 	}
 	l.observeSnapshots()
 }

@@ -12,6 +12,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	"kontiki/internal/base/lock"
+	"kontiki/internal/database/groups"
 	"kontiki/internal/engine"
 	"kontiki/internal/peer"
 	"kontiki/internal/secret"
@@ -64,14 +65,14 @@ func (n *node) startEngine(ctx context.Context, mux *http.ServeMux, logger *slog
 		return f.Wait(ctx, index)
 	}
 	propose := proposer{c, n.seam, "report"}.Propose
-	store, err := snapshot.Open(filepath.Join(n.id, "snapshots"))
+	snapshotStore, err := snapshot.Open(filepath.Join(n.id, "snapshots"))
 	if err != nil {
 		n.w.fatalf("start %s: %v", n.id, err)
 	}
-	store.Space = func() (free, total int64, err error) { return 1 << 30, 2 << 30, nil }
+	snapshotStore.Space = func() (free, total int64, err error) { return 1 << 30, 2 << 30, nil }
 	peers := peer.Members{Client: peer.Client{HTTP: n.net.Client()}, Addr: func(id string) (string, bool) { return id, true }}
 	secrets := secret.NewSealer(secret.Config{Keys: e.keys, State: f.State})
-	snapshots := &snapshotter.Snapshotter{Node: n.id, Replica: f, CatchUp: catchUp, Propose: propose, Engine: e, Store: store, Logger: logger,
+	snapshots := &snapshotter.Snapshotter{Node: n.id, Replica: f, CatchUp: catchUp, Propose: propose, Engine: e, Store: snapshotStore, Logger: logger,
 		Peers: peers, Secrets: secrets}
 	staging, err := transfer.OpenStaging(filepath.Join(n.id, "staging"), n.id)
 	if err != nil {
@@ -88,8 +89,13 @@ func (n *node) startEngine(ctx context.Context, mux *http.ServeMux, logger *slog
 	n.wg.Go(func() { snapshots.Run(ctx) })
 	n.wg.Go(func() { keeper.Run(ctx) })
 	n.wg.Go(func() { bin.Run(ctx) })
+	link := &groups.Link{Node: n.id, Replica: f, Supervisor: e.FindSupervisor, OpenSecret: secrets.OpenSecret, Peers: peers.Do, Changed: func(string) {}, Logger: logger}
+	link.Serve(mux)
+	n.groupLink = link
+	n.wg.Go(func() { link.Run(ctx) })
 	e.leases = keeper
 	return agent.Apps{Sources: composeUploads{uploads{n.disk}, e.shop}, Images: e, Containers: e, Output: e, Jobs: e, Secrets: secrets,
+		Postgres: e, SealSecret: secrets.SealSecret,
 		FindVolumes: e.FindVolumes, PutBack: n.volumes.Restore, Snapshot: snapshots.BeforeDeployment, PausedSince: snapshots.PausedSince, Builds: 2,
 		Mask: func([]string) func(string) string { return strings.Clone }}
 }

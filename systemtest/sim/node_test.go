@@ -14,8 +14,10 @@ import (
 	"kontiki/cluster"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/database/groups"
 	"kontiki/internal/jobs"
 	"kontiki/internal/reconcile"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/internal/volume/remote"
 	"kontiki/internal/volume/transfer"
 	"kontiki/inventory"
@@ -33,17 +35,18 @@ type node struct {
 	paused bool      // used only by the fault schedule
 	gone   time.Time // do not restart before this time
 
-	up       atomic.Bool
-	fsm      *fsm.FSM
-	cluster  *cluster.Cluster
-	agent    *agent.Agent
-	net      *cluster.MemoryNode
-	seam     seam
-	volumes  *transfer.Volumes // nil unless the node runs containers
-	recovery *remote.Uploader  // the same; without S3, it only starts the restores of missing volumes
-	ctx      context.Context
-	cancel   context.CancelFunc
-	wg       *sync.WaitGroup
+	up        atomic.Bool
+	fsm       *fsm.FSM
+	cluster   *cluster.Cluster
+	agent     *agent.Agent
+	net       *cluster.MemoryNode
+	seam      seam
+	volumes   *transfer.Volumes // nil unless the node runs containers
+	recovery  *remote.Uploader  // the same; without S3, it only starts the restores of missing volumes
+	groupLink *groups.Link      // the same
+	ctx       context.Context
+	cancel    context.CancelFunc
+	wg        *sync.WaitGroup
 }
 
 // timing is slower than the default, so that the simulation sends fewer messages and takes less real time.
@@ -154,6 +157,9 @@ func (n *node) lead(c *cluster.Cluster, logger *slog.Logger) func(ctx context.Co
 				EngineDown: func() []string { return enginesDown(loop) }}
 			wg.Go(func() { scheduler.Lead(ctx, term) })
 			wg.Go(func() { n.recovery.Lead(ctx) })
+			databases := &groups.Leader{Node: n.id, Replica: f, Fetch: n.groupLink.Fetch, Propose: decisions.Propose, Logger: logger,
+				Hosts: func() map[string]placement.Host { return loop.Status().Hosts }}
+			wg.Go(func() { databases.Lead(ctx, term) })
 		}
 		wg.Wait()
 	}

@@ -15,9 +15,10 @@ import (
 // user operates the shop. Its operations depend only on the seed and on the state.
 type user struct {
 	*client
-	step   int
-	last   revision
-	backup *backup // the newest one
+	operations []operation
+	step       int
+	last       revision
+	backup     *backup // the newest one
 }
 
 // operation is something that a user does. do reports whether the cluster accepted it. The project exists.
@@ -77,6 +78,13 @@ var operations = []operation{
 	{"run a job", 1, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
 		return u.submit(fsm.JobStart{JobRef: fsm.JobRef{Project: "shop", Job: "report"}, ID: fsm.NewID()})
 	}},
+	{"db add", 5, func(u *user, s *fsm.State, p *fsm.Project) bool {
+		return s.Level() >= fsm.Level9 && storeOf(s) == nil && u.addDatabase(p, pick(u.rng, fsm.EnginePostgres, fsm.EngineMariaDB, fsm.EngineRedis), false)
+	}},
+	{"db update", 3, (*user).updateDatabase},
+	{"db remove", 2, func(u *user, s *fsm.State, _ *fsm.Project) bool {
+		return storeOf(s) != nil && u.submit(fsm.DatabaseRemove{ID: fsm.NewID(), Project: "shop", Service: store})
+	}},
 	{"backup", 2, (*user).backUp},
 	{"restore a backup", 2, (*user).restoreBackup},
 	{"lose a volume", 1, (*user).loseVolume},
@@ -118,15 +126,15 @@ func pick[T any](rng *rand.Rand, all ...T) (one T) {
 // combinations of a few in depth.
 func (u *user) run() {
 	var mix []*operation
-	for i, op := range operations {
-		mix = append(mix, slices.Repeat([]*operation{&operations[i]}, op.weight*pick(u.rng, 0, 0, 1, 1, 4))...)
+	for i, op := range u.operations {
+		mix = append(mix, slices.Repeat([]*operation{&u.operations[i]}, op.weight*pick(u.rng, 0, 0, 1, 1, 4))...)
 	}
 	for u.step = 2; !u.stopped(); u.step++ {
 		u.rng = rand.New(rand.NewPCG(u.w.seed, uint64(1_000_000+u.step)))
 		s, op := u.w.latest(), pick(u.rng, mix...)
 		p := s.Project("shop")
 		if op == nil || p == nil || p.Active == "" && u.rng.IntN(2) == 0 {
-			op = &operations[0]
+			op = &u.operations[0]
 		}
 		if !op.do(u, s, p) {
 			time.Sleep(500 * time.Millisecond)
@@ -289,6 +297,9 @@ func (u *user) undrain() (found bool) {
 
 // someServices returns one service, or nil for all.
 func (u *user) someServices() []string {
+	if storeOf(u.w.latest()) != nil && u.rng.IntN(3) == 0 {
+		return []string{store}
+	}
 	if u.last.single != "" {
 		return nil
 	}

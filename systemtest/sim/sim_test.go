@@ -2,7 +2,8 @@
 // reconciler and agents, with an in-memory network and disks. A seed determines a schedule of writes and faults: nodes
 // are killed and restarted, paused and resumed, isolated, partitioned in one or both directions, and drained. Once all
 // faults have ended, the design's invariants must hold. Another simulation removes nodes until one is left. A
-// third interleaves every operation on an application, with the real snapshotter, leases, trash and job scheduler.
+// third interleaves every operation on an application, with the real snapshotter, leases, trash and job scheduler. A fourth
+// adds a replicated database.
 //
 // Each simulation runs in a testing/synctest bubble, so minutes pass in under a second. A seed reproduces its run; see
 // play.

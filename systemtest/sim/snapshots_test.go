@@ -40,7 +40,7 @@ func (e nodeEngine) ScanVolumes(ctx context.Context, project string, names, _ []
 	return session(io.Discard, out, func(during func() error) (time.Duration, error) {
 		var paused []*container
 		err := e.do(ctx, func() error {
-			paused = e.users(mounts)
+			paused = slices.DeleteFunc(e.users(mounts), func(c *container) bool { return c.d.Replicated() }) // a member runs a base backup instead
 			e.setPaused(paused, true)
 			out.WriteByte('r') // scanned
 			for _, v := range mounts {

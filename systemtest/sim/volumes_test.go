@@ -9,6 +9,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/database/failover/failovertest"
 	"kontiki/internal/engine"
 	"kontiki/internal/volume"
 )
@@ -27,6 +28,7 @@ type dockerVolume struct {
 	wasLive   bool // a live deployment has used it
 	restored  bool // later projects of the same name may mount it
 	purgeable bool
+	server    *failovertest.Server // see postgres
 }
 
 func (v *dockerVolume) acceptsWrites() bool {
