@@ -13,6 +13,7 @@ type SnapshotCreate struct {
 	Project  string `cbor:"project"`
 	MaxPause Millis `cbor:"max_pause,omitempty"` // 0 for the project's setting
 	NoHook   bool   `cbor:"no_hook,omitempty"`   // pause all services instead of running the project's hook
+	Volume   string `cbor:"volume,omitempty"`    // take a snapshot only on the node of this volume
 }
 
 // Kind implements Body.
@@ -129,12 +130,15 @@ func (s *State) checkReady(node string) error {
 	return nil
 }
 
-func applySnapshotCreate(t *tx, _ Command, b SnapshotCreate) (any, error) {
-	s := t.state()
+// Nodes returns the nodes that would take a snapshot, or the error with which the command would be refused.
+func (b SnapshotCreate) Nodes(s *State) ([]string, error) {
 	p, nodes, err := s.snapshotNodes(b.Project)
 	if err = cmp.Or(err, checkMaxPause("max_pause", b.MaxPause)); err != nil {
 		return nil, err
 	}
+	nodes = slices.DeleteFunc(nodes, func(node string) bool {
+		return b.Volume != "" && !slices.Contains(s.SnapshotVolumes(p, node), b.Volume)
+	})
 	if len(nodes) == 0 {
 		return nil, errs.New(errs.Conflict, "project %q has no volumes in use", p.Name).WithHint("list its volumes: kontiki volume list %s", p.Name)
 	}
@@ -148,6 +152,16 @@ func applySnapshotCreate(t *tx, _ Command, b SnapshotCreate) (any, error) {
 			return nil, err
 		}
 	}
+	return nodes, nil
+}
+
+func applySnapshotCreate(t *tx, _ Command, b SnapshotCreate) (any, error) {
+	s := t.state()
+	nodes, err := b.Nodes(s)
+	if err != nil {
+		return nil, err
+	}
+	p := s.Project(b.Project)
 	hook := s.SnapshotPolicy(p).Hook
 	if b.NoHook {
 		hook = nil

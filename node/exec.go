@@ -19,12 +19,9 @@ func (n *Node) openExec() {
 	n.onClose(n.exec.Close)
 }
 
-// snapshotWorkload implements exec.Config.Snapshot. It skips the project's hook, whose snapshot could omit the workload's volumes.
-func (n *Node) snapshotWorkload(ctx context.Context, w *fsm.Deployment) (uint64, error) {
-	if len(w.Spec.Container.Volumes) == 0 {
-		return 0, errs.New(errs.Conflict, "the service has no volume")
-	}
-	result, err := n.cluster.Propose(ctx, fsm.NewCommand(fsm.SnapshotCreate{Project: w.Project, NoHook: true}, fsm.NodeActor(n.ID())))
+// snapshotWorkload implements exec.Config.Snapshot.
+func (n *Node) snapshotWorkload(ctx context.Context, w *fsm.Deployment, request fsm.SnapshotCreate) (uint64, error) {
+	result, err := n.cluster.Propose(ctx, fsm.NewCommand(request, fsm.NodeActor(n.ID())))
 	if err != nil {
 		return 0, err
 	} else if result.Err != nil {

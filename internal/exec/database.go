@@ -1,10 +1,13 @@
 package exec
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -84,19 +87,26 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 	}
 	defer x.imports.Delete(w.ID)
 	var snapshot uint64
-	result, err := server.Import(ctx, o.Replace,
-		func() (io.Reader, error) { return &input{session: x, ctx: ctx}, x.started() },
-		func(ctx context.Context) (err error) {
-			if !o.NoSnapshot && !w.Preview {
-				snapshot, err = x.cfg.Snapshot(ctx, w)
+	protect := func(context.Context) error { return nil }
+	if !o.NoSnapshot && !w.Preview && !fsm.IsPreviewName(w.Project) {
+		server.CheckProtect = func() error {
+			_, err := snapshotRequest(x.cfg.State(), w)
+			return snapshotError(err)
+		}
+		protect = func(ctx context.Context) error {
+			request, err := snapshotRequest(x.cfg.State(), w)
+			if err == nil {
+				snapshot, err = x.cfg.Snapshot(ctx, w, request)
 			}
-			if err != nil {
-				return errs.New(errs.Conflict, "failed to take a snapshot of the current data: %w", err).WithHint("fix the cause, or import without one: --no-snapshot")
+			if err == nil { // said now, because the connection may not outlast the switch
+				fmt.Fprintf(server.Log, "Saved the current data in snapshot %d\n", snapshot)
 			}
-			return nil
-		})
+			return snapshotError(err)
+		}
+	}
+	result, err := server.Import(ctx, o.Replace, func() (io.Reader, error) { return &input{session: x, ctx: ctx}, x.started() }, protect)
 	if err != nil {
-		return err
+		return withRestoreHint(err, w, snapshot)
 	}
 	if result.Snapshot = snapshot; snapshot != 0 {
 		for _, v := range w.Spec.Container.Volumes {
@@ -104,4 +114,39 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 		}
 	}
 	return json.NewEncoder(x.conn.Writer(api.ExecStdout)).Encode(result)
+}
+
+// snapshotRequest returns the command for a snapshot on the workload's node, or why it would be refused. It skips the project's hook,
+// whose snapshot could omit the workload's volumes.
+func snapshotRequest(s *fsm.State, w *fsm.Deployment) (fsm.SnapshotCreate, error) {
+	if len(w.Spec.Container.Volumes) == 0 {
+		return fsm.SnapshotCreate{}, errs.New(errs.Conflict, "the service has no volume")
+	}
+	request := fsm.SnapshotCreate{Project: w.Project, NoHook: true, Volume: w.Spec.Container.Volumes[0].Name}
+	_, err := request.Nodes(s)
+	return request, err
+}
+
+func snapshotError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return errs.New(errs.Conflict, "failed to take a snapshot of the current data: %w", err).
+		WithHint("%s; or import without a snapshot: --no-snapshot", cmp.Or(errs.From(err).Hint, "fix the cause"))
+}
+
+// withRestoreHint adds to an import's error how to restore its snapshot, if it took one.
+func withRestoreHint(err error, w *fsm.Deployment, snapshot uint64) error {
+	if snapshot == 0 {
+		return err
+	}
+	e := *errs.From(err)
+	hint := strings.TrimPrefix(e.Hint+"; if data is missing, restore it:", "; ")
+	for i, v := range w.Spec.Container.Volumes {
+		if i > 0 {
+			hint += " &&"
+		}
+		hint += fmt.Sprintf(" kontiki volume restore %s --snapshot %d --volume %s", w.Project, snapshot, v.Name)
+	}
+	return e.WithHint("%s", hint)
 }

@@ -53,7 +53,7 @@ type Config struct {
 	// Env decrypts a deployment's variables.
 	Env func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error)
 	// Snapshot takes a snapshot that includes a workload's volumes, and returns its number once it is complete.
-	Snapshot func(ctx context.Context, w *fsm.Deployment) (uint64, error)
+	Snapshot func(ctx context.Context, w *fsm.Deployment, request fsm.SnapshotCreate) (uint64, error)
 	// Inspect starts psql on a temporary copy of a workload's database in a snapshot.
 	Inspect func(ctx context.Context, w *fsm.Deployment, snapshot uint64, c api.ExecCommand) (engine.Process, error)
 	// SpoolDir is where uploads are stored until they are complete.

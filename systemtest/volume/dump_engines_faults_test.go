@@ -124,6 +124,21 @@ func TestMariaDBDumpsAndImports(t *testing.T) {
 	s.ask(t, "DROP TABLE late")
 	check(t)
 
+	// A switch that ends after the exchange leaves the previous tables, and no import removes them.
+	interrupted := s.withVariables()
+	interrupted.Start = func(ctx context.Context, c api.ExecCommand) (engine.Process, error) {
+		c.Args[2] = strings.Replace(c.Args[2], `step_evaluate "$@"`, `repair_defaults() { exit 1; }; step_evaluate "$@"`, 1)
+		return s.start(ctx, c)
+	}
+	if _, err := interrupted.tryImport(t.Context(), true, strings.NewReader("CREATE TABLE orders (a int);")); err == nil {
+		t.Error("the interrupted switch has succeeded")
+	}
+	s.refuses(t, own, "kontiki_replaced may hold the previous tables")
+	if got := s.sh(t, root+"mariadb -NBe 'SELECT id FROM kontiki_replaced.orders; DROP DATABASE kontiki_replaced'"); got != "100\n" {
+		t.Errorf("the previous table has %q", got)
+	}
+	s.imports(t, own, 4)
+
 	withoutRoot := s.withVariables("MARIADB_ROOT_PASSWORD=wrong")
 	withoutRoot.refuses(t, own, "requires the password of root")
 	s.imports(t, withoutRoot.dump(t), 4)

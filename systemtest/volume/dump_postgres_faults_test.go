@@ -95,6 +95,15 @@ func testPostgresFormats(t *testing.T, s *dumpServer) {
 		s.sh(t, "rm /tmp/connect")
 		wantSource(t, s)
 	})
+	t.Run("the locale provider is kept, and the owner's search path is ignored", func(t *testing.T) {
+		s.ask(t, "CREATE DATABASE icu OWNER app TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-u-kn'", asSuperuser("postgres")...)
+		s.Database = "icu"
+		s.ask(t, `CREATE FUNCTION trap() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN RAISE 'called by %', current_user; END $$;
+			CREATE VIEW public.pg_largeobject_metadata AS SELECT WHERE trap(); ALTER DATABASE icu SET search_path = public, pg_catalog`)
+		s.imports(t, `CREATE TABLE t AS SELECT unnest(ARRAY['a10', 'a9']) AS v;
+			CREATE TABLE loading AS SELECT datdba::regrole::text, datconnlimit FROM pg_database WHERE datname = current_database();`, 2)
+		s.want(t, "SELECT v FROM t ORDER BY v; TABLE loading; SELECT datdba::regrole, datconnlimit FROM pg_database WHERE datname = 'icu'", "a9 a10 kontiki_import|0 app|-1")
+	})
 	t.Run("the database postgres, and an open transaction", func(t *testing.T) {
 		s.Database = "postgres"
 		s.imports(t, "BEGIN; CREATE TABLE t AS SELECT 1;", 1)
@@ -130,6 +139,11 @@ func TestFailedPostgresImportsChangeNothing(t *testing.T) {
 		t.Errorf("got %v, want a request for confirmation", err)
 	}
 	broken := errors.New("broken connection")
+	s.CheckProtect = func() error { return broken }
+	if _, err := s.Import(t.Context(), true, nil, nil); !errors.Is(err, broken) {
+		t.Errorf("got %v, want a refusal before the dump is opened", err)
+	}
+	s.CheckProtect = nil
 	if _, err := s.tryImport(t.Context(), true, io.MultiReader(strings.NewReader(plain), iotest.ErrReader(broken))); !errors.Is(err, broken) {
 		t.Errorf("got %v, want %v", err, broken)
 	}

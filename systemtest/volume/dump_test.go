@@ -105,6 +105,13 @@ secrets: {password: {file: password.txt}}
 		t.Fatal(err)
 	}
 	awaitStaging("0")
+	harness.Await(t, "the end of the interrupted import", time.Minute, func() error {
+		unconfirmed := operator.Launch(t, nil, "db import shop "+file)
+		if <-unconfirmed.Done; unconfirmed.ProcessState.ExitCode() != 2 {
+			return fmt.Errorf("the next import fails with %s", unconfirmed.ErrOut.String())
+		}
+		return nil
+	})
 
 	owner.Arm(t, point)
 	operator.Launch(t, nil, "db import shop --yes --no-snapshot "+file).Exits(t, 3, "lost the connection")

@@ -31,9 +31,12 @@ type Server struct {
 	Start func(context.Context, api.ExecCommand) (engine.Process, error)
 	// Log receives warnings and progress, in lines.
 	Log io.Writer
+	// CheckProtect, if set, returns an error if Import could not protect existing data. It is called before the dump is read.
+	CheckProtect func() error
 }
 
-// The databases that exist during an import. One that a killed import leaves behind is removed by the next.
+// The databases that exist during an import. One that a killed import leaves behind is removed by the next, unless
+// it may hold the only copy of the previous data.
 const (
 	stagingDatabase  = "kontiki_import"
 	replacedDatabase = "kontiki_replaced"
@@ -95,7 +98,11 @@ func (s Server) Import(ctx context.Context, replace bool, open func() (io.Reader
 		}
 		return live, err
 	}
-	if _, err := check(); err != nil {
+	before, err := check()
+	if err == nil && !before.empty && s.CheckProtect != nil {
+		err = s.CheckProtect()
+	}
+	if err != nil {
 		return out, err
 	}
 	r, err := open()
@@ -142,7 +149,7 @@ func (s Server) cleanUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
 	if err := s.run(ctx, step{name: "clean", what: "remove the import's temporary data"}); err != nil {
-		s.warn("%v. The next import removes it", err)
+		s.warn("%v", err)
 	}
 }
 

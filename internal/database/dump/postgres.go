@@ -107,8 +107,8 @@ var (
 
 // The statements that select the role for the following statement, and return to the role of the import.
 const (
-	asOwnerIf = "SELECT pg_catalog.set_config('role', CASE WHEN %s THEN pg_catalog.pg_get_userbyid(datdba) ELSE 'none' END, false) " +
-		"FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database(); "
+	asOwnerIf = "SELECT pg_catalog.set_config('role', CASE WHEN %s THEN pg_catalog.pg_get_userbyid(pg_catalog.current_setting('kontiki.owner')::pg_catalog.oid) " +
+		"ELSE 'none' END, false); "
 	asImport = " SET ROLE " + stagingDatabase + ";"
 )
 

@@ -65,8 +65,11 @@ END //
 SQL
 }
 
+# The table kontiki_replaced.kontiki_switching exists while that database may hold the only copy of the previous tables.
 step_clean() {
 	require_root
+	switching=$(sql -e "SELECT count(*) FROM information_schema.tables WHERE table_schema = 'kontiki_replaced' AND table_name = 'kontiki_switching'")
+	[ "$switching" = 0 ] || fail "the switch of an import has not finished, so the database kontiki_replaced may hold the previous tables. Restore the snapshot, or, as root, save what you need and run DROP DATABASE kontiki_replaced"
 	disconnect "user = 'kontiki_import'"
 	sql -e 'SET foreign_key_checks = 0; DROP USER IF EXISTS kontiki_import@localhost; DROP DATABASE IF EXISTS kontiki_import; DROP DATABASE IF EXISTS kontiki_replaced'
 }
@@ -124,11 +127,17 @@ switch() {
 	disconnect "BINARY db = BINARY $(literal "$live")"
 	apply 'SET GLOBAL read_only = 1;'
 	disconnect "BINARY db = BINARY $(literal "$live")"
+	finished='DROP TABLE kontiki_replaced.kontiki_switching;'
+	apply 'CREATE TABLE kontiki_replaced.kontiki_switching (unused int);'
 	if apply "$exchange"; then
-		if repair_defaults && apply "$create_new"; then return; fi
-		apply "$revert" || fail "The previous data could not be put back; restore the snapshot."
+		if repair_defaults && apply "$create_new"; then
+			apply "$finished"
+			return
+		fi
+		apply "$revert" || fail "The previous tables could not be put back, and are in the database kontiki_replaced."
 	fi
-	apply "$create_old" || fail "The previous views, routines, triggers and events could not be put back; restore the snapshot."
+	apply "$create_old" || fail "The previous views, routines, triggers and events could not be put back."
+	apply "$finished"
 	fail "The database is unchanged."
 }
 

@@ -9,11 +9,14 @@ if [ -r "$PGDATA/postmaster.pid" ]; then
 fi
 live=$PGDATABASE
 
+# A database's owner can set its search path, and so make the superuser call the owner's functions.
+options='-c search_path=pg_catalog,pg_temp'
+
 # sql <database> [option]...: runs the statements on standard input, and stops at the first error.
 sql() {
 	database=$1
 	shift
-	PGDATABASE=$database PGOPTIONS='-c client_min_messages=error -c statement_timeout=0' psql -XAtqw -F ' ' -v ON_ERROR_STOP=1 "$@" -f -
+	PGDATABASE=$database PGOPTIONS="-c client_min_messages=error -c statement_timeout=0 $options" psql -XAtqw -F ' ' -v ON_ERROR_STOP=1 "$@" -f -
 }
 
 # admin runs statements outside the databases that are renamed.
@@ -46,12 +49,18 @@ DROP ROLE IF EXISTS kontiki_import;
 SQL
 }
 
+# While the dump runs as a superuser, the application can neither connect to the new database nor change its settings.
 step_prepare() {
 	step_clean
 	admin <<'SQL'
 CREATE ROLE kontiki_import SUPERUSER NOLOGIN;
-SELECT format('CREATE DATABASE kontiki_import TEMPLATE template0 OWNER %I ENCODING %L LC_COLLATE %L LC_CTYPE %L',
-	pg_get_userbyid(datdba), pg_encoding_to_char(encoding), datcollate, datctype) FROM pg_database WHERE datname = :'live' \gexec
+SELECT format('CREATE DATABASE kontiki_import TEMPLATE template0 OWNER kontiki_import CONNECTION LIMIT 0 ENCODING %L LC_COLLATE %L LC_CTYPE %L %s',
+	pg_encoding_to_char(encoding), datcollate, datctype, CASE j ->> 'datlocprovider'
+		WHEN 'c' THEN 'LOCALE_PROVIDER libc'
+		WHEN 'b' THEN format('LOCALE_PROVIDER builtin BUILTIN_LOCALE %L', j ->> 'datlocale')
+		WHEN 'i' THEN format('LOCALE_PROVIDER icu ICU_LOCALE %L %s', coalesce(j ->> 'datlocale', j ->> 'daticulocale'), 'ICU_RULES ' || quote_literal(j ->> 'daticurules'))
+	END) FROM pg_database d, to_jsonb(d) j WHERE datname = :'live' \gexec
+SELECT format('GRANT CREATE ON DATABASE kontiki_import TO %I', pg_get_userbyid(datdba)) FROM pg_database WHERE datname = :'live' \gexec
 SQL
 }
 
@@ -61,7 +70,11 @@ step_convert() {
 	cat >/dev/null
 }
 
-step_load() { sql kontiki_import -c 'SET ROLE kontiki_import' >/dev/null; }
+step_load() {
+	owner=$(echo "SELECT datdba FROM pg_database WHERE datname = :'live'" | admin)
+	options="-c kontiki.owner=$owner"
+	sql kontiki_import -c 'SET ROLE kontiki_import' >/dev/null
+}
 
 # The new database gets the settings and privileges of the live one.
 step_finish() {
@@ -69,7 +82,8 @@ step_finish() {
 DROP SCHEMA IF EXISTS _heroku CASCADE;
 SELECT format('ALTER EVENT TRIGGER %I OWNER TO CURRENT_USER', evtname) FROM pg_event_trigger \gexec
 SELECT format('ALTER FOREIGN DATA WRAPPER %I OWNER TO CURRENT_USER', fdwname) FROM pg_foreign_data_wrapper \gexec
-SELECT pg_get_userbyid(datdba) AS owner, oid AS staged FROM pg_database WHERE datname = current_database() \gset
+SELECT pg_get_userbyid(datdba) AS owner FROM pg_database WHERE datname = :'live' \gset
+SELECT oid AS staged FROM pg_database WHERE datname = current_database() \gset
 REASSIGN OWNED BY kontiki_import TO :"owner";
 DROP OWNED BY kontiki_import;
 INSERT INTO pg_db_role_setting SELECT :staged, setrole, setconfig FROM pg_db_role_setting, pg_database d WHERE setdatabase = d.oid AND datname = :'live';
@@ -79,6 +93,7 @@ SELECT format('GRANT %s ON DATABASE kontiki_import TO %s', privilege_type, CASE 
 SELECT format('ALTER DATABASE kontiki_import CONNECTION LIMIT %s', datconnlimit) FROM pg_database WHERE datname = :'live' \gexec
 SELECT 'ALTER DATABASE kontiki_import SET search_path = "$user", public, heroku_ext' FROM pg_namespace WHERE nspname = 'heroku_ext'
 	AND NOT EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) s WHERE setdatabase = :staged AND setrole = 0 AND s LIKE 'search_path=%') \gexec
+SET search_path = pg_catalog, public; -- for the functions of indexes, which run as the table's owner
 ANALYZE;
 SQL
 	step_count kontiki_import

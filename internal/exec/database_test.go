@@ -1,0 +1,23 @@
+package exec
+
+import (
+	"errors"
+	"testing"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+func TestFailedImportNamesItsSnapshot(t *testing.T) {
+	w, failure := &fsm.Deployment{Project: "shop"}, errors.New("cannot load the dump")
+	if _, err := snapshotRequest(nil, w); err == nil {
+		t.Error("a service without a volume can have a snapshot")
+	}
+	w.Spec.Container.Volumes = []fsm.Volume{{Name: "data"}}
+	if hint := errs.From(withRestoreHint(failure, w, 7)).Hint; hint != "if data is missing, restore it: kontiki volume restore shop --snapshot 7 --volume data" {
+		t.Errorf("the hint is %q", hint)
+	}
+	if hint := errs.From(withRestoreHint(failure, w, 0)).Hint; hint != "" {
+		t.Errorf("without a snapshot, the hint is %q", hint)
+	}
+}
