@@ -96,6 +96,8 @@ type VolumeChange struct {
 	Number      uint64 `json:"number"`
 	Description string `json:"description"`
 	Accepted    bool   `json:"accepted"`
+	// MajorVersion is set if the deployment keeps the data, and opens it with another major version of PostgreSQL.
+	MajorVersion bool `json:"major_version,omitempty"`
 }
 
 // VolumeSelector selects missing volumes of a project. An empty field matches all.

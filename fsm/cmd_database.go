@@ -224,7 +224,7 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 	}
 	volume := db.Spec.Container.Volumes[0].Name
 	name, variable := db.Service, db.Variable
-	for i := 2; hasService(name) || hasVolume(strings.Replace(volume, db.Service, name, 1)) && !b.ReuseVolume; i++ {
+	for i := 2; hasService(name) || hasVolume(strings.Replace(volume, db.Service, name, 1)); i++ {
 		name = db.Service + strconv.Itoa(i)
 	}
 	for i := 0; hasVariable(variable); i++ {
@@ -239,6 +239,9 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 			WithHint("remove it with kontiki env unset, or use another name: %s", offer)
 	case mounted(volume):
 		return errs.New(errs.Exists, "project %q already mounts a volume named %s", p.Name, volume).WithField("name").WithHint("use another name: %s", offer)
+	case hasVolume(volume) && s.reuseConflict(p, db) != "":
+		return errs.New(errs.Exists, "project %q already has a volume named %s, which this database cannot use: %s", p.Name, volume, s.reuseConflict(p, db)).WithField("name").
+			WithHint("open the data with the image and service that wrote it, and move it with kontiki db dump and kontiki db import; or use another name: %s", offer)
 	case hasVolume(volume) && !b.ReuseVolume:
 		return errs.New(errs.Exists, "project %q already has a volume named %s", p.Name, volume).WithField("name").
 			WithHint("start the database on that data with --reuse-volume, or use another name: %s", offer)
@@ -247,6 +250,27 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 			WithHint("restore it from the trash first; see kontiki volume trash list %s", p.Name)
 	}
 	return nil
+}
+
+// reuseConflict describes why a new database would not find or open the data in the project's volume of the same name, or returns "".
+// A server that finds no data starts empty.
+func (s *State) reuseConflict(p *Project, db DatabaseChange) string {
+	volume := db.Spec.Container.Volumes[0]
+	for _, r := range p.Volumes {
+		if r.Name == volume.Name && r.Path != "" && r.Path != volume.Path {
+			return "it was mounted at " + r.Path + ", and the image keeps its data in " + volume.Path
+		}
+	}
+	for w := range s.WorkloadsOf(p.Name) { // newest first
+		switch {
+		case !w.mounts(volume.Name) || w.Status.InVain():
+		case w.Attached == "":
+			return "it holds the data of " + w.DisplayName() + ", which was not added with kontiki db add"
+		default:
+			return imageConflict(db.Engine, w.Source.Image, db.Image)
+		}
+	}
+	return ""
 }
 
 // attachedDatabase returns the workload of an attached database. service is "" for the project's only database.
@@ -295,6 +319,11 @@ func (b DatabaseUpdate) Derive(s *State) (*Deployment, error) {
 	d.Database, d.ClusterWide = &change, b.ClusterWide
 	if err := s.checkMajorVersion(d.keepDatabase(w)); err != nil {
 		return nil, err
+	}
+	if b.Image != nil {
+		if conflict := imageConflict(w.Attached, w.Source.Image, b.Image); conflict != "" {
+			return nil, refuseUpgrade(d.keepDatabase(w), conflict)
+		}
 	}
 	if change.Spec.Container.Postgres == w.Spec.Container.Postgres {
 		return d, nil

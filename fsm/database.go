@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -68,7 +69,30 @@ func (d *Deployment) DatabaseEngine() DatabaseEngine {
 	case d.Source.Image == nil || d.OneShot:
 		return ""
 	}
-	return EngineOfImage(d.Source.Image.Reference)
+	return d.Spec.Container.DatabaseEngine(d.Source.Image)
+}
+
+// serverCommand matches a command line or script that starts a database server. An argument, as in psql -h postgres, does not match.
+var serverCommand = regexp.MustCompile(`^-|^\S+\.conf(\s|$)|(^|[;&|\n]|\s-[a-z]*c|\bexec|entrypoint\.sh)\s*(\S*/)?(postgres|(mariadbd|mysqld)([_-]safe)?|(redis|valkey)-server)([\s;]|$)`)
+
+var dataDirectories = map[DatabaseEngine]string{EnginePostgres: "/var/lib/postgresql", EngineMariaDB: "/var/lib/mysql", EngineRedis: "/data"}
+
+// DatabaseEngine returns the database server that the container runs with an image, which may be nil. It returns "" for a container
+// that uses only the image's client programs: its command starts no server, and it declares no volume for a server's data.
+func (c Container) DatabaseEngine(image *Image) DatabaseEngine {
+	if image == nil {
+		return ""
+	}
+	engine := EngineOfImage(image.Reference)
+	entrypoint, command := strings.Join(c.Runtime.Entrypoint, " "), strings.Join(c.Command, " ")
+	holdsData := func(v Volume) bool { return !v.ReadOnly && strings.HasPrefix(v.Path+"/", dataDirectories[engine]+"/") }
+	if entrypoint != "" && !strings.HasSuffix(entrypoint, "docker-entrypoint.sh") {
+		command = entrypoint + " " + command + "\n" + command // the command is an argument, or what a wrapper runs
+	}
+	if engine == "" || command == "" || serverCommand.MatchString(command) || slices.ContainsFunc(c.NamedVolumes(), holdsData) {
+		return engine
+	}
+	return ""
 }
 
 // Database is a live service that runs a database server.

@@ -137,10 +137,23 @@ func (d *Deployment) connect(databases []*Deployment) {
 }
 
 // Receives reports whether d gets the URL of an attached database in the variable. A named service does not if it sets the
-// variable itself, is a database, or is not on the project network.
+// variable itself, is a database, or is not on the project network. A Procfile's process has only copies of the project's variables.
 func (d *Deployment) Receives(variable string) bool {
 	_, own := d.OwnEnv()[variable]
-	return d.Service == "" || !own && d.DatabaseEngine() == "" && d.Spec.Network.Private
+	return d.Service == "" || (!own || d.Spec.Build.Auto) && d.DatabaseEngine() == "" && d.Spec.Network.Private
+}
+
+// keepConnections returns the earlier workload old without its own values for the database URLs that its service now receives. A
+// rollback must not send the service back to the database that it used before.
+func (s *State) keepConnections(old *Deployment, databases []*Deployment) *Deployment {
+	live, kept := s.ActiveFor(old), *old
+	for _, w := range databases {
+		if name := w.Variable(); live != nil && live.Connections[name] != "" && old.Connections[name] == "" {
+			kept.Spec.Env = maps.Clone(kept.Spec.Env)
+			delete(kept.Spec.Env, name)
+		}
+	}
+	return &kept
 }
 
 // reconnects reports whether d updates the database URLs of a service. An operation changes only what it names, so the URL of a

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kontiki/errs"
@@ -60,15 +61,55 @@ func (s *State) checkMajorVersion(w *Deployment) *errs.Error {
 	if change == "" {
 		return nil
 	}
+	if w.Attached != "" {
+		return refuseUpgrade(w, change)
+	}
 	target := strings.TrimSpace(w.Project + " " + w.Service)
 	err := errs.New(errs.Conflict, "%s", change).WithField("image")
-	if w.Attached != "" {
-		return err.WithHint("nothing was stopped. To upgrade: save the data with `kontiki db dump %[1]s`, run `kontiki db remove %[1]s`, "+
-			"add it again with `kontiki db add %[2]s postgres --image %[3]s`, and load the dump with `kontiki db import`", target, w.Project, w.Source.Image.Reference)
-	}
 	if ok := s.acceptedChange(w); ok != nil && ok.postgresMajor() == w.postgresMajor() && s.MajorVersionChange(ok) != "" {
 		return nil
 	}
 	return err.WithHint("nothing was stopped. To upgrade: save the data with `kontiki db dump %s`, give the service a volume with a new name, deploy, "+
 		"and load the dump with `kontiki db import`. If you have upgraded the files with pg_upgrade, run `kontiki volume accept-change %s` and deploy again", target, w.Project)
+}
+
+// refuseUpgrade returns the error for an attached database whose new image cannot open its data.
+func refuseUpgrade(w *Deployment, change string) *errs.Error {
+	return errs.New(errs.Conflict, "%s", change).WithField("image").
+		WithHint("nothing was stopped. To change the version: save the data with `kontiki db dump %[1]s %[2]s`, run `kontiki db remove %[1]s %[2]s`, "+
+			"add it again with `kontiki db add %[1]s %[3]s --image %[4]s`, and load the dump with `kontiki db import`", w.Project, w.Service, w.Attached, w.Source.Image.Reference)
+}
+
+var seriesInTag = regexp.MustCompile(`^(\d{1,3})(?:\.(\d{1,3}))?(?:$|[.-])`)
+
+// seriesOfTag returns the major and minor version, as far as the tag names them.
+func seriesOfTag(tag string) (series []int) {
+	for i, part := range seriesInTag.FindStringSubmatch(tag) {
+		if n, err := strconv.Atoi(part); i > 0 && err == nil {
+			series = append(series, n)
+		}
+	}
+	return series
+}
+
+// imageConflict describes why the image next cannot open the files that the image current has written, or returns "". It judges by
+// the tags. MariaDB must keep its release series, and Redis reads the files of earlier versions.
+func imageConflict(engine DatabaseEngine, current, next *Image) string {
+	oldName, oldTag := splitImage(current.Reference)
+	name, tag := splitImage(next.Reference)
+	was, now := seriesOfTag(oldTag), seriesOfTag(tag)
+	known, conflict := min(len(was), len(now)), false
+	switch engine {
+	case EnginePostgres:
+		a, b := PostgresMajorOfTag(current.Reference), PostgresMajorOfTag(next.Reference)
+		conflict = a != "" && b != "" && a != b
+	case EngineMariaDB:
+		conflict = len(now) < len(was) || !slices.Equal(now[:known], was[:known])
+	case EngineRedis: // the formats of Redis and Valkey have diverged
+		conflict = slices.Compare(now[:known], was[:known]) < 0 || name != oldName && engineOfImage[name] == engineOfImage[oldName] && engineOfImage[name] != ""
+	}
+	if !conflict {
+		return ""
+	}
+	return fmt.Sprintf("the data was written by %s:%s, and %s:%s cannot safely open it", oldName, oldTag, name, tag)
 }

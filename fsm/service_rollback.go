@@ -77,7 +77,7 @@ func (t *tx) startRollback(d *Deployment) {
 	children := map[string]*Deployment{}
 	databases := s.databaseChildren(d, nil)
 	for _, old := range s.Workloads(d) {
-		if old.OneShot && !old.needsURLs(d, databases) || old.Replica > 0 || old.Attached != "" {
+		if old = s.keepConnections(old, databases); old.OneShot && !old.needsURLs(d, databases) || old.Replica > 0 || old.Attached != "" {
 			continue
 		}
 		if live := s.ActiveFor(old); d.Automatic && slices.Contains(keep, live) {

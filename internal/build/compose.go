@@ -151,7 +151,7 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 // omitDatabaseURLs removes the URLs of attached databases that a service only passes on. The state adds them, and keeps them current.
 func (a application) omitDatabaseURLs(s *compose.Service, variables map[string]string) {
 	for name := range a.d.Connections {
-		if value, set := s.Env[name]; set && value == variables[name] && s.Spec.Network.Private && (s.Image == nil || fsm.EngineOfImage(s.Image.Reference) == "") {
+		if value, set := s.Env[name]; set && value == variables[name] && s.Spec.Network.Private && s.Spec.Container.DatabaseEngine(s.Image) == "" {
 			delete(s.Env, name)
 		}
 	}

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"regexp"
 	"strings"
 
 	"kontiki/api"
@@ -14,6 +15,7 @@ func DatabaseChanges(s *fsm.State, d *fsm.Deployment) []api.PlanChange {
 	switch w := s.Workload(live, service); d.Operation {
 	case fsm.OperationAddDatabase:
 		l.addDatabase(s, live, d.Database)
+		l.warnOfAdd(s, s.Project(d.Project), live, d.Database)
 	case fsm.OperationUpdateDatabase:
 		l.updateDatabase(w, d.Database)
 	case fsm.OperationRemoveDatabase:
@@ -35,7 +37,7 @@ func (l *changeList) addDatabase(s *fsm.State, live *fsm.Deployment, db *fsm.Dat
 		case !w.Receives(db.Variable) && !w.Spec.Network.Private:
 			l.add(api.PlanUpdate, true, m.Name, "%s is on the host network, and cannot reach the database", w.DisplayName())
 		case !w.Receives(db.Variable):
-			l.add(api.PlanUpdate, true, m.Name, "%s sets its own %s, and keeps it; remove it from the compose file to use the database", w.DisplayName(), db.Variable)
+			l.add(api.PlanUpdate, true, m.Name, "%s sets its own %s, and keeps it; to use the database, remove it from the compose file or set it to ${%[2]s}, and deploy", w.DisplayName(), db.Variable)
 		case w.Stopped || w.OneShot:
 			l.add(api.PlanUpdate, false, m.Name, "give %s %s the next time it runs", w.DisplayName(), db.Variable)
 		case w.Keeping().Spec.Exclusive():
@@ -47,6 +49,51 @@ func (l *changeList) addDatabase(s *fsm.State, live *fsm.Deployment, db *fsm.Dat
 	if live.OnSharedBridge() {
 		l.add(api.PlanUpdate, true, "", "move the project from the shared bridge to its own network; other containers can then reach it only through links")
 	}
+}
+
+// releaseInTag matches an image reference that fixes the C library.
+var releaseInTag = regexp.MustCompile(`:[^/]*(bullseye|bookworm|trixie|forky|alpine)[^/]*$|@sha256:`)
+
+// warnOfAdd lists what the user must still do after adding a database. p and live may be nil.
+func (l *changeList) warnOfAdd(s *fsm.State, p *fsm.Project, live *fsm.Deployment, db *fsm.DatabaseChange) {
+	if db.Engine == fsm.EnginePostgres && !releaseInTag.MatchString(db.Image.Reference) {
+		l.add(api.PlanAdd, true, db.Service, "the tag of %s names no Debian release, so updates are refused once it moves to another; prefer a tag such as 17-bookworm", shortImage(db.Image))
+	}
+	if p == nil {
+		return
+	}
+	if live == nil && !p.DefaultSnapshots || live != nil && !s.SnapshotPolicy(p).Enabled() {
+		l.add(api.PlanAdd, true, db.Service, "the project has no scheduled snapshots, so the database gets none; set snapshots in the project file, and deploy")
+	}
+	if p.Stopped() {
+		l.add(api.PlanAdd, true, db.Service, "start only the database %s; the other services stay stopped, also after a deployment, until you run kontiki start %s", db.Service, p.Name)
+	}
+	for _, w := range s.ActiveWorkloads(p) {
+		if fromComposeFile(w) && w.Connections[db.Variable] != "" {
+			l.add(api.PlanUpdate, true, "", derivedURLs, db.Variable, p.Name)
+			return
+		}
+	}
+}
+
+// derivedURLs is the warning for services that were built with the URL of a database that has since been removed.
+const derivedURLs = "values in the compose file that refer to ${%s} keep the removed database's password until you deploy %s again"
+
+func fromComposeFile(w *fsm.Deployment) bool {
+	return w.Service != "" && w.Attached == "" && !w.Spec.Build.Auto
+}
+
+// staleURLs warns if a rollback returns to services that were built with the URL of another database.
+func staleURLs(s *fsm.State, next *fsm.Deployment) (l changeList) {
+	for _, db := range s.AttachedDatabases(next.Project) {
+		for _, w := range s.Workloads(s.Deployment(next.RollbackOf)) {
+			if was := w.Connections[db.Variable()]; fromComposeFile(w) && was != "" && was != db.Connections[db.Variable()] {
+				l.add(api.PlanUpdate, true, "", derivedURLs, db.Variable(), next.Project)
+				break
+			}
+		}
+	}
+	return l
 }
 
 func (l *changeList) updateDatabase(w *fsm.Deployment, change *fsm.DatabaseChange) {

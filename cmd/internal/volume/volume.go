@@ -137,7 +137,10 @@ func newVolumeAcceptChange(a *cli.App) *cobra.Command {
 		Long: `A deployment is rejected if its image moves or removes a VOLUME that contains data, for example when upgrading from postgres 17 to 18. This
 command approves the volume paths of the last rejected deployment. When you deploy again, the project starts without the existing data.
 
-Export the data first if you need it. The old volume stays on its node until the project is deleted, and a rollback uses it again.`,
+Export the data first if you need it. The old volume stays on its node until the project is deleted, and a rollback uses it again.
+
+If the deployment was rejected for a new major version of PostgreSQL on the same volume, this command allows that version instead. Upgrade
+the files with pg_upgrade first.`,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			project := args[0]
 			volumes, err := c.Volumes(ctx, project)
@@ -149,7 +152,11 @@ Export the data first if you need it. The old volume stays on its node until the
 				return errs.New(errs.Conflict, "project %q has no volume path change waiting for approval", project).WithHint("deploy the new image first, and run this command if that deployment is rejected")
 			}
 			a.Say("! #%d: %s", change.Number, cli.Visible(change.Description))
-			if err := a.Confirm(yes, fmt.Sprintf("Allow the next deployment of %s to start without this data?", project)); err != nil {
+			question := "Allow the next deployment of %s to start without this data?"
+			if change.MajorVersion {
+				question = "Allow the next deployment of %s to open this data with the other version? It will not start unless you have run pg_upgrade."
+			}
+			if err := a.Confirm(yes, fmt.Sprintf(question, project)); err != nil {
 				return err
 			}
 			if volumes, err = c.AcceptVolumeChange(ctx, project, change.Deployment); err != nil {

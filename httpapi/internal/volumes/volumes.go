@@ -76,6 +76,9 @@ func (s *Handlers) replyVolumes(c *rest.Call, state *fsm.State) error {
 	}
 	if d := state.RefusedVolumeChange(p); d != nil {
 		out.Change = &api.VolumeChange{Deployment: d.ID, Number: d.Number, Description: state.DescribeVolumeChange(d), Accepted: state.CheckVolumeChange(d) == nil}
+		if out.Change.Description == state.MajorVersionChange(d) {
+			out.Change.MajorVersion, out.Change.Accepted = true, p.VolumeChange == d.ID
+		}
 	}
 	return c.Reply(http.StatusOK, out)
 }

@@ -158,7 +158,7 @@ func (rn *Runner) CheckPostgresImage(ctx context.Context, d, live *fsm.Deploymen
 	if port := env["PGPORT"]; d.Replicated() && port != "" && port != "5432" {
 		return errs.New(errs.Invalid, "replicated PostgreSQL must listen on port 5432").WithField("env").WithHint("remove PGPORT")
 	}
-	if _, _, err := dataDirectory(d, env, img); err != nil || live == nil || !d.Replicated() || !live.Spec.SharesVolume(d.Spec) {
+	if _, _, err := dataDirectory(d, env, img); err != nil || live == nil || !d.Replicated() && d.Attached == "" || !live.Spec.SharesVolume(d.Spec) {
 		return err
 	}
 	old, err := rn.images.ImageOf(ctx, live)

@@ -1,0 +1,163 @@
+package attach_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/database/attach"
+	"kontiki/internal/deploy"
+)
+
+func TestVolumeIsReusedOnlyByADatabaseThatFindsItsData(t *testing.T) {
+	reuse := func(s shop, o attach.Options) fsm.DatabaseAdd {
+		b := s.addCommand(o)
+		b.ReuseVolume = true
+		return b
+	}
+	s := newShop(t)
+	s.deploy()
+	s.add(attach.Options{})
+	s.remove("")
+	s.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{s.State().Trash()[0].ID}})
+	s.requireRefused(reuse(s, attach.Options{Image: "postgres:18-bookworm"}), errs.Exists, "was mounted at /var/lib/postgresql/data")
+	s.requireRefused(reuse(s, attach.Options{Engine: fsm.EngineMariaDB}), errs.Exists, "keeps its data in /var/lib/mysql")
+	s.requireRefused(reuse(s, attach.Options{Image: "postgres:16-bookworm"}), errs.Exists, "written by postgres:17-bookworm")
+	b := reuse(s, attach.Options{Image: "postgres:17.6-bookworm"})
+	s.apply(b, b.ID)
+
+	s = newShop(t)
+	declared := postgresService("postgres:17-bookworm")
+	declared.Spec.Container.Volumes[0].Name = "db-data"
+	s.deploy(service("web"), declared)
+	s.deploy(service("web"))
+	s.requireRefused(s.addCommand(attach.Options{}), errs.Exists, "service pg, which was not added")
+	s.requireRefused(reuse(s, attach.Options{}), errs.Exists, "--name db2")
+}
+
+func TestUpdateRefusesAnImageThatCannotOpenTheData(t *testing.T) {
+	for engine, images := range map[fsm.DatabaseEngine]map[string]bool{
+		fsm.EngineMariaDB: {"mariadb:10.11": false, "mariadb:11.8": false, "mariadb:11": false, "mariadb:latest": false, "mariadb:11.4.9-noble": true},
+		fsm.EngineRedis:   {"redis:6": false, "redis:7.2-alpine": false, "valkey:8": false, "redis:7": true, "redis:8.0": true, "redis:10": true},
+	} {
+		s := newShop(t)
+		s.add(attach.Options{Engine: engine})
+		for image, allowed := range images {
+			b := fsm.DatabaseUpdate{ID: fsm.NewID(), Project: "shop", Image: &fsm.Image{Reference: "docker.io/library/" + image}}
+			if !allowed {
+				s.requireRefused(b, errs.Conflict, "kontiki db add shop "+string(engine))
+			} else if _, err := b.Derive(s.State()); err != nil {
+				t.Errorf("%s: %v", image, err)
+			}
+		}
+	}
+}
+
+func TestServicesLeaveAnExternalDatabase(t *testing.T) {
+	s := newShop(t)
+	process := service("worker", "DATABASE_URL", "external")
+	process.Spec.Build.Auto = true
+	before := s.deploy(service("web", "DATABASE_URL", "external"), process)
+	db := s.add(attach.Options{})
+	if s.requireConnected("the add", db, "worker"); url(s.service("web")) != "external" {
+		t.Fatal("the add replaced a value from the compose file")
+	}
+	for _, b := range []fsm.DeploymentRollback{{Automatic: true}, {Target: before.ID}} {
+		s.deploy(service("web"), service("worker"))
+		s.rollback(b)
+		s.requireConnected("a rollback", db, "web", "worker")
+	}
+}
+
+func requireWarning(t *testing.T, changes []api.PlanChange, text string) {
+	t.Helper()
+	if !slices.ContainsFunc(deploy.Warnings(changes), func(w string) bool { return strings.Contains(w, text) }) {
+		t.Errorf("the plan is %+v, want a warning with %q", changes, text)
+	}
+}
+
+func (s shop) planAdd(o attach.Options) []api.PlanChange {
+	s.t.Helper()
+	d, err := s.addCommand(o).Derive(s.State())
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return deploy.DatabaseChanges(s.State(), d)
+}
+
+func TestPlanOfAnAddSaysWhatIsLeftToDo(t *testing.T) {
+	s := newShop(t)
+	if warnings := deploy.Warnings(s.planAdd(attach.Options{})); len(warnings) > 0 {
+		t.Errorf("a new project has the warnings %q", warnings)
+	}
+	requireWarning(t, s.planAdd(attach.Options{Image: "postgres:17"}), "names no Debian release")
+	spec := fsm.DefaultSpec()
+	spec.Snapshots.Off = true
+	b := s.createCommand(spec)
+	s.apply(b, b.ID)
+	requireWarning(t, s.planAdd(attach.Options{}), "no scheduled snapshots")
+	s.Must(t, fsm.ProjectStop{Project: "shop"})
+	requireWarning(t, s.planAdd(attach.Options{}), "kontiki start shop")
+}
+
+func TestPlansWarnOfValuesWithARemovedDatabasesURL(t *testing.T) {
+	s := newShop(t)
+	s.add(attach.Options{})
+	before := s.deploy(service("web"))
+	s.remove("")
+	requireWarning(t, s.planAdd(attach.Options{}), "refer to ${DATABASE_URL}")
+	s.add(attach.Options{})
+	rollback, err := s.State().Redeployment(s.State().Project("shop"), fsm.DeploymentRollback{Target: before.ID})
+	if err != nil {
+		t.Fatal(err)
+	}
+	requireWarning(t, deploy.Redeployment(rollback).Changes(s.State()), "refer to ${DATABASE_URL}")
+}
+
+func TestSidecarIsNotADatabase(t *testing.T) {
+	for _, c := range []struct {
+		image, entrypoint, command string
+		server                     bool
+	}{
+		{"postgres", "", "", true},
+		{"postgres", "", "-c max_connections=200", true},
+		{"postgres", "", "postgres -c fsync=on", true},
+		{"postgres", "/wrapper.sh", "postgres", true},
+		{"postgres", "sh -c", "A=b exec docker-entrypoint.sh postgres", true},
+		{"mariadb", "", "mysqld --skip-name-resolve", true},
+		{"redis", "", "/etc/redis.conf", true},
+		{"redis", "", "sh -c redis-server --appendonly yes", true},
+		{"postgres", "", "sleep infinity", false},
+		{"postgres", "/backup.sh", "", false},
+		{"postgres", "pg_dump", "-h postgres", false},
+		{"postgres", "sh -c", "while true; do pg_dump -h postgres -U postgres postgres; done", false},
+		{"redis", "", "redis-cli -h redis monitor", false},
+	} {
+		container := fsm.Container{Command: strings.Fields(c.command), Runtime: fsm.Runtime{Entrypoint: strings.Fields(c.entrypoint)}}
+		if got := container.DatabaseEngine(&fsm.Image{Reference: c.image}); (got != "") != c.server {
+			t.Errorf("%+v runs %q", c, got)
+		}
+	}
+
+	s := newShop(t)
+	wrapped, backup := postgresService("postgres:17"), postgresService("postgres:17")
+	wrapped.Spec.Container.Command, backup.Spec.Container.Command = []string{"/start.sh"}, []string{"/backup.sh"}
+	backup.Name, backup.Spec.Container.Volumes = "backup", []fsm.Volume{{Name: "dumps", Path: "/dumps"}}
+	s.deploy(service("web"), wrapped, backup)
+	if db, err := s.State().Database(s.State().Project("shop"), ""); err != nil || db.Service != "pg" {
+		t.Fatalf("the only database is %q: %v", db.Service, err)
+	}
+	s.requireConnected("the add", s.add(attach.Options{}), "web", "backup")
+}
+
+func TestSnapshotOfOneVolume(t *testing.T) {
+	s := newShop(t)
+	s.add(attach.Options{})
+	s.requireRefused(fsm.SnapshotCreate{Project: "shop", Volume: "other"}, errs.Conflict, "no volumes in use")
+	if nodes, err := (fsm.SnapshotCreate{Project: "shop", Volume: "db-data"}).Nodes(s.State()); err != nil || !slices.Equal(nodes, []string{"n1"}) {
+		t.Errorf("got %v, %v", nodes, err)
+	}
+}
