@@ -41,6 +41,8 @@ func TestTheGuideNamesEveryMetric(t *testing.T) {
 	optional := []string{"kontiki_project_ill", "kontiki_service_replica", "kontiki_container_restarts_total"} // no project is unhealthy, and none runs in a container
 	optional = append(optional, "kontiki_job_failed", "kontiki_job_running", "kontiki_job_last_success_timestamp_seconds")
 	optional = append(optional, "kontiki_volume_snapshot_timestamp_seconds", "kontiki_volume_replicated_snapshot_timestamp_seconds")
+	optional = append(optional, "kontiki_database_writable", "kontiki_database_protected", "kontiki_database_replay_lag_bytes", "kontiki_database_primary",
+		"kontiki_database_eligible_members", "kontiki_database_epoch")
 	named := regexp.MustCompile(`kontiki_[a-z_]+`).FindAllString(string(guide), -1)
 	for _, name := range named {
 		if families[name] == nil && !slices.Contains(optional, name) {

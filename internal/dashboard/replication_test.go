@@ -64,7 +64,7 @@ func TestReplicatedDatabasePages(t *testing.T) {
 		res, body := c.get(t, path)
 		check(t, path, http.StatusOK, res, body)
 		wantText(t, path, body, texts...)
-		wantNoText(t, path, body, "o copy on another node", "data at risk", "Blocking the drain")
+		wantNoText(t, path, body, "o copy on another node", "data at risk", "Blocking the drain", "Scale db")
 	}
 
 	members.problem = `<img src=x onerror="alert(1)">`
