@@ -25,9 +25,10 @@ func ContainerDataVolume(service, container string) string {
 	return strings.TrimSuffix(name[:min(len(name), 35)], "-") + "-" + container[:min(len(container), 12)]
 }
 
-// DataIsDisposable reports whether what d's containers write outside their volumes is meant to be discarded.
+// DataIsDisposable reports whether what d's containers write outside their volumes is meant to be discarded. In a named
+// service, ImageVolumesFresh follows from scaling and says nothing about the user's data.
 func (d *Deployment) DataIsDisposable() bool {
-	return d.Preview || IsPreviewName(d.Project) || d.Spec.Container.ImageVolumes == ImageVolumesFresh
+	return d.Preview || IsPreviewName(d.Project) || d.Service == "" && d.Spec.Container.ImageVolumes == ImageVolumesFresh
 }
 
 // SurplusContainerData returns the entries from removed containers that a node must purge to stay within the limit per service.

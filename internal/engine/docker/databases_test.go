@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"maps"
@@ -80,6 +81,13 @@ func TestDataOutsideVolumesIsReportedAndSaved(t *testing.T) {
 		t.Errorf("got %q, %v; want %q", got, err, paths)
 	}
 
+	tenants := map[string]string{}
+	for i := range 20 { // more than a scan examines
+		name := fmt.Sprintf("srv/tenant%02d.db", i)
+		tenants[name], paths = sqliteFile, slices.Insert(paths, 3+i, "/"+name)
+	}
+	maps.Copy(want, tenants)
+	e.writeFiles(t, d, tenants)
 	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); !errors.Is(err, trash.err) {
 		t.Fatalf("the removal of a container whose data is not recorded returned %v", err)
 	}

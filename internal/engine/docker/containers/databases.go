@@ -8,20 +8,22 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/container"
 
 	"kontiki/internal/engine/docker/daemon"
 )
 
-// maxHeaderReads limits the files that findData reads. Each read mounts the container's file system.
+// maxHeaderReads limits the files that findData reads after its deadline, or if their extension is generic. Each read mounts
+// the container's file system.
 const maxHeaderReads = 16
 
 const sqliteHeader = "SQLite format 3\x00"
 
 // DatabaseFiles implements engine.Engine.
 func (sv *Supervisor) DatabaseFiles(ctx context.Context, id string) ([]string, error) {
-	data, err := sv.findData(ctx, id)
+	data, err := sv.findData(ctx, id, time.Time{})
 	return data.paths(), err
 }
 
@@ -31,6 +33,7 @@ type writtenData struct {
 	mounts    []string
 	databases []string // one file of each
 	uploads   []string // directories
+	skipped   bool     // some files with a database's extension were not examined
 }
 
 // paths returns the databases, and then the upload directories with a trailing slash.
@@ -65,7 +68,7 @@ func (w writtenData) around(dir string) (roots []string) {
 }
 
 // findData looks for databases and uploads among the files that a running or stopped container has written.
-func (sv *Supervisor) findData(ctx context.Context, id string) (data writtenData, err error) {
+func (sv *Supervisor) findData(ctx context.Context, id string, deadline time.Time) (data writtenData, err error) {
 	c, err := sv.InspectContainer(ctx, id)
 	if err != nil {
 		return data, err
@@ -89,7 +92,11 @@ func (sv *Supervisor) findData(ctx context.Context, id string) (data writtenData
 	}
 	slices.Sort(data.written)
 	found, suspects := databaseCandidates(data.written)
-	for _, name := range suspects[:min(len(suspects), maxHeaderReads)] {
+	for i, name := range suspects {
+		if i >= maxHeaderReads && (genericExtension(name) > 0 || time.Now().After(deadline)) {
+			data.skipped = genericExtension(name) == 0
+			break
+		}
 		is, err := sv.isSQLite(ctx, id, name)
 		if err != nil {
 			return data, err
@@ -149,15 +156,17 @@ func databaseCandidates(written []string) (servers, suspects []string) {
 		}
 	}
 	// Files with a generic extension come last, because there may be many.
-	generic := func(name string) int { return strings.Count(path.Ext(name), ".dat") }
 	slices.SortFunc(suspects, func(a, b string) int {
-		if order := generic(a) - generic(b); order != 0 {
+		if order := genericExtension(a) - genericExtension(b); order != 0 {
 			return order
 		}
 		return strings.Compare(a, b)
 	})
 	return servers, slices.Compact(suspects)
 }
+
+// genericExtension returns 1 for .dat and .data files, and otherwise 0.
+func genericExtension(name string) int { return strings.Count(path.Ext(name), ".dat") }
 
 // isSQLite reports whether a file in a container starts with SQLite's header. A missing file does not.
 func (sv *Supervisor) isSQLite(ctx context.Context, id, name string) (is bool, err error) {

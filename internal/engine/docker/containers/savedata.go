@@ -64,7 +64,7 @@ func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) er
 // copyData copies a container's data to a project volume, at its paths in the container. It creates none if there is no data.
 func (sv *Supervisor) copyData(ctx context.Context, d *fsm.Deployment, id string) (saved engine.SavedData, err error) {
 	deadline := time.Now().Add(sv.Limits.Save)
-	data, err := sv.findData(ctx, id)
+	data, err := sv.findData(ctx, id, deadline.Add(-sv.Limits.Save/2))
 	if saved.Paths = data.paths(); err != nil || len(saved.Paths) == 0 {
 		return saved, daemon.IgnoreNotFound(err)
 	}
@@ -79,7 +79,7 @@ func (sv *Supervisor) copyData(ctx context.Context, d *fsm.Deployment, id string
 	err = sv.volumes.FillVolumes(ctx, d, []string{saved.Volume}, r)
 	r.Close()
 	<-done
-	saved.Incomplete = a.incomplete
+	saved.Incomplete = a.incomplete || data.skipped
 	return saved, err
 }
 
@@ -134,7 +134,13 @@ func (sv *Supervisor) packPath(ctx context.Context, id, root string, a *dataArch
 	}
 	defer r.Close()
 	for in := tar.NewReader(r); !a.expired(); {
+		// Next reads past an omitted file, which may be too large to finish in time.
+		abort := time.AfterFunc(time.Until(a.deadline), func() { r.Close() })
 		h, err := in.Next()
+		if !abort.Stop() {
+			a.incomplete = true
+			break
+		}
 		if errors.Is(err, io.EOF) {
 			break
 		}
