@@ -19,7 +19,7 @@ var covered = map[string]string{
 	"preview.status.":    "internal/preview.TestStatusSurvivesALeaderChange",
 	"jobs.trigger.":      "internal/jobs.TestSchedulerRecoversFromFaults",
 	"agent.folder.":      "systemtest/compose.TestWritesToASourceFolderAreNotLost",
-	"docker.save.":       "systemtest/volume.TestDataOutsideVolumesGoesToTheTrash",
+	"docker.rescue.":     "systemtest/volume.TestDataOutsideVolumesGoesToTheTrash",
 	"trash.purge.":       "systemtest/volume.TestSystemTrash",
 	"agent.stray.":       "internal/agent.TestFaultAtEveryPoint",
 	"agent.declare.":     "internal/agent.TestFaultWhileServicesAreDeclared",

@@ -16,7 +16,7 @@ import (
 // A restart replaces the container long before the background scan has looked at it.
 func TestDataOutsideVolumesGoesToTheTrash(t *testing.T) {
 	t.Parallel()
-	faults := map[string]string{"docker.save.before": "error", "docker.save.after": "error"}
+	faults := map[string]string{"docker.rescue.before": "error", "docker.rescue.after": "error"}
 	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1], Env: func(n *harness.Node) []string { return n.FaultEnv(t, faults) }})
 	n, image := c.Nodes[0], harness.AppImage(t, "v1")
 	for point := range faults {

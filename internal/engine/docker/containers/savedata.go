@@ -52,13 +52,13 @@ func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) er
 	if len(saved.Paths) == 0 {
 		return nil
 	}
-	if err := fault.Point("docker.save.before"); err != nil {
+	if err := fault.Point("docker.rescue.before"); err != nil {
 		return err
 	}
 	if err := sv.Config.Trash.Add(ctx, d, saved); err != nil {
 		return errs.New(errs.Unavailable, "%s was not removed: %w", p, err)
 	}
-	return fault.Point("docker.save.after")
+	return fault.Point("docker.rescue.after")
 }
 
 // copyData copies a container's data to a project volume, at its paths in the container. It creates none if there is no data.
