@@ -93,6 +93,7 @@ func (t *tx) left(n *Node) {
 		put(t, tableRepairs, &c, &c.Indexes)
 	}
 	t.forgetNode(n.ID)
+	t.orphanGroups()
 }
 
 // forgetNode removes the node from all records of the data and replicas that it holds.

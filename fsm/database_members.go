@@ -15,6 +15,9 @@ import (
 // aside when they leave it. The node that is about to start a container on the recorded volume creates or dissolves the group
 // if the container's mode requires that.
 
+// MaxSwitchoverLag is the lag, in bytes, up to which a standby has caught up. Writes pause until a new primary has replayed it.
+const MaxSwitchoverLag = 16 << 20
+
 // GroupOf returns the group of a replicated workload, or nil.
 func (s *State) GroupOf(w *Deployment) *DatabaseGroup {
 	if !w.Replicated() {
@@ -230,13 +233,31 @@ func (t *tx) dissolveGroupsOn(node string) {
 	}
 }
 
+// hasStandby reports whether a standby that stays in the cluster has the group's data.
+func (s *State) hasStandby(g *DatabaseGroup) bool {
+	return slices.ContainsFunc(g.Members, func(m DatabaseMember) bool {
+		return m.Name != g.Primary && m.State == MemberEligible && s.staying(m.Node)
+	})
+}
+
+// stranded reports whether the primary's node has left the cluster, and no standby can take over.
+func (s *State) stranded(g *DatabaseGroup) bool {
+	return s.Node(g.PrimaryNode()) == nil && !s.hasStandby(g)
+}
+
+// orphanGroups marks the volumes of stranded groups as missing. The groups remain, because a joining member may have a usable copy.
+func (t *tx) orphanGroups() {
+	for _, g := range collect(t.state().DatabaseGroups()) {
+		if t.state().stranded(g) {
+			t.orphanVolumes(t.state().Project(g.Project), g.PrimaryNode())
+		}
+	}
+}
+
 // checkNoStandby returns an error if a standby may have the data of a missing volume, which the caller would replace.
 func (s *State) checkNoStandby(project string, missing []VolumeRecord) error {
 	for _, r := range missing {
-		g := s.GroupOfVolume(project, r.Name)
-		if g != nil && slices.ContainsFunc(g.Members, func(m DatabaseMember) bool {
-			return m.Name != g.Primary && m.State == MemberEligible && s.staying(m.Node)
-		}) {
+		if g := s.GroupOfVolume(project, r.Name); g != nil && s.hasStandby(g) {
 			return errs.New(errs.Conflict, "volume %q is replicated, and a standby has its data", r.Name).
 				WithHint("wait for the failover, or continue with the standby's data: kontiki db promote %s %s --accept-loss", project, g.Service)
 		}

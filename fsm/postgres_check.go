@@ -25,6 +25,24 @@ var serverSetting = regexp.MustCompile(`(?i)(?:^|\s)(?:-c\s*|--)["']?([a-z_-]+)=
 
 var portOption = regexp.MustCompile(`(?:^|\s)-p\s*(\d+)`)
 
+// unsupervisableSetting returns the first setting in a command line that the supervisor must control in every mode, or "".
+func unsupervisableSetting(command []string) string {
+	for _, m := range serverSetting.FindAllStringSubmatch(strings.Join(command, " "), -1) {
+		if name, value := parseSetting(m); name == "archive_mode" && !isOff(value) {
+			return name + "=" + value
+		}
+	}
+	return ""
+}
+
+func parseSetting(match []string) (name, value string) {
+	return strings.ReplaceAll(strings.ToLower(match[1]), "-", "_"), strings.ToLower(match[2])
+}
+
+func isOff(value string) bool {
+	return slices.Contains([]string{"off", "of", "false", "f", "no", "n", "0"}, value)
+}
+
 // unreplicableSetting returns the first setting in a command line that defeats replication, or "".
 func unreplicableSetting(command []string) string {
 	if slices.Contains(command, "-F") {
@@ -32,8 +50,8 @@ func unreplicableSetting(command []string) string {
 	}
 	line := portOption.ReplaceAllString(strings.Join(command, " "), " --port=$1")
 	for _, m := range serverSetting.FindAllStringSubmatch(line, -1) {
-		name, value := strings.ReplaceAll(strings.ToLower(m[1]), "-", "_"), strings.ToLower(m[2])
-		off := slices.Contains([]string{"off", "of", "false", "f", "no", "n", "0"}, value)
+		name, value := parseSetting(m)
+		off := isOff(value)
 		switch {
 		case name == "fsync" && off, name == "synchronous_commit" && (off || value == "local" || value == "remote_write"),
 			name == "wal_level" && value == "minimal", name == "synchronous_standby_names", name == "primary_conninfo", name == "port" && value != "5432":
@@ -47,9 +65,13 @@ func unreplicableSetting(command []string) string {
 func (s Service) checkPostgres(all []Service) error {
 	c := s.Spec.Container
 	const remove = "or remove x-kontiki.postgres"
-	switch {
-	case c.Postgres == "":
+	if c.Postgres == "" {
 		return nil
+	}
+	command := slices.Concat(c.Runtime.Entrypoint, c.Command)
+	switch setting := unsupervisableSetting(command); {
+	case setting != "":
+		return invalid("command", "supervised PostgreSQL cannot run with %s, because Kontiki archives its WAL", clip(setting)).WithHint("remove the setting, %s", remove)
 	case s.OneShot:
 		return invalid("postgres", "a one-shot service cannot run supervised PostgreSQL").WithHint("remove x-kontiki.postgres")
 	case s.Spec.Replicas == ReplicasAll || s.Spec.Replicas > 1:
@@ -69,7 +91,7 @@ func (s Service) checkPostgres(all []Service) error {
 	case len(s.Spec.SharedFiles()) > 0:
 		return invalid("volumes", "replicated PostgreSQL cannot share writable files with another service").WithHint("mount the files with :ro")
 	}
-	if setting := unreplicableSetting(slices.Concat(c.Runtime.Entrypoint, c.Command)); setting != "" {
+	if setting := unreplicableSetting(command); setting != "" {
 		return invalid("command", "replicated PostgreSQL cannot run with %s", clip(setting)).WithHint("remove the setting, %s", remove)
 	}
 	for _, m := range c.Options().Mounts {

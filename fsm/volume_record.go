@@ -264,10 +264,14 @@ func (t *tx) orphanVolumes(p *Project, node string) {
 	}
 	s := t.state()
 	current := Project{Volumes: s.inferVolumes(p)}
-	orphaned := func(r VolumeRecord) bool { return r.Node == node && s.GroupOfVolume(p.Name, r.Name) == nil } // a standby takes over
+	orphaned := func(r VolumeRecord) bool {
+		g := s.GroupOfVolume(p.Name, r.Name)
+		return r.Node == node && (g == nil || s.stranded(g))
+	}
 	t.editVolumes(p.Name, func(p *Project) {
 		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool {
-			return orphaned(r) && current.volume(r.Name, node) < 0 && slices.ContainsFunc(current.Volumes, func(o VolumeRecord) bool { return o.Name == r.Name })
+			return orphaned(r) && s.GroupOfVolume(p.Name, r.Name) == nil && current.volume(r.Name, node) < 0 &&
+				slices.ContainsFunc(current.Volumes, func(o VolumeRecord) bool { return o.Name == r.Name })
 		})
 		for i := range p.Volumes {
 			if r := &p.Volumes[i]; orphaned(*r) {

@@ -100,10 +100,20 @@ func (p *planner) groupHealth(g *fsm.DatabaseGroup, instances []fsm.Instance) (f
 	return fsm.HealthHealthy, ""
 }
 
-// leadsDatabase reports whether a node has the primary of a running database that has a member on another node.
-func (p *planner) leadsDatabase(node string) bool {
+// databaseNeeds reports whether a leaving node has the primary of a running database, or one of a database's last two complete copies.
+func (p *planner) databaseNeeds(node string) bool {
 	for g := range p.s.DatabaseGroups() {
-		if w, _ := p.s.GroupWorkloads(g); w != nil && w.Live() && g.PrimaryNode() == node && len(g.Members) > 1 {
+		m := g.MemberOn(node)
+		if m == nil || m.State != fsm.MemberEligible {
+			continue
+		}
+		copies := 0
+		for _, other := range g.Members {
+			if n := p.node(other.Node); n != nil && n.State != fsm.NodeLeaving && other.State == fsm.MemberEligible {
+				copies++
+			}
+		}
+		if w, _ := p.s.GroupWorkloads(g); copies < fsm.DatabaseGroupSize-1 || w != nil && w.Live() && m.Name == g.Primary {
 			return true
 		}
 	}

@@ -67,6 +67,9 @@ func (p *planner) placeMissingReplicas(d *fsm.Deployment) {
 		p.placeMembers(d, g)
 		return
 	}
+	if d.Replicated() && len(d.Instances) == 1 && !p.repairing(d.Instances[0].Node, d.ID) && p.ready(d.Instances[0].Node) {
+		p.start(d, d.Instances[0].Node, "the database's replication has to be set up again")
+	}
 	if lacking := p.desired(d) - p.replicas(d); lacking > 0 {
 		p.place(d, lacking-len(p.placing(d)))
 	}

@@ -158,6 +158,11 @@ func TestMembersAreReplaced(t *testing.T) {
 	frozen.Resume(t)
 	writers.Check(t)
 	drained := c.AwaitProtected(t)
+	project, err := c.Client(t).Project(t.Context(), bank)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("stale volumes: %+v", project.StaleVolumes) // a former primary that cannot rewind is rebuilt
 	without := func(n *harness.Node) *harness.Node {
 		t.Helper()
 		c.AwaitReplication(t, "no member on "+n.Name, func(r api.Replication) bool { return !slices.Contains(memberNodes(r), n.Name) })
@@ -169,7 +174,7 @@ func TestMembersAreReplaced(t *testing.T) {
 	t.Log("drain the primary's node")
 	harness.WantText(t, c.CLI(t, drained, "node", "drain", drained.Name, "--yes"), "switches over", "gets a new member", "is drained")
 	primary := without(drained)
-	wantVolumes(t, c, primary, 1)
+	wantVolumes(t, c, primary, len(project.StaleVolumes)+1)
 	c.CLI(t, drained, "node", "undrain", drained.Name)
 
 	t.Log("lose the primary's volume")

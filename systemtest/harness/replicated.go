@@ -77,6 +77,15 @@ func (c *ReplicatedCluster) use(t *testing.T, cluster *Cluster) {
 	})
 }
 
+// BackUp is Cluster.BackUp for nodes whose user cannot write the test's files.
+func (c *ReplicatedCluster) BackUp(t *testing.T) []string {
+	t.Helper()
+	file, key := filepath.Join(t.TempDir(), "cluster.age"), filepath.Join(t.TempDir(), "key")
+	recipient := (&Node{Dir: t.TempDir()}).Run(t, "backup", "key", key)
+	c.AsDeveloper(t, "backup", file, "--volumes", "--recipient", strings.TrimSpace(string(recipient)))
+	return []string{file, "--identity-file", key}
+}
+
 // RestoreElsewhere powers off all machines, and restores a backup on three new ones. backup is the result of BackUp.
 func (c *ReplicatedCluster) RestoreElsewhere(t *testing.T, backup []string) {
 	t.Helper()

@@ -76,7 +76,7 @@ func (s *Handlers) SwitchOver(c *rest.Call, in api.Switchover) error {
 		var best *api.ReplicationMember
 		for _, m := range s.Replication.Status(c.Request.Context(), state, g).Members {
 			n := state.Node(m.Node)
-			suits := m.Lag != nil && m.State == fsm.MemberEligible && n != nil && n.TakesWork() && (in.To == "" || in.To == m.Node)
+			suits := m.Lag != nil && *m.Lag <= fsm.MaxSwitchoverLag && m.State == fsm.MemberEligible && n != nil && n.TakesWork() && (in.To == "" || in.To == m.Node)
 			if suits && (best == nil || *m.Lag < *best.Lag) {
 				best = &m
 			}
@@ -85,7 +85,7 @@ func (s *Handlers) SwitchOver(c *rest.Call, in api.Switchover) error {
 		case in.To == g.PrimaryNode():
 			return nil, errs.New(errs.Conflict, "node %s already has the primary", in.To).WithField("to").WithHint("choose another node")
 		case best == nil:
-			return nil, errs.New(errs.Conflict, "no standby can take over: it must be streaming, on a node that is not drained").
+			return nil, errs.New(errs.Conflict, "no standby can take over: it must have caught up, on a node that is not drained").
 				WithHint("check the members: kontiki db members %s %s", g.Project, g.Service)
 		}
 		return fsm.DatabaseSwitchover{Group: g.Ref(), To: best.Name, Reason: "a user requested a switchover"}, nil

@@ -1,9 +1,11 @@
 package compose
 
 import (
+	"fmt"
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 )
 
 func wantInvalid(t *testing.T, text string, parts ...string) {
@@ -46,4 +48,11 @@ services:
 func TestRawEnvFileMayStartWithAByteOrderMark(t *testing.T) {
 	app := mustLoad(t, files{"a.env": "\ufeffA=$b\r\n", "compose.yaml": "services: {web: {image: nginx, env_file: [{path: a.env, format: raw}]}}"}, Options{})
 	equal(t, "variables", app.get(t, "web").Env, map[string]string{"A": "$b"})
+}
+
+func TestPostgresMode(t *testing.T) {
+	const file = "services: {db: {image: postgres, volumes: ['data:/var/lib/postgresql/data'], x-kontiki: {postgres: %s}}}\nvolumes: {data: {}}"
+	app := mustLoad(t, files{"compose.yaml": fmt.Sprintf(file, "replicated")}, Options{})
+	equal(t, "mode", app.Services[0].Spec.Container.Postgres, fsm.PostgresReplicated)
+	wantInvalid(t, fmt.Sprintf(file, "mirrored"), "archived", "replicated")
 }

@@ -25,7 +25,6 @@ const (
 	handoverLimit  = 45 * time.Second
 	promotionLimit = 5 * time.Minute
 	stableAfter    = 15 * time.Second
-	caughtUp       = 16 << 20 // bytes of lag
 )
 
 // Wishes are changes that the cluster asks for. They are carried out when it is safe, so repeat them until then.
@@ -293,7 +292,7 @@ func (v view) updateStandbys() fsm.Body {
 	return nil
 }
 
-func (p peer) caughtUp() bool { return p.report.Ready && p.report.Lag <= caughtUp }
+func (p peer) caughtUp() bool { return p.report.Ready && p.report.Lag <= fsm.MaxSwitchoverLag }
 
 func (v view) protect() fsm.Body {
 	// Replacing a member later would interrupt writes, so wait for that.

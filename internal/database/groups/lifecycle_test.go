@@ -225,6 +225,33 @@ func TestAFailedChangeOfModeIsUndone(t *testing.T) {
 	}
 }
 
+func TestALiveDatabaseWithoutAGroupIsAdoptedAgain(t *testing.T) {
+	c := failedOver(t, 3)
+	services, id := replicated("1", "2"), c.Create()
+	services[1].Spec.Container.Volumes[0].Name = "other"
+	c.Advance(id, services, func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseCopyingFiles })
+	c.Must(t, fsm.DatabaseDissolve{Deployment: fsm.ChildID(id, "db"), Node: "n1"}, fsm.DeploymentCancel{ID: id})
+	c.Repair()
+	for _, o := range plan[fsm.RepairOrder](c) {
+		c.Must(t, o)
+	}
+	c.Repair()
+	if g := c.Group(); g == nil || g.PrimaryNode() != "n2" {
+		t.Errorf("the group is %+v", g)
+	}
+}
+
+func TestAPreviewGetsOneServer(t *testing.T) {
+	c, id := failedOver(t, 3), fsm.NewID()
+	group, live := *c.Group(), c.State().ActiveOf(c.State().Project("shop"))
+	c.Must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Preview: true, Spec: fsm.DefaultSpec(), Nodes: []string{"n1"}, Source: live.Source})
+	d := c.Advance(id, replicated("1", "1"), nil)
+	if w := c.State().Workload(d, "db"); d.Status != fsm.StatusPreview || w.Replicated() || len(w.Instances) != 1 || c.Group().ModifyIndex != group.ModifyIndex {
+		t.Errorf("the preview is %s, and its database is %+v", d.Status, w)
+	}
+	c.want("n1 n2 n3", "n2", "")
+}
+
 func TestAnUpdateReplacesThePrimaryLast(t *testing.T) {
 	c := failedOver(t, 3)
 	group := c.Group().ID
@@ -386,6 +413,32 @@ func TestANodeLeavesAfterTheSwitchover(t *testing.T) {
 	c.want("n1 n3", "n3", "")
 }
 
+func TestANodeStaysWithOneOfTheLastTwoCopies(t *testing.T) {
+	c := failedOver(t, 4)
+	for b := range c.State().Blobs() {
+		c.Must(t, fsm.BlobHeld{Digest: b.Digest, Size: b.Size, Node: "n2"})
+	}
+	c.Must(t, fsm.ProjectStop{Project: "shop"})
+	c.Repair()
+	c.Must(t, fsm.NodeRemove{ID: "n1"})
+	c.Must(t, plan[fsm.NodeLeft](c)[0])
+	c.Must(t, fsm.NodeRemove{ID: "n3"})
+	if left := plan[fsm.NodeLeft](c); len(left) > 0 {
+		t.Errorf("%+v leaves one copy", left)
+	}
+}
+
+func TestAVolumeIsMissingIfNoStandbyHasItsData(t *testing.T) {
+	c := cluster{fsmtest.NewReplicated(t, 3), t}
+	c.mustDeploy(replicated("1", "1"))
+	c.Must(t, fsm.DatabaseJoin{Group: c.Group().Ref(), Node: "n2"})
+	c.Repair()
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"})
+	c.want("n2", "n1!", "")
+	c.Must(t, fsm.VolumeAcceptEmpty{Project: "shop"})
+	c.want("", "", "n2")
+}
+
 // A restored cluster removes all former nodes, and then restores the data of each missing volume.
 func TestWithoutMembersOnlyThePrimarysVolumeIsMissing(t *testing.T) {
 	for _, order := range [][]string{{"n1", "n2", "n3"}, {"n2", "n3", "n1"}, {"n3", "n1", "n2"}} {
@@ -478,6 +531,7 @@ func TestRefusals(t *testing.T) {
 		"cannot write to":        func(_, db *fsm.Spec) { db.Container.Compose = host(false) },
 		"fsync=off":              func(_, db *fsm.Spec) { db.Container.Command = []string{"sh", "-c", "exec postgres -c 'FSYNC=off'"} },
 		"synchronous_commit=off": func(_, db *fsm.Spec) { db.Container.Command = []string{"--synchronous-commit=off"} },
+		"archive_mode=on":        func(_, db *fsm.Spec) { db.Container.Command = []string{"-c", "archive_mode=on"} },
 		"port=5433":              func(_, db *fsm.Spec) { db.Container.Command = []string{"postgres", "-p", "5433"} },
 		"exactly one": func(_, db *fsm.Spec) {
 			db.Container.Volumes = append(db.Container.Volumes, fsm.Volume{Name: "more", Path: "/z"})
