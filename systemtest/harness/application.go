@@ -215,7 +215,7 @@ func (a *Application) Restore(t *testing.T, file, key string, envs ...[]string) 
 // restoredOn restores a backup of the cluster on the hosts of o.
 func (c *Cluster) restoredOn(t *testing.T, o Options, file, key string, envs [][]string) *Cluster {
 	t.Helper()
-	next := &Cluster{ID: c.ID, Token: c.Token, TLS: c.TLS}
+	next := &Cluster{ID: c.ID, Token: c.Token, TLS: c.TLS, Fingerprint: c.Fingerprint}
 	t.Cleanup(func() { next.End(t) })
 	for i, env := range envs {
 		name := fmt.Sprint("restored", i+1)
