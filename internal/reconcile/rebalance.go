@@ -84,6 +84,9 @@ func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 	if len(p.placing(d)) > 0 || len(p.running()[d.Project]) > 0 || d.Replicated() {
 		return
 	}
+	if project := p.s.Project(d.Project); len(d.Spec.SharedFiles()) > 0 && (project.Restore.Active() || project.Failover.Active()) {
+		return // it is not known yet where its files belong
+	}
 	var all []fsm.Instance
 	for _, i := range d.Instances {
 		n := p.node(i.Node)
