@@ -3,9 +3,11 @@
 package volume
 
 import (
+	"errors"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -34,7 +36,15 @@ func TestReplicatedDatabaseIsDumpedAndImported(t *testing.T) {
 		t.Errorf("the import has moved the primary from %s to %s", first.Name, now.Name)
 	}
 
-	u.Launch(t, nil, "db switchover bank").Exits(t, 0, "")
+	// The import has replaced the database postgres, to which the supervisors connect. A standby is not ready until its own reconnects.
+	harness.Await(t, "a switchover", time.Minute, func() error {
+		p := u.Launch(t, nil, "db switchover bank")
+		if <-p.Done; strings.Contains(p.ErrOut.String(), "no standby can take over") {
+			return errors.New(p.ErrOut.String())
+		}
+		p.Exits(t, 0, "")
+		return nil
+	})
 	c.AwaitReplication(t, "another primary", func(r api.Replication) bool { return r.Protected && r.Primary != "" && r.Primary != first.Name })
 	if got := sql("TABLE t; SELECT pg_is_in_recovery()"); got != "original\nf\n" {
 		t.Errorf("the new primary returns %q", got)
