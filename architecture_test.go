@@ -95,7 +95,7 @@ var arrows = map[string][]string{
 	"internal/database/dump":              {"api", "errs", "fsm", "internal/base/fault", "internal/base/iofunc", "internal/engine", "internal/source"},
 	"internal/database/failover":          {"errs", "fsm", "internal/base/backoff"},
 	"internal/database/groups":            {"api", "errs", "fsm", "internal/base/fault", "internal/base/loop", "internal/database/failover", "internal/engine", "internal/peer", "internal/reconcile/placement", "internal/secret"},
-	"internal/database/replay":            {"errs", "internal/database/spool"},
+	"internal/database/replay":            {"errs", "internal/database/spool", "internal/volume"},
 	"internal/database/spool":             {"internal/base/bytesize", "internal/base/disk"},
 	"internal/database/supervisor":        {"errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/database/archiver", "internal/database/failover", "internal/database/spool"},
 	"internal/database/attach":            {"errs", "fsm"},

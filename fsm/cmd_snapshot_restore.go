@@ -117,7 +117,7 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 	r := Restore{ID: b.ID, Snapshot: v.Number, Root: v.Root, Volumes: v.Volumes, Preview: b.Preview, From: v.Node}
 	if v.Project != b.Project {
 		r.Source = v.Project
-		if err := t.state().CheckCloneTarget(b.Project); err != nil && (v.Recovered != nil || len(v.Bases) > 0) {
+		if err := t.state().CheckCloneTarget(b.Project); err != nil && t.state().hasDatabase(v, b.Volume) {
 			return nil, err
 		}
 	}
@@ -125,6 +125,17 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 		r.Volumes = []string{b.Volume}
 	}
 	return nil, t.startRestore(b.Project, r, v, b.To)
+}
+
+// hasDatabase reports whether a snapshot has the data of a supervised database. One of a stopped database has no base. volume is
+// the one to restore, or "" for all.
+func (s *State) hasDatabase(v *VolumeSnapshot, volume string) bool {
+	p := s.Project(v.Project)
+	return v.Recovered != nil || len(v.Bases) > 0 || p != nil && slices.ContainsFunc(s.Databases(p), func(db Database) bool {
+		return db.Workload.Supervised() && slices.ContainsFunc(db.Workload.Spec.Container.Volumes, func(x Volume) bool {
+			return slices.Contains(v.Volumes, x.Name) && (volume == "" || volume == x.Name)
+		})
+	})
 }
 
 func applyVolumeImport(t *tx, _ Command, b VolumeImport) (any, error) {

@@ -52,7 +52,7 @@ func TestRecoveredSnapshot(t *testing.T) {
 	}
 
 	// This pull request is not known to come from the project's own repository.
-	for _, number := range []uint64{10, 11} {
+	for _, number := range []uint64{9, 10, 11} { // 9 has no base
 		refused(fsm.RestoreStart{ID: fsm.NewID(), Project: "pr7--shop", Source: "shop", Snapshot: number}, errs.Forbidden)
 	}
 	log.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 11})

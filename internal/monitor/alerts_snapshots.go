@@ -47,7 +47,7 @@ func (o View) snapshotProblem(p *fsm.Project, node string) (api.Alert, bool) {
 	alone := len(slices.Collect(o.State.Nodes())) == 1
 	since, newest := o.State.ActiveOf(p).CreatedAt, true
 	for _, v := range slices.Backward(o.State.VolumeSnapshots(p.Name)) {
-		if v.Node != node || v.Status == fsm.SnapshotPending {
+		if v.Node != node || v.Status == fsm.SnapshotPending || v.Recovered != nil {
 			continue
 		}
 		if newest && v.Status == fsm.SnapshotFailed && v.Trigger == fsm.SnapshotSchedule {

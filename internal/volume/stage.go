@@ -113,18 +113,26 @@ type reserveReader struct {
 	unchecked int
 }
 
+// CheckReserve returns ErrReserve if dir's disk has only the space or inodes left that are reserved for running services.
+func CheckReserve(dir string) error {
+	var st unix.Statfs_t
+	if err := unix.Statfs(dir, &st); err != nil {
+		return err
+	}
+	if reserve := min(st.Blocks*uint64(st.Bsize)/20, maxReserve); st.Bavail*uint64(st.Bsize) < reserve {
+		return fmt.Errorf("%w; %d MiB is reserved for running services", ErrReserve, reserve>>20)
+	}
+	if reserve := min(st.Files/20, maxInodeReserve); st.Ffree < reserve { // a file system without an inode limit reports 0 for both
+		return fmt.Errorf("%w; too few inodes are free, and %d are reserved for running services", ErrReserve, reserve)
+	}
+	return nil
+}
+
 func (r *reserveReader) Read(b []byte) (int, error) {
 	if r.unchecked >= reserveCheck {
-		var st unix.Statfs_t
-		if err := unix.Statfs(r.dir, &st); err != nil {
-			return 0, err
-		}
 		r.unchecked = 0
-		if reserve := min(st.Blocks*uint64(st.Bsize)/20, maxReserve); st.Bavail*uint64(st.Bsize) < reserve {
-			return 0, fmt.Errorf("%w; %d MiB is reserved for running services", ErrReserve, reserve>>20)
-		}
-		if reserve := min(st.Files/20, maxInodeReserve); st.Ffree < reserve { // a file system without an inode limit reports 0 for both
-			return 0, fmt.Errorf("%w; too few inodes are free, and %d are reserved for running services", ErrReserve, reserve)
+		if err := CheckReserve(r.dir); err != nil {
+			return 0, err
 		}
 	}
 	n, err := r.r.Read(b)

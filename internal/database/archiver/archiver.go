@@ -35,9 +35,11 @@ type Archiver struct {
 	Spool   spool.Spool
 	DataDir string
 	Program []string // the command line that runs spool.Run
-	Names   string   // describes the server's roles and database; see Status.Identity
+	Names   string   // describes the server's platform, roles and database; see Status.Identity
 	// Connect opens a superuser's session that has no timeouts, and whose commits do not wait for a standby.
 	Connect func(context.Context) (*pgconn.PgConn, error)
+	// Serving reports whether the server is a primary that accepts clients. Only then is a failed query an error. It may be nil.
+	Serving func() bool
 
 	mu      sync.Mutex
 	status  Status
@@ -77,7 +79,8 @@ func (a *Archiver) Settings(group string) (map[string]string, error) {
 	defer a.mu.Unlock()
 	a.status = Status{Archive: archive, DataDir: a.DataDir, Identity: "PostgreSQL " + strings.TrimSpace(string(major)) + ", " + a.Names}
 	// Standbys archive too, because a primary may fail before it has archived its last segments.
-	return map[string]string{"archive_mode": "always", "archive_library": "", "archive_command": a.Spool.ArchiveCommand(a.Program, archive)}, nil
+	return map[string]string{"archive_mode": "always", "archive_library": "", "archive_command": a.Spool.ArchiveCommand(a.Program, archive),
+		"archive_timeout": "60"}, nil // in case Run fails
 }
 
 // chown gives a file to the owner of the data, if this process runs as root.
@@ -101,11 +104,18 @@ func (a *Archiver) Run(ctx context.Context) {
 		if err == nil {
 			err = a.poll(ctx, conn)
 		}
-		if err != nil { // the server is starting or stopping, which the supervisor reports
+		problem := ""
+		if err != nil {
+			if a.Serving != nil && a.Serving() { // otherwise it is starting or stopping, which the supervisor reports
+				problem = err.Error()
+			}
 			a.setStatus(false, nil)
 			closeSession(conn)
 			conn = nil
 		}
+		a.mu.Lock()
+		a.status.Error = problem
+		a.mu.Unlock()
 	}
 }
 
@@ -218,6 +228,9 @@ func (a *Archiver) Serve(mux *http.ServeMux) {
 		}
 	}))
 	mux.HandleFunc("POST /backups", a.serveBackup)
+	mux.Handle("GET /backups/{overlay}", respond(func(r *http.Request) (struct{}, error) {
+		return struct{}{}, a.verifyBackup(r.Context(), r.PathValue("overlay"))
+	}))
 	mux.Handle("POST /backups/{overlay}", respond(func(r *http.Request) (Mark, error) { return a.stopBackup(r.Context(), r.PathValue("overlay")) }))
 }
 

@@ -85,13 +85,35 @@ func (a *Archiver) startBackup(ctx context.Context, conn *pgconn.PgConn, name st
 
 var startLocation = regexp.MustCompile(`(?m)^START WAL LOCATION: (\S+)`)
 
+func (a *Archiver) findBackup(name string) (*backup, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if b := a.backups[name]; b != nil {
+		return b, nil
+	}
+	return nil, errors.New("the base backup has ended")
+}
+
+// verifyBackup checks that a backup still has its session and its slot, without which PostgreSQL overwrites the overlay's segments.
+func (a *Archiver) verifyBackup(ctx context.Context, name string) error {
+	b, err := a.findBackup(name)
+	if err != nil {
+		return err
+	}
+	b.Lock()
+	defer b.Unlock()
+	row, err := query(ctx, b.conn, "SELECT wal_status <> 'lost' FROM pg_replication_slots WHERE slot_name = '"+name+"'")
+	if err == nil && row[0] != "t" {
+		return errors.New("the base backup's WAL has exceeded max_slot_wal_keep_size")
+	}
+	return err
+}
+
 // stopBackup calls pg_backup_stop, and fills the overlay.
 func (a *Archiver) stopBackup(ctx context.Context, name string) (Mark, error) {
-	a.mu.Lock()
-	b := a.backups[name]
-	a.mu.Unlock()
-	if b == nil {
-		return Mark{}, errors.New("the base backup has ended")
+	b, err := a.findBackup(name)
+	if err != nil {
+		return Mark{}, err
 	}
 	b.Lock()
 	defer b.Unlock()

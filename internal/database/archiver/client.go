@@ -49,8 +49,10 @@ type Status struct {
 	Primary  bool   `json:"primary,omitempty"`
 	Timeline uint32 `json:"timeline,omitempty"` // of a primary
 	DataDir  string `json:"data_dir,omitempty"`
-	// Identity names the major version, the roles and the database.
+	// Identity names the major version, the platform, the roles and the database.
 	Identity string `json:"identity,omitempty"`
+	// Error says why a server that accepts clients cannot complete its segments.
+	Error string `json:"error,omitempty"`
 	// Idle is set if a primary has committed nothing since its last complete segment.
 	Idle  *Mark        `json:"idle,omitempty"`
 	Gap   *spool.Gap   `json:"gap,omitempty"`
@@ -102,6 +104,7 @@ func decode[T any](out *T) func(io.Reader) error {
 func (c Client) Status(ctx context.Context) (s Status, err error) {
 	err = c.call(ctx, callTimeout, http.MethodGet, "/wal", decode(&s))
 	s.Archive, s.Identity = errs.Clip(s.Archive), errs.ClipTo(errs.Line(s.Identity), 300)
+	s.Error = errs.ClipTo(errs.Line(s.Error), 300)
 	return s, err
 }
 
@@ -164,6 +167,11 @@ func (c Client) StartBackup(ctx context.Context) (*Backup, error) {
 func (b *Backup) Stop(ctx context.Context) (m Mark, err error) {
 	err = b.client.call(ctx, stopTimeout, http.MethodPost, "/backups/"+b.Overlay, decode(&m))
 	return m, err
+}
+
+// Verify returns an error unless the server has held the backup until now. Otherwise the overlay may have changed while it was read.
+func (b *Backup) Verify(ctx context.Context) error {
+	return b.client.call(ctx, callTimeout, http.MethodGet, "/backups/"+b.Overlay, decode(new(struct{})))
 }
 
 // Close lets the server remove the overlay and recycle its WAL.

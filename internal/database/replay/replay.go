@@ -16,6 +16,7 @@ import (
 	"syscall"
 
 	"kontiki/internal/database/spool"
+	"kontiki/internal/volume"
 )
 
 // Run performs the request that CommandLine has encoded, and returns psql's exit code, if any. program is the command line that
@@ -41,7 +42,7 @@ func Run(ctx context.Context, root, request string, program []string, stdin io.R
 		return 0, err
 	}
 	if r.Clone {
-		if err := s.execute(ctx, "UPDATE pg_catalog.pg_authid SET rolpassword = NULL\nUPDATE pg_catalog.pg_subscription SET subenabled = false\n"); err != nil {
+		if err := s.removePasswords(ctx); err != nil {
 			return 0, fmt.Errorf("failed to remove the passwords from the clone: %w", err)
 		}
 	}
@@ -49,6 +50,18 @@ func Run(ctx context.Context, root, request string, program []string, stdin io.R
 		return 0, err
 	}
 	return 0, os.Rename(filepath.Join(root, r.Volume), filepath.Join(root, r.Rename))
+}
+
+// removePasswords clears the roles' passwords and disables subscriptions. It also removes the old rows and the WAL, which have the hashes.
+func (s *server) removePasswords(ctx context.Context) error {
+	err := s.execute(ctx, "UPDATE pg_catalog.pg_authid SET rolpassword = NULL\nUPDATE pg_catalog.pg_subscription SET subenabled = false\nVACUUM FULL pg_catalog.pg_authid\n")
+	if err != nil {
+		return err
+	}
+	if output, err := s.command(ctx, "pg_resetwal", s.data).CombinedOutput(); err != nil { // it refuses data that was not shut down cleanly
+		return fmt.Errorf("pg_resetwal failed (%w): %s", err, tail(output).errors())
+	}
+	return nil
 }
 
 // rollForward replays the WAL until the target, and leaves the data cleanly shut down on a new timeline.
@@ -125,7 +138,9 @@ func (s *server) inspect(ctx context.Context, args []string, stdin io.Reader, st
 		}()
 		err = psql.Wait()
 	}
-	_ = stop() // the copy is discarded
+	if err := stop(); errors.Is(err, volume.ErrReserve) { // no other error matters, because the copy is discarded
+		return 0, err
+	}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
 		return exit.ExitCode(), nil
 	}

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kontiki/errs"
+	"kontiki/internal/volume"
 )
 
 // server runs PostgreSQL's programs on a copy of a data directory, as the owner of its files.
@@ -28,12 +29,14 @@ type server struct {
 	temp     string // has the socket, the access rules and the log
 	owner    unix.Stat_t
 	settings []string
+	// checkSpace returns an error if the disk, which the live database shares, is nearly full.
+	checkSpace func(dir string) error
 }
 
 // findData returns the data directory in a volume.
-func findData(volume string) (string, error) {
+func findData(dir string) (string, error) {
 	for _, depth := range []string{".", "*", "*/*", "*/*/*"} {
-		if found, _ := filepath.Glob(filepath.Join(volume, depth, "global", "pg_control")); len(found) == 1 {
+		if found, _ := filepath.Glob(filepath.Join(dir, depth, "global", "pg_control")); len(found) == 1 {
 			return filepath.Dir(filepath.Dir(found[0])), nil
 		}
 	}
@@ -46,9 +49,9 @@ var replicationSetting = regexp.MustCompile(`(?mi)^\s*(primary_conninfo|primary_
 var preparedTransactions = regexp.MustCompile(`max_prepared_xacts setting:\s*(\d+)`)
 
 // openServer prepares the data directory in a volume to run alone. The caller must call close.
-func openServer(ctx context.Context, volume string) (s *server, err error) {
-	s = &server{}
-	if s.data, err = findData(volume); err != nil {
+func openServer(ctx context.Context, dir string) (s *server, err error) {
+	s = &server{checkSpace: volume.CheckReserve}
+	if s.data, err = findData(dir); err != nil {
 		return nil, err
 	}
 	if err := unix.Stat(filepath.Join(s.data, "global"), &s.owner); err != nil {
@@ -120,10 +123,13 @@ func (s *server) start(ctx context.Context, settings ...string) (stop func() err
 		return nil, err
 	}
 	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
+	go func() { exited <- s.wait(cmd) }()
 	for tick := time.Tick(50 * time.Millisecond); !s.ready(); {
 		select {
-		case <-exited:
+		case err := <-exited:
+			if errors.Is(err, volume.ErrReserve) {
+				return nil, err
+			}
 			return nil, fmt.Errorf("PostgreSQL could not recover the data: %s", log.errors())
 		case <-tick:
 		}
@@ -134,6 +140,24 @@ func (s *server) start(ctx context.Context, settings ...string) (stop func() err
 		}
 		return nil
 	}, nil
+}
+
+// wait waits for a server to exit. It stops one that is about to fill the disk, and returns that reason.
+func (s *server) wait(cmd *exec.Cmd) error {
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait() }()
+	for tick := time.Tick(50 * time.Millisecond); ; {
+		select {
+		case err := <-exited:
+			return err
+		case <-tick:
+		}
+		if err := s.checkSpace(s.data); err != nil {
+			_ = cmd.Process.Signal(syscall.SIGQUIT) // it may have exited
+			<-exited
+			return err
+		}
+	}
 }
 
 func (s *server) ready() bool {

@@ -89,7 +89,8 @@ func (s *supervisor) limit(name string) int {
 func (s *supervisor) fixedSettings(l launch) map[string]string {
 	v := s.settings.values
 	fixed := map[string]string{"config_file": s.inDir("postgresql.conf"), "hba_file": s.inDir("pg_hba.conf"),
-		"unix_socket_directories": strings.TrimPrefix(v["unix_socket_directories"]+","+s.dir, ",")}
+		"unix_socket_directories": strings.TrimPrefix(v["unix_socket_directories"]+","+s.dir, ","),
+		"max_replication_slots":   strconv.Itoa(max(int(number(v["max_replication_slots"])), 10))} // base backups need slots too
 	if v["wal_level"] == "minimal" {
 		fixed["wal_level"] = "replica"
 	}
@@ -99,8 +100,7 @@ func (s *supervisor) fixedSettings(l launch) map[string]string {
 	maps.Copy(fixed, map[string]string{"fsync": "on", "full_page_writes": "on", "wal_log_hints": "on",
 		"restart_after_crash": "off", // a restarted primary would expose commits that were not replicated
 		"hot_standby":         strconv.FormatBool(!l.cold), "restore_command": "", "recovery_min_apply_delay": "0", "recovery_target_timeline": "latest",
-		"wal_retrieve_retry_interval": "500ms", "max_wal_senders": strconv.Itoa(s.limit("max_wal_senders")),
-		"max_replication_slots": strconv.Itoa(max(int(number(v["max_replication_slots"])), 10))})
+		"wal_retrieve_retry_interval": "500ms", "max_wal_senders": strconv.Itoa(s.limit("max_wal_senders"))})
 	if v["synchronous_commit"] != "remote_apply" {
 		fixed["synchronous_commit"] = "on"
 	}
@@ -132,9 +132,10 @@ func quoteSetting(value string) string {
 // writeConfig writes the configuration files, and reports whether any has changed.
 func (s *supervisor) writeConfig(c config) (bool, error) {
 	conf := "include " + quoteSetting(s.settings.values["config_file"]) + "\n"
+	_, total, _ := disk.Space(s.data) // 0 selects the lower bound
+	conf = fmt.Sprintf("max_slot_wal_keep_size = %dMB\n", min(max(total/10>>20, 256), 32<<10)) + conf
 	if s.mode == fsm.PostgresReplicated {
-		_, total, _ := disk.Space(s.data) // 0 selects the lower bound
-		conf = fmt.Sprintf("max_slot_wal_keep_size = %dMB\nwal_sender_timeout = 15s\nwal_receiver_timeout = 15s\nwal_receiver_status_interval = 2s\n", min(max(total/10>>20, 256), 32<<10)) + conf +
+		conf = "wal_sender_timeout = 15s\nwal_receiver_timeout = 15s\nwal_receiver_status_interval = 2s\n" + conf +
 			fmt.Sprintf("primary_conninfo = %s\nprimary_slot_name = %s\nsynchronous_standby_names = %s\n", quoteSetting(c.primary), quoteSetting(c.slot), quoteSetting(c.standbyNames))
 	}
 	userFile := s.settings.values["hba_file"]

@@ -61,11 +61,12 @@ const (
 type project struct {
 	local
 
-	state    sync.Mutex
-	servers  map[string]server    // by workload
-	targets  map[store]*target    // by destination
-	failures map[string]failure   // by what fails, such as a destination
-	ordered  map[string]time.Time // when each archive's bases were last checked
+	state     sync.Mutex
+	servers   map[string]server    // by workload
+	targets   map[store]*target    // by destination
+	failures  map[string]failure   // by what fails, such as a destination
+	ordered   map[string]time.Time // when each archive's bases were last checked
+	requested map[string]uint64    // the last snapshot that was requested for each archive
 }
 
 // failure is the first of consecutive errors. Later ones may differ in details, and each change would add an entry to the log.
@@ -90,7 +91,8 @@ func (a *Archive) project(dir string) *project {
 	if !found {
 		p, _ = a.projects.LoadOrStore(dir, &project{
 			local:   local{dir: filepath.Join(a.Dir, dir), space: func() (int64, int64, error) { return disk.Space(filepath.Dir(a.Dir)) }},
-			servers: map[string]server{}, targets: map[store]*target{}, failures: map[string]failure{}, ordered: map[string]time.Time{}})
+			servers: map[string]server{}, targets: map[store]*target{}, failures: map[string]failure{}, ordered: map[string]time.Time{},
+			requested: map[string]uint64{}})
 	}
 	return p.(*project)
 }

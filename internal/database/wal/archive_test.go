@@ -314,6 +314,41 @@ func TestGapsAndNewDataGetASnapshot(t *testing.T) {
 	c.want("n1", "[{100 201} {600 601} {800 801}] gaps [{201 600} {601 800}], node n1: 6")
 }
 
+func TestSnapshotWithoutABaseIsReportedAndNotRepeated(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1)
+	c.Must(t, fsm.SnapshotReport{Ref: c.State().VolumeSnapshot("shop", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+	clear(c.own("n1").ordered)
+	c.write(2)
+	if problem := c.project().ArchiveProblem("n1").Failing; !strings.Contains(problem, "cannot be rolled forward") || c.project().LastSnapshot != 1 {
+		t.Errorf("%d snapshots, and the problem %q", c.project().LastSnapshot, problem)
+	}
+}
+
+func TestSupervisorErrorIsReported(t *testing.T) {
+	c := newCluster(t, "n1")
+	for _, text := range []string{"too many clients", ""} {
+		c.edit(func(s *archiver.Status) { s.Error = text })
+		c.settle("n1")
+		if problem := c.project().ArchiveProblem("n1").Failing; !strings.Contains(problem, text) || text == "" && problem != "" {
+			t.Errorf("with the error %q, the problem is %q", text, problem)
+		}
+	}
+}
+
+func TestHistoriesAreBounded(t *testing.T) {
+	l := &local{dir: filepath.Join(t.TempDir(), "shop"), space: func() (int64, int64, error) { return 1 << 40, 1 << 40, nil }}
+	f := history(2, 1, size)[0]
+	if l.put(f, make([]byte, maxHistory+1)) == nil {
+		t.Error("a large history was stored")
+	}
+	must(t, l.put(f, []byte("x")))
+	l.sizes[f] = maxHistories // pretend that there are many
+	if l.put(history(3, 2, size)[0], []byte("x")) == nil {
+		t.Error("a history was stored above the limit")
+	}
+}
+
 func TestExpiry(t *testing.T) {
 	c := newCluster(t, "n1")
 	c.useS3()

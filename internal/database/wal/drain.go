@@ -65,8 +65,10 @@ func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) er
 	own.state.Unlock()
 	s := a.Replica.State() // after the status, so that it has each snapshot that these files continue
 	p := s.Project(w.Project)
-	if err != nil || p == nil {
+	if p == nil || err != nil && !a.healthy(s.Deployment(w.ID)) {
 		return nil
+	} else if err != nil {
+		return fmt.Errorf("failed to collect WAL on node %s: %w", a.Node, err)
 	}
 	for _, f := range files {
 		if wanted(s, p, w) {
@@ -79,10 +81,18 @@ func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) er
 			return fmt.Errorf("failed to store WAL on node %s: %w", a.Node, err)
 		}
 	}
+	if status.Error != "" && wanted(s, p, w) {
+		return fmt.Errorf("failed to complete a WAL segment on node %s: %s", a.Node, status.Error)
+	}
 	if status.Primary && !w.Preview {
 		return a.ensureBase(ctx, own, p, status.Archive, len(files) > 0)
 	}
 	return nil
+}
+
+// healthy reports whether a workload's replica on this node is healthy. w may be nil.
+func (a *Archive) healthy(w *fsm.Deployment) bool {
+	return w != nil && slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool { return i.Node == a.Node && i.Status == fsm.HealthHealthy })
 }
 
 func (a *Archive) collectFile(ctx context.Context, own *project, client archiver.Client, project string, f spool.File) error {
@@ -106,7 +116,12 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	s := a.Replica.State()
 	own.state.Lock()
 	last, seen := own.ordered[archive]
+	requested := own.requested[archive]
 	own.state.Unlock()
+	if requested > 0 && s.SnapshotPolicy(p).Enabled() && a.lacksBase(s.VolumeSnapshots(p.Name), requested, archive) {
+		// Another request would only repeat the dump or the pause. The schedule retries.
+		return errs.New(errs.Conflict, "the database's snapshots cannot be rolled forward: remove the snapshot hook from its service, or see the log of node %s", a.Node)
+	}
 	if seen && !grown || time.Since(last) < orderInterval || !s.SnapshotPolicy(p).Enabled() || creating(s, p) || s.RestoreBlocks(p) || len(s.SnapshotVolumes(p, a.Node)) == 0 {
 		return nil
 	}
@@ -118,12 +133,25 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 		if a.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: a.Node}) != nil {
 			return nil // the cluster has no leader, or a restore has just begun; the next pass retries
 		}
-		last = time.Now()
+		last, requested = time.Now(), p.LastSnapshot+1
 	}
 	own.state.Lock()
 	defer own.state.Unlock()
-	own.ordered[archive] = last
+	own.ordered[archive], own.requested[archive] = last, requested
 	return nil
+}
+
+// lacksBase reports whether this node has completed snapshots from the number since on, and none has a base of the archive.
+func (a *Archive) lacksBase(snapshots []*fsm.VolumeSnapshot, since uint64, archive string) (lacks bool) {
+	for _, v := range snapshots {
+		if v.Number >= since && v.Node == a.Node && v.Status == fsm.SnapshotComplete && v.Recovered == nil {
+			if slices.ContainsFunc(v.Bases, func(b fsm.DatabaseBase) bool { return b.Archive == archive }) {
+				return false
+			}
+			lacks = true
+		}
+	}
+	return lacks
 }
 
 // flushHere makes a primary on this node complete its current segment, and waits until the node has that segment.

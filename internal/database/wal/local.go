@@ -3,6 +3,7 @@ package wal
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -20,6 +21,9 @@ const (
 	minLimit   = 128 << 20
 	maxLimit   = 20 << 30
 	maxReserve = 5 << 30
+	// Timeline histories are never evicted, so they have their own limits: for one file, and for all.
+	maxHistory   = 64 << 10
+	maxHistories = minLimit / 2
 )
 
 // local is one project's WAL on this node. It is safe for concurrent use.
@@ -89,6 +93,9 @@ func (l *local) put(f spool.File, sealed []byte) error {
 	if err := l.load(); err != nil || l.sizes[f] > 0 {
 		return err
 	}
+	if f.History() && (len(sealed) > maxHistory || l.histories()+cost(int64(len(sealed))) > maxHistories) {
+		return fmt.Errorf("timeline history %s exceeds the size limit", f.PostgresName())
+	}
 	if len(l.sizes) == 0 {
 		if err := errors.Join(os.MkdirAll(l.dir, 0o700), disk.SyncDir(filepath.Dir(l.dir))); err != nil {
 			return err
@@ -119,6 +126,16 @@ func (l *local) put(f spool.File, sealed []byte) error {
 		err = l.removeLocked(old)
 	}
 	return err
+}
+
+// histories returns the space that timeline histories take.
+func (l *local) histories() (used int64) {
+	for f, size := range l.sizes {
+		if f.History() {
+			used += size
+		}
+	}
+	return used
 }
 
 // oldestFirst returns the segments in the order in which they were written.

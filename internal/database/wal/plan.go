@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/database/spool"
 )
@@ -13,13 +14,14 @@ import (
 type Base struct {
 	Snapshot uint64
 	fsm.DatabaseBase
+	uptime fsm.Millis // the cluster's, when the snapshot was finished
 }
 
 // basesOf returns the bases of a project's snapshots that have a copy, oldest first.
 func basesOf(s *fsm.State, project string) (bases []Base) {
 	for _, v := range s.VolumeSnapshots(project) {
 		for i := 0; i < len(v.Bases) && v.Restorable(); i++ {
-			bases = append(bases, Base{v.Number, v.Bases[i]})
+			bases = append(bases, Base{v.Number, v.Bases[i], v.Uptime})
 		}
 	}
 	slices.SortStableFunc(bases, func(a, b Base) int { return cmp.Compare(a.Time, b.Time) })
@@ -30,7 +32,8 @@ func basesOf(s *fsm.State, project string) (bases []Base) {
 type branch struct {
 	ends      map[uint32]uint64 // where each timeline was left
 	histories []spool.File
-	segments  []spool.File // by position; some may be missing
+	segments  []spool.File    // by position; some may be missing
+	abandoned []api.TimeRange // the times at which the database had commits that are not on this branch
 }
 
 // branchOf returns the branch of an archive. files must be sorted.
@@ -63,7 +66,27 @@ func branchOf(archive string, bases []Base, files []spool.File) branch {
 		}
 		b.segments = append(b.segments, f)
 	}
+	for _, h := range b.histories {
+		if times := abandonedBy(h, files); times.From < times.Until {
+			b.abandoned = append(b.abandoned, times)
+		}
+	}
 	return b
+}
+
+// abandonedBy returns the times of the commits that a new timeline has left behind in whole segments, as a promotion that accepts
+// loss does. It ignores the segment in which the timeline begins, where any failover can leave unacknowledged commits.
+func abandonedBy(history spool.File, files []spool.File) (times api.TimeRange) {
+	for _, f := range files {
+		switch {
+		case f.Archive != history.Archive || f.Timeline >= history.Timeline:
+		case f.Start <= history.Start:
+			times.From = max(times.From, fsm.Time(f.LastCommit))
+		default:
+			times.Until = max(times.Until, fsm.Time(f.LastCommit))
+		}
+	}
+	return times
 }
 
 // reach is how far a base can be rolled forward.
@@ -73,9 +96,29 @@ type reach struct {
 	broken    bool     // the archive has later WAL that cannot be replayed on this base
 	histories []spool.File
 	segments  []spool.File // consecutive, from the one with the base's position
+	abandoned []api.TimeRange
 }
 
-func (r reach) covers(t fsm.Time) bool { return r.Time <= t && t <= r.until }
+// ranges returns the times to which the base can be recovered.
+func (r reach) ranges() (out []api.TimeRange) {
+	from := r.Time
+	for _, gap := range slices.SortedFunc(slices.Values(r.abandoned), compareRanges) {
+		if until := min(gap.From, r.until); from <= until {
+			out = append(out, api.TimeRange{From: from, Until: until})
+		}
+		from = max(from, gap.Until+1)
+	}
+	if from <= r.until {
+		out = append(out, api.TimeRange{From: from, Until: r.until})
+	}
+	return out
+}
+
+func compareRanges(a, b api.TimeRange) int { return cmp.Compare(a.From, b.From) }
+
+func (r reach) covers(t fsm.Time) bool {
+	return slices.ContainsFunc(r.ranges(), func(x api.TimeRange) bool { return x.From <= t && t <= x.Until })
+}
 
 // files returns what a recovery to t reads: the segments through the first that has a later commit.
 func (r reach) files(t fsm.Time) []spool.File {
@@ -95,35 +138,57 @@ func reaches(bases []Base, files []spool.File) (out []reach) {
 			b = branchOf(base.Archive, bases, files)
 			branches[base.Archive] = b
 		}
-		r := reach{Base: base, histories: b.histories, broken: base.Position > b.ends[base.Timeline]}
+		r := reach{Base: base, histories: b.histories, abandoned: b.abandoned, broken: base.Position > b.ends[base.Timeline]}
 		if first := slices.IndexFunc(b.segments, func(f spool.File) bool { return f.End > base.Position }); first >= 0 && !r.broken {
 			next := first
 			for at := base.Position; next < len(b.segments) && b.segments[next].Start <= at; next++ {
-				at, r.until = b.segments[next].End, max(r.until, fsm.Time(b.segments[next].LastCommit))
+				at = b.segments[next].End
 			}
-			r.segments, r.broken = b.segments[first:next], next < len(b.segments)
+			r.segments = untilClockChange(b.segments[first:next])
+			r.broken = first+len(r.segments) < len(b.segments)
+			for _, f := range r.segments {
+				r.until = max(r.until, fsm.Time(f.LastCommit))
+			}
 		}
 		out = append(out, r)
 	}
 	return out
 }
 
+// maxClockSkew is how many milliseconds a commit may be dated before an earlier one, such as after a failover.
+const maxClockSkew = 5000
+
+// untilClockChange returns the segments before the first one that is dated ahead of a later one. A replay stops at the first
+// commit after its target, so from there on it would omit commits.
+func untilClockChange(segments []spool.File) []spool.File {
+	end, earliest := len(segments), int64(math.MaxInt64)
+	for i, f := range slices.Backward(segments) {
+		if f.LastCommit-maxClockSkew > earliest {
+			end = i
+		}
+		earliest = min(earliest, cmp.Or(f.LastCommit, earliest))
+	}
+	return segments[:end]
+}
+
 // window is how far back a database can be recovered, if its snapshots go back that far.
 const window = fsm.Time(7 * 24 * 3_600_000)
 
 // needed returns a function that reports whether a file is needed by the bases within the window, or by the last one before it. The
-// window ends at a database's newest base, so no WAL expires while snapshots fail.
+// window ends at a database's newest base, so no WAL expires while snapshots fail. It must have passed in the cluster's uptime too, so
+// that a wrong clock expires nothing.
 func needed(bases []Base) func(spool.File) bool {
 	from, newest, done := map[string]uint64{}, map[string]fsm.Time{}, map[string]bool{}
-	for _, b := range slices.Backward(bases) {
+	uptime := map[string]fsm.Millis{}
+	for _, b := range slices.SortedFunc(slices.Values(bases), func(a, b Base) int { return cmp.Compare(b.Snapshot, a.Snapshot) }) {
 		if done[b.Service] {
 			continue
 		}
 		if position, found := from[b.Archive]; !found || b.Position < position {
 			from[b.Archive] = b.Position
 		}
-		newest[b.Service] = max(newest[b.Service], b.Time)
-		done[b.Service] = b.Time <= newest[b.Service]-window
+		newest[b.Service], uptime[b.Service] = max(newest[b.Service], b.Time), max(uptime[b.Service], b.uptime)
+		done[b.Service] = b.Time <= newest[b.Service]-window && fsm.Time(uptime[b.Service]-b.uptime) >= window
 	}
 	return func(f spool.File) bool {
 		position, found := from[f.Archive]

@@ -37,7 +37,7 @@ func history(timeline, parent uint32, position uint64) []spool.File {
 
 // base returns a base that ends shortly after the start of a segment.
 func base(archive string, timeline uint32, segment uint64) Base {
-	return Base{segment, fsm.DatabaseBase{Service: "db", Archive: archive, Timeline: timeline, Position: segment*size + 100, Time: fsm.Time(100 * segment)}}
+	return Base{Snapshot: segment, DatabaseBase: fsm.DatabaseBase{Service: "db", Archive: archive, Timeline: timeline, Position: segment*size + 100, Time: fsm.Time(100 * segment)}}
 }
 
 func sorted(files ...[]spool.File) []spool.File {
@@ -45,16 +45,23 @@ func sorted(files ...[]spool.File) []spool.File {
 }
 
 func TestRecoverableRanges(t *testing.T) {
+	ahead := segments(first, 1, 1, 2, 3, 4, 5)
+	ahead[2].LastCommit += 3_600_000
+	promoted := segments(first, 2, 2, 3)
+	promoted[0].LastCommit, promoted[1].LastCommit = 900, 1000
 	for name, c := range map[string]struct {
 		bases  []Base
 		files  []spool.File
 		ranges string
 		broken []bool
 	}{
-		"no WAL yet":            {[]Base{base(first, 1, 2)}, segments(first, 1, 1), "[]", []bool{false}},
-		"bases merge":           {[]Base{base(first, 1, 1), base(first, 1, 3)}, segments(first, 1, 1, 2, 3, 4), "[{100 401}]", []bool{false, false}},
-		"a gap ends a range":    {[]Base{base(first, 1, 1), base(first, 1, 5)}, segments(first, 1, 1, 2, 4, 5, 6), "[{100 201} {500 601}]", []bool{true, false}},
-		"the start has expired": {[]Base{base(first, 1, 1)}, segments(first, 1, 2, 3), "[]", []bool{true}},
+		"no WAL yet":              {[]Base{base(first, 1, 2)}, segments(first, 1, 1), "[]", []bool{false}},
+		"bases merge":             {[]Base{base(first, 1, 1), base(first, 1, 3)}, segments(first, 1, 1, 2, 3, 4), "[{100 401}]", []bool{false, false}},
+		"a gap ends a range":      {[]Base{base(first, 1, 1), base(first, 1, 5)}, segments(first, 1, 1, 2, 4, 5, 6), "[{100 201} {500 601}]", []bool{true, false}},
+		"the start has expired":   {[]Base{base(first, 1, 1)}, segments(first, 1, 2, 3), "[]", []bool{true}},
+		"a commit is dated ahead": {[]Base{base(first, 1, 1), base(first, 1, 5)}, ahead, "[{100 201} {500 501}]", []bool{true, false}},
+		"a promotion accepts loss": {[]Base{base(first, 1, 1)}, sorted(segments(first, 1, 1, 2, 3, 4), history(2, 1, 2*size+50), promoted),
+			"[{100 201} {402 1000}]", []bool{false}},
 		"a failover": {[]Base{base(first, 1, 1)}, sorted(segments(first, 1, 1, 2), history(3, 1, 3*size+50), segments(first, 3, 3, 4)),
 			"[{100 403}]", []bool{false}},
 		"a former primary continues": {[]Base{base(first, 1, 1)}, sorted(segments(first, 1, 1, 2, 3, 4, 5), history(2, 1, 3*size+50)),
@@ -90,12 +97,18 @@ func TestRecoveryReadsOnlyItsBranchAndStopsAfterItsTime(t *testing.T) {
 }
 
 func TestRetentionKeepsWhatTheBasesNeed(t *testing.T) {
-	at := func(b Base, days fsm.Time) Base { b.Time = days * window / 7; return b }
+	at := func(b Base, days fsm.Time) Base {
+		b.Time, b.uptime = days*window/7, fsm.Millis(days*window/7)
+		return b
+	}
+	ahead := base(first, 1, 4)
+	ahead.Time += 2 * window
 	files := sorted(segments(first, 1, 1, 2, 3, 4, 5), history(2, 1, size), segments(second, 1, 1, 9))
 	for name, c := range map[string]struct {
 		bases []Base
 		want  []spool.File
 	}{
+		"a clock that is ahead": {[]Base{base(first, 1, 1), base(first, 1, 5), ahead}, sorted(segments(first, 1, 1, 2, 3, 4, 5), history(2, 1, size))},
 		"no base":               {},
 		"from the oldest base":  {[]Base{base(first, 1, 3), base(first, 1, 5)}, sorted(segments(first, 1, 3, 4, 5), history(2, 1, size))},
 		"a whole week":          {[]Base{at(base(first, 1, 1), 1), at(base(first, 1, 4), 10), at(base(first, 1, 5), 20)}, sorted(segments(first, 1, 4, 5), history(2, 1, size))},

@@ -229,8 +229,8 @@ func (p *postgres) snapshot(during func()) {
 		}
 		return 0, final()
 	})
-	must(p.T, err)
-	p.bases = append(p.bases, Base{uint64(len(p.roots)), fsm.DatabaseBase{Archive: end.Archive, Timeline: end.Timeline, Position: end.Position, Time: fsm.TimeOf(end.Time)}})
+	must(p.T, errors.Join(err, backup.Verify(p.Context())))
+	p.bases = append(p.bases, Base{Snapshot: uint64(len(p.roots)), DatabaseBase: fsm.DatabaseBase{Archive: end.Archive, Timeline: end.Timeline, Position: end.Position, Time: fsm.TimeOf(end.Time)}})
 	p.roots = append(p.roots, result.Root)
 }
 
@@ -363,6 +363,10 @@ func TestRecoveryReturnsExactlyTheCommitsUntilATime(t *testing.T) {
 		t.Errorf("the recovered data has passwords, subscriptions and standbys %s", got)
 	}
 	clone, _ := l.recoverTo(idle, true)
+	hash := p.sql("SELECT rolpassword FROM pg_authid WHERE rolname = 'app'")
+	if files, _ := exec.Command("grep", "-rlF", hash, root, clone).Output(); !bytes.Contains(files, []byte(root)) || bytes.Contains(files, []byte(clone)) {
+		t.Errorf("the password hash must be in %s and not in %s, but is in %s", root, clone, files)
+	}
 	if got := l.inspect(clone, "postgres", ties); got != "0|f|" {
 		t.Errorf("the clone has passwords, subscriptions and standbys %s", got)
 	}
@@ -377,6 +381,19 @@ func TestRecoveryReturnsExactlyTheCommitsUntilATime(t *testing.T) {
 	p.flush()
 	l.wantRows(again, "{[1,9011)}")
 	l.wantRows(idle, "{[1,6)}")
+}
+
+func TestInterruptedBackupFailsVerification(t *testing.T) {
+	p := newLab(t).initialize("")
+	backup, err := p.client.StartBackup(t.Context())
+	must(t, err)
+	defer backup.Close()
+	_, err = backup.Stop(t.Context())
+	must(t, errors.Join(err, backup.Verify(t.Context())))
+	p.sql("SELECT pg_terminate_backend(active_pid, 60000) FROM pg_replication_slots")
+	if backup.Verify(t.Context()) == nil {
+		t.Error("a backup without its slot passed")
+	}
 }
 
 func TestCommitScannerAgreesWithWaldump(t *testing.T) {

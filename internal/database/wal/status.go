@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -67,6 +68,8 @@ func warnings(s *fsm.State, p *fsm.Project, empty bool) (out []string) {
 	switch {
 	case empty && !s.SnapshotPolicy(p).Enabled():
 		out = append(out, `point-in-time recovery requires snapshots; add "snapshots: 1h" to kontiki.yaml and redeploy`)
+	case !s.SnapshotPolicy(p).Enabled():
+		out = append(out, `no WAL expires while the project has no snapshot schedule; add "snapshots: 1h" to kontiki.yaml, or delete its snapshots`)
 	case empty:
 		out = append(out, "recovery becomes possible shortly after the next snapshot; see kontiki volume snapshots "+p.Name)
 	}
@@ -84,16 +87,25 @@ func warnings(s *fsm.State, p *fsm.Project, empty bool) (out []string) {
 	return out
 }
 
-// rangesOf merges the times that the bases cover. They must be sorted by time.
+// rangesOf merges the times that the bases cover.
 func rangesOf(all []reach) []api.TimeRange {
-	ranges, archive := []api.TimeRange{}, ""
+	type part struct {
+		api.TimeRange
+		archive string
+	}
+	var parts []part
 	for _, r := range all {
-		switch last := len(ranges) - 1; {
-		case r.until < r.Time:
-		case last >= 0 && r.Archive == archive && r.Time <= ranges[last].Until:
-			ranges[last].Until = max(ranges[last].Until, r.until)
-		default:
-			ranges, archive = append(ranges, api.TimeRange{From: r.Time, Until: r.until}), r.Archive
+		for _, times := range r.ranges() {
+			parts = append(parts, part{times, r.Archive})
+		}
+	}
+	slices.SortStableFunc(parts, func(a, b part) int { return compareRanges(a.TimeRange, b.TimeRange) })
+	ranges, archive := []api.TimeRange{}, ""
+	for _, x := range parts {
+		if last := len(ranges) - 1; last >= 0 && x.archive == archive && x.From <= ranges[last].Until {
+			ranges[last].Until = max(ranges[last].Until, x.Until)
+		} else {
+			ranges, archive = append(ranges, x.TimeRange), x.archive
 		}
 	}
 	return ranges
@@ -122,7 +134,8 @@ func (v survey) outOfRange(p *fsm.Project, service string, t fsm.Time) error {
 // t is 0, it first has a running primary archive its latest commits. For 0, it returns the latest recoverable time.
 func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database, t fsm.Time) (point fsm.PointInTime, base fsm.DatabaseBase, err error) {
 	v := a.survey(ctx, s, p)
-	if node, _ := v.primary(db.Workload); node != "" && (t == 0 || t >= latest(v.reaches(db.Service))) {
+	end := latest(v.reaches(db.Service)) // in the future if a clock was wrong, which the next commit reveals
+	if node, _ := v.primary(db.Workload); node != "" && (t == 0 || t >= end || end.Std().After(time.Now())) {
 		if node == a.Node {
 			err = a.flushHere(ctx, db.Workload.ID)
 		} else {

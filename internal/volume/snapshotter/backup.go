@@ -74,7 +74,10 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names
 		return m.Engine.ScanVolumes(ctx, project, names, online.pausing(names), maxPause, func(in io.Writer, out io.Reader, pause engine.Pause) (err error) {
 			result, err = builder.Create(ctx, in, io.TeeReader(out, iofunc.AfterWrite(io.Discard, func(int64) { progress() })),
 				func(during func() error) (time.Duration, error) { return online.pause(ctx, pause, during) })
-			return err
+			if err != nil {
+				return err
+			}
+			return online.verify(ctx)
 		})
 	})
 	if err != nil {

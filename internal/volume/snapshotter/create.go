@@ -123,6 +123,9 @@ func (m *Snapshotter) scan(ctx context.Context, v *fsm.VolumeSnapshot, seen time
 			return online.pause(ctx, pause, during)
 		})
 		if err == nil {
+			err = online.verify(ctx)
+		}
+		if err == nil {
 			done(fsm.SnapshotReport{Ref: v.Ref(), Root: result.Root, Size: result.Size, Sizes: result.Sizes, Added: result.Added, Bases: online.bases,
 				Pause: fsm.Millis(result.Pause.Milliseconds()), Delay: fsm.Millis(delay.Milliseconds())})
 		}

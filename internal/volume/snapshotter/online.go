@@ -108,6 +108,16 @@ func (all *baseBackups) pause(ctx context.Context, pause engine.Pause, during fu
 	})
 }
 
+// verify checks that every backup has lasted until its overlay was read.
+func (all *baseBackups) verify(ctx context.Context) error {
+	for _, b := range all.backups {
+		if err := b.Verify(ctx); err != nil {
+			return errs.New(errs.Conflict, "the base backup of the database was interrupted: %w", err).WithHint("try again")
+		}
+	}
+	return nil
+}
+
 var errInvalidBase error = errs.New(errs.Invalid, "the supervisor's response is invalid")
 
 func (all *baseBackups) close() {
