@@ -40,7 +40,8 @@ func (l *Log) Run(t testing.TB, id, node string, edit func(*fsm.Deployment, *fsm
 func nextReport(t testing.TB, s *fsm.State, d *fsm.Deployment) (*fsm.Deployment, fsm.StepReport) {
 	t.Helper()
 	for _, w := range s.Workloads(d) {
-		for _, r := range ServiceReports(w, nil) {
+		if reports := ServiceReports(w, nil); len(reports) > 0 {
+			r := reports[0]
 			switch r.Artifact = nil; {
 			case w.RoleIn(w.Phase) == fsm.RoleTarget:
 				r.Instance = &fsm.Instance{Node: r.Node, Endpoint: "http://" + r.Node + ":80", Container: digestOf(w.ID)[len("sha256:"):]}

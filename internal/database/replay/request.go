@@ -7,7 +7,7 @@ import (
 )
 
 // Command is the hidden command of Kontiki's binary that calls Run.
-const Command = "postgres-replay"
+const Command = "pg-replay"
 
 // SpoolDir is the directory beside the volume that has the WAL. No volume can have this name.
 const SpoolDir = "_wal"
