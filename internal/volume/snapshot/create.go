@@ -19,7 +19,7 @@ import (
 type Result struct {
 	Root  string           // digest of the Root
 	Size  int64            // bytes of data in the volumes
-	Sizes map[string]int64 // the same for each volume
+	Sizes map[string]int64 // the same for each volume, without PostgreSQL's WAL, whose size says nothing about the data
 	Pause time.Duration    // what the pause function returned
 	Added int64            // bytes that the snapshot added to the store
 }
@@ -227,7 +227,9 @@ func (b *Builder) writeManifest(to io.Writer, d *decoder) (packs []Pack, err err
 		}
 		name, _, _ := strings.Cut(h.Name, "/")
 		b.result.Size += size
-		b.result.Sizes[name] += size
+		if !strings.Contains(h.Name, "/pg_wal/") {
+			b.result.Sizes[name] += size
+		}
 		if _, err := w.Write(appendNumbers(buf, 0)); err != nil {
 			return nil, err
 		}

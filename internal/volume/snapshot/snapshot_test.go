@@ -302,3 +302,14 @@ func TestSnapshotStopsBeforeTheDiskIsFull(t *testing.T) {
 		t.Errorf("copying the snapshot to a node with a full disk: %v", err)
 	}
 }
+
+func TestVolumeSizeOmitsTheWAL(t *testing.T) {
+	f := newFixture(t)
+	must(t, os.Mkdir(f.path("pg_wal"), 0o700))
+	f.write("pg_wal/000000010000000000000001", 0, random(3000))
+	f.write("table", 0, random(100))
+	r, err := f.try("", func() {})
+	if err != nil || r.Size != 3100 || r.Sizes["data"] != 100 {
+		t.Errorf("got %+v, %v", r, err)
+	}
+}
