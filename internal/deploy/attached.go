@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	"kontiki/api"
@@ -61,6 +62,12 @@ func (l *changeList) warnOfAdd(s *fsm.State, p *fsm.Project, live *fsm.Deploymen
 	}
 	if p == nil {
 		return
+	}
+	volume := db.Spec.Container.Volumes[0].Name
+	for _, e := range s.Trash() {
+		if e.Project == p.Name && e.Name == volume && !e.Purging && !slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == volume }) {
+			l.add(api.PlanAdd, true, db.Service, "the database starts empty, and an earlier %s is in the trash; to use that instead, run kontiki volume trash restore %s, and add it with --reuse-volume", volume, e.ID)
+		}
 	}
 	if live == nil && !p.DefaultSnapshots || live != nil && !s.SnapshotPolicy(p).Enabled() {
 		l.add(api.PlanAdd, true, db.Service, "the project has no scheduled snapshots, so the database gets none; set snapshots in the project file, and deploy")

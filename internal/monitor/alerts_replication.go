@@ -31,7 +31,7 @@ func (o View) replicationAlerts() (out []api.Alert) {
 				Message: "database " + databaseName(g) + " " + fmt.Sprintf(format, args...)})
 		}
 		if f := g.LastFailover; f.EndedAt != 0 && o.now() < f.EndedAt+databaseFailedOverFor {
-			add(api.SeverityWarning, api.AlertDatabaseFailedOver, "check node "+f.From+", and the database's output: kontiki logs "+g.Project, "%s", describeFailover(f))
+			add(api.SeverityWarning, api.AlertDatabaseFailedOver, "check node "+f.From+", and the database's output: kontiki logs "+g.Project+" --service "+g.Service, "%s", describeFailover(f))
 		}
 		r, known := o.replication(g)
 		if !known {

@@ -156,7 +156,7 @@ func showSnapshots(a *cli.App, project string, all api.Snapshots) error {
 		}
 	}
 	if len(discarded) > 0 {
-		a.Say("\nSnapshots of data that has since been replaced, which failovers and recoveries skip: %s", strings.Join(discarded, ", "))
+		a.Say("\nSnapshots of data that has since been replaced, which failovers and automatic restores skip: %s", strings.Join(discarded, ", "))
 	}
 	if last := all.Items[len(all.Items)-1]; last.Error != "" {
 		a.Say("\nSnapshot %d failed: %s", last.Number, last.Error)

@@ -24,6 +24,8 @@ func (s *Handlers) lookupGroup(c *rest.Call, state *fsm.State, p *fsm.Project) (
 	}
 	g := state.GroupOf(d.Workload)
 	switch {
+	case !d.Workload.Replicated() && d.Attached:
+		return nil, errs.New(errs.Conflict, "%s is not replicated", d.Workload.DisplayName()).WithHint("replicate it: kontiki db update %s %s --replicated", p.Name, d.Service)
 	case !d.Workload.Replicated():
 		return nil, errs.New(errs.Conflict, "%s is not replicated", d.Workload.DisplayName()).WithHint("set x-kontiki.postgres to replicated in the compose file")
 	case g == nil || s.Replication == nil:
@@ -84,6 +86,9 @@ func (s *Handlers) SwitchOver(c *rest.Call, in api.Switchover) error {
 		switch {
 		case in.To == g.PrimaryNode():
 			return nil, errs.New(errs.Conflict, "node %s already has the primary", in.To).WithField("to").WithHint("choose another node")
+		case best == nil && in.To != "":
+			return nil, errs.New(errs.Conflict, "no standby can take over on node %s: it must be reachable, have caught up and not be drained", in.To).
+				WithHint("try again, or omit --to; check the members: kontiki db members %s %s", g.Project, g.Service)
 		case best == nil:
 			return nil, errs.New(errs.Conflict, "no standby can take over: it must have caught up, on a node that is not drained").
 				WithHint("check the members: kontiki db members %s %s", g.Project, g.Service)

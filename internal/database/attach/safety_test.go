@@ -161,3 +161,11 @@ func TestSnapshotOfOneVolume(t *testing.T) {
 		t.Errorf("got %v, %v", nodes, err)
 	}
 }
+
+func TestPlanOfAnAddNamesTheDataInTheTrash(t *testing.T) {
+	s := newShop(t)
+	s.deploy()
+	s.add(attach.Options{})
+	s.remove("")
+	requireWarning(t, s.planAdd(attach.Options{}), "kontiki volume trash restore "+s.State().Trash()[0].ID)
+}
