@@ -35,6 +35,11 @@ func TestScriptsCoverEveryKindOfCommand(t *testing.T) {
 			}
 		}
 	}
+	for _, b := range planAfterADamagedStandby(t) {
+		for _, k := range kindsOf(b) {
+			shown[k] = true
+		}
+	}
 	possible := kindsInSource(t)
 	for _, k := range slices.Sorted(maps.Keys(possible)) {
 		if !shown[k] {

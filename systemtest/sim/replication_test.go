@@ -65,6 +65,14 @@ func simulateReplication(t *testing.T, seed uint64) (p played) {
 		operator := &client{clients: all, name: "operator", rng: rng}
 		user.deployUntilLive("1")
 		w.calm(true)
+		w.until(patience, "every node has its engine", func() string {
+			for _, n := range w.nodes {
+				if err := n.fsm.State().CheckReplicationNodes(nil); err != nil {
+					return err.Error()
+				}
+			}
+			return ""
+		})
 		user.addDatabase(w.latest().Project("shop"), fsm.EnginePostgres, true)
 		w.until(patience, "the database is live", w.operating)
 		if seed%2 == 0 { // otherwise, the faults begin while the members join
