@@ -164,10 +164,13 @@ func (c *ReplicatedCluster) AwaitProtected(t *testing.T) *Node {
 // Engine returns the address of a node's engine.
 func (c *ReplicatedCluster) Engine(n *Node) string { return c.Daemons[slices.Index(c.Nodes, n)].Host }
 
+// memberFilter selects the database containers. The image would not: each engine imports its own, and runs that of the first node.
+const memberFilter = "volume=/var/lib/postgresql/data"
+
 // MemberContainers returns the IDs of the running database containers on a node.
 func (c *ReplicatedCluster) MemberContainers(t *testing.T, n *Node) []string {
 	t.Helper()
-	return DockerFields(t, "--host", c.Engine(n), "ps", "--quiet", "--filter", "ancestor="+c.image, "--filter", "label=kontiki.role=app")
+	return DockerFields(t, "--host", c.Engine(n), "ps", "--quiet", "--filter", memberFilter, "--filter", "label=kontiki.role=app")
 }
 
 // SetConnected connects a node's host to the LAN, or disconnects it.
@@ -207,7 +210,7 @@ func (c *ReplicatedCluster) Describe(t *testing.T) {
 			out, err := exec.CommandContext(ctx, "docker", append([]string{"--host", d.Host}, args...)...).CombinedOutput()
 			return string(out), err
 		}
-		names, err := docker("ps", "--all", "--format", "{{.Names}}", "--filter", "ancestor="+c.image)
+		names, err := docker("ps", "--all", "--format", "{{.Names}}", "--filter", memberFilter)
 		if err != nil {
 			continue // the machine is off
 		}
