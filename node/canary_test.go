@@ -191,8 +191,8 @@ func responses(t *testing.T, n *started, token string, parameters map[string]str
 	}
 	out := map[string][]byte{}
 	for path, methods := range listed.Paths {
-		// WebSocket routes and single jobs require a container, and the project is a site.
-		if op, ok := methods["get"]; !ok || op.Responses["101"] != nil || strings.Contains(path, "{job}") {
+		// WebSocket routes, single jobs and single databases require a container, and the project is a site.
+		if op, ok := methods["get"]; !ok || op.Responses["101"] != nil || strings.Contains(path, "{job}") || strings.Contains(path, "/databases/{service}") {
 			continue
 		}
 		path = strings.Replace(path, "/peers/{id}", "/peers/"+n.ID(), 1)

@@ -167,7 +167,7 @@ func compareTables(t *testing.T, before, after *fsm.FSM) {
 		},
 		"Network": func(s *fsm.State) any { return s.Network().Services },
 		// These describe the former nodes, and are checked below.
-		"Nodes": nil, "Removed": nil, "JoinTokens": nil, "Repairs": nil, "Tombstones": nil, "Leases": nil, "Trash": nil,
+		"Nodes": nil, "Removed": nil, "JoinTokens": nil, "Repairs": nil, "Tombstones": nil, "Leases": nil, "Trash": nil, "DatabaseGroups": nil,
 	}
 	source, err := os.ReadFile("../fsm/snapshot.go")
 	must(t, err)
@@ -195,6 +195,9 @@ func compareTables(t *testing.T, before, after *fsm.FSM) {
 	}
 	if left := is['G']; len(left) > 0 {
 		t.Errorf("the trash still lists data of the former nodes: %q", left)
+	}
+	for g := range b.DatabaseGroups() {
+		t.Errorf("a database still has members on the former nodes: %+v", g)
 	}
 	for n := range a.RemovedNodes() {
 		if !b.Removed(n.ID) {

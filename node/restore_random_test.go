@@ -115,7 +115,8 @@ func newRandomCluster(t *testing.T, r *rand.Rand, level fsm.Level) *randomCluste
 		spec.Snapshots.Off, spec.Network.Shared = true, true
 		spec.Snapshots.Hook = &fsm.SnapshotHook{Command: []string{c.word()}, Volume: spec.Container.Volumes[0].Name, Timeout: 60_000}
 		c.deploy(t, "dumped", spec)
-		c.Must(t, fsm.TrashAdd{Project: "dumped", Name: c.word(), Node: "n1", Reason: c.word()})
+		c.Must(t, fsm.TrashAdd{Project: "dumped", Name: c.word(), Node: "n1", Reason: c.word()},
+			fsm.DatabaseGroupCreate{Project: "dumped", Service: "db", Volume: spec.Container.Volumes[0].Name, Node: "n1", Secret: c.sealed()})
 
 		spec = c.spec("detected", false)
 		spec.Build = fsm.Build{Auto: true, Image: "python:3", RuntimeImage: "python:3-slim", Packages: []string{c.word()}, Command: c.word(), Start: c.word()}
