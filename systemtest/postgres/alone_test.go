@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -140,6 +142,9 @@ func (h *host) checkMemory() {
 	must(h.t, err)
 	sizes := regexp.MustCompile(`RssAnon:\s*(\d+) kB\nRssFile:\s*(\d+)`).FindStringSubmatch(string(status))
 	h.t.Logf("the supervisor of %s uses %s kB of memory, and maps %s kB of its binary", h.name, sizes[1], sizes[2])
+	if info, _ := debug.ReadBuildInfo(); os.Getenv("KONTIKI_BINARY") == "" && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		return // the supervisor is this test's binary, and the race detector multiplies its memory
+	}
 	if own, _ := strconv.Atoi(sizes[1]); own > 30_000 {
 		h.t.Error("that is more than 30 MB")
 	}

@@ -65,6 +65,11 @@ func simulateReplication(t *testing.T, seed uint64) (p played) {
 		operator := &client{clients: all, name: "operator", rng: rng}
 		user.deployUntilLive("1")
 		w.calm(true)
+		for _, n := range w.nodes { // a node's own update is lost if it precedes its join
+			if !w.latest().Node(n.id).HasDocker() {
+				w.propose(fsm.NodeUpdate{ID: n.id, Version: "sim", Incarnation: n.id, Engine: fsm.EngineDocker})
+			}
+		}
 		w.until(patience, "every node has its engine", func() string {
 			for _, n := range w.nodes {
 				if err := n.fsm.State().CheckReplicationNodes(nil); err != nil {
