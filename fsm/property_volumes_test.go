@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -156,7 +157,8 @@ func TestAnyCommandsKeepTrackOfVolumeData(t *testing.T) {
 	logs, sent := testtier.Size(1, 10), map[Kind]bool{}
 	forSeeds(t, logs, func(t *testing.T, rt *rapid.T) { keepTrackOfData(t, rt, sent) })
 	for _, k := range Kinds() {
-		if logs >= 10 && handlers[k].level == Level9 && !sent[k] {
+		// These logs have no database service. The tests of package database and the simulator cover such commands.
+		if logs >= 10 && handlers[k].level == Level9 && !sent[k] && !strings.HasPrefix(string(k), "database.") {
 			t.Errorf("no log had %s", k)
 		}
 	}
