@@ -93,7 +93,7 @@ func (s *State) databaseChildren(d *Deployment, credentials DatabaseCredentials)
 		spec := w.Spec
 		spec.Env, spec.Container.Volumes = env, spec.Container.NamedVolumes()
 		c := d.newDatabase(DatabaseChange{Service: w.Service, Engine: w.Attached, Variable: w.Variable(), Image: &image, Spec: spec})
-		c.ClusterWide = w.ClusterWide // the image was chosen by whoever added the database
+		c.ClusterWide = w.ClusterWide // the image was chosen by the user who added the database
 		out = append(out, c)
 	}
 	return out

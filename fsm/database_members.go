@@ -311,7 +311,7 @@ func (t *tx) followGroup(old, g *DatabaseGroup) {
 	}
 }
 
-// prepareMember gives a new member an empty volume. replaced is set if the previous member on its node has just left.
+// prepareMember assigns an empty volume to a new member. replaced is set if the previous member on its node has just left.
 func (t *tx) prepareMember(g *DatabaseGroup, m *DatabaseMember, replaced bool) {
 	if !replaced {
 		t.claimVolumes(g.Project, []string{g.Volume}, m.Node)

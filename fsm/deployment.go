@@ -30,7 +30,7 @@ type Origin struct {
 	// deployment, and Updates lists the affected services.
 	Operation Operation       `json:"operation,omitempty"`
 	Updates   []ServiceUpdate `json:"updates,omitempty"`
-	// Database is what an operation adds or changes. It is cleared once the deployment has created its children.
+	// Database describes the database that an operation adds or changes. It is cleared once the deployment has created its children.
 	Database *DatabaseChange `json:"-" cbor:"database,omitempty" level:"9"`
 	// Base is set for a restart, start or scale. It is the ID of the most recent deployment that was none of these, and
 	// so last changed the code or settings.

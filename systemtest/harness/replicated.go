@@ -97,7 +97,7 @@ func (c *ReplicatedCluster) RestoreElsewhere(t *testing.T, backup []string) {
 	c.use(t, c.restoredOn(t, o, backup[0], backup[2], make([][]string, 3)))
 }
 
-// ReplicatedApp is what varies in the project's compose file.
+// ReplicatedApp holds the variable parts of the project's compose file.
 type ReplicatedApp struct {
 	Version string           // the web application's
 	Mode    fsm.PostgresMode // "" for an ordinary container

@@ -345,7 +345,7 @@ func (c *cluster) writeSome() {
 	}
 }
 
-// writeUnreplicated gives a primary WAL that it never acknowledges.
+// writeUnreplicated makes a primary write WAL that it never acknowledges.
 func (h *host) writeUnreplicated() {
 	h.sql("set synchronous_commit = local; insert into pad select repeat('x', 500) from generate_series(1, 2000)")
 }

@@ -31,7 +31,7 @@ type postgres struct {
 
 const postgresInterval = 100 * time.Millisecond
 
-// startPostgres gives the nodes addresses, and runs the model until the returned function is called.
+// startPostgres assigns addresses to the nodes, and runs the model until the returned function is called.
 func (w *world) startPostgres() (stop func()) {
 	w.propose(fsm.NetworkPoolChoose{Pool: "10.210.0.0/16"})
 	for _, n := range w.nodes {

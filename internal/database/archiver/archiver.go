@@ -83,7 +83,7 @@ func (a *Archiver) Settings(group string) (map[string]string, error) {
 		"archive_timeout": "60"}, nil // in case Run fails
 }
 
-// chown gives a file to the owner of the data, if this process runs as root.
+// chown sets a file's owner to that of the data, if this process runs as root.
 func chown(path string, owner unix.Stat_t) error {
 	if os.Geteuid() != 0 {
 		return nil

@@ -1,7 +1,7 @@
 // Package failover makes the decisions of a replicated PostgreSQL service. It has no clock, randomness or I/O.
 //
 // Each node sends OrderFor its member to that member's supervisor, and passes the Report to the leader. The leader
-// gives the reports to a Monitor, and proposes the commands that it returns. docs/design/databases.md has the protocol.
+// passes the reports to a Monitor, and proposes the commands that it returns. docs/design/databases.md has the protocol.
 package failover
 
 import (
@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Order is what a member should do. It is idempotent, and a supervisor ignores one that is older than its last.
+// Order is a member's desired state. It is idempotent, and a supervisor ignores one that is older than its last.
 type Order struct {
 	Group  string `json:"group"`
 	Member string `json:"member"`
@@ -45,7 +45,7 @@ func OrderFor(g *fsm.DatabaseGroup, member fsm.DatabaseMember, address, password
 // Leads reports whether the member is to be the primary of the order's epoch.
 func (o Order) Leads() bool { return o.Phase != fsm.GroupFencing && o.Member == o.Primary }
 
-// Role is what a supervisor's server is doing.
+// Role is the current role of a supervisor's server.
 type Role string
 
 // The roles.

@@ -48,7 +48,7 @@ func (c *Client) Report(ctx context.Context) (failover.Report, error) {
 	return c.report(ctx, http.MethodGet, "/report", nil)
 }
 
-// Order gives a member its order and returns its state. It does not wait until the order has been carried out.
+// Order sends a member its order and returns its state. It does not wait until the order has been carried out.
 func (c *Client) Order(ctx context.Context, o failover.Order) (failover.Report, error) {
 	body, err := json.Marshal(o)
 	if err != nil {

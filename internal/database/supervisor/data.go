@@ -23,7 +23,7 @@ import (
 	"kontiki/internal/database/failover"
 )
 
-// state is what the supervisor stores in its own volume. The data can be replaced while the state is kept.
+// state is the supervisor's persistent state, in its own volume. The data can be replaced while the state is kept.
 type state struct {
 	// InitializingSince is the Unix time at which an unfinished initialization began, or 0.
 	InitializingSince int64 `json:"initializing_since,omitempty"`

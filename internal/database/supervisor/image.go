@@ -26,7 +26,7 @@ import (
 // oldestMajor is the oldest supported major version of PostgreSQL.
 const oldestMajor = 15
 
-// image is what the supervisor has learned from its container.
+// image describes the container's PostgreSQL installation.
 type image struct {
 	mode  fsm.PostgresMode
 	token string
@@ -62,7 +62,7 @@ func withoutVariables(env []string, names ...string) []string {
 	})
 }
 
-// inspect checks the image and the environment, prepares the directories, and gives up root.
+// inspect checks the image and the environment, prepares the directories, and drops root privileges.
 func inspect(command []string, c *children) (*image, error) {
 	m := &image{mode: fsm.PostgresMode(os.Getenv(ModeVariable)), token: os.Getenv(TokenVariable), data: os.Getenv("PGDATA"),
 		volume: cmp.Or(os.Getenv(StateDirVariable), StateDir)}
@@ -171,7 +171,7 @@ func readSecretFiles() error {
 // socketDir is where the image's clients look for the server.
 const socketDir = "/var/run/postgresql"
 
-// dropRoot creates the directories and, if the process is root, gives them to the image's user and becomes that user.
+// dropRoot creates the directories and, if the process is root, changes their owner to the image's user and becomes that user.
 func (m *image) dropRoot() error {
 	if err := errors.Join(os.MkdirAll(m.data, 0o755), os.MkdirAll(m.dir, 0o700)); err != nil {
 		return err

@@ -284,7 +284,7 @@ func (m *member) writePassword() error {
 // slotPrefix begins the names of the members' replication slots.
 const slotPrefix = "kontiki_member_"
 
-// keepSlots gives the server a slot for each member, so that it has the WAL that they need if it is promoted, and the
+// keepSlots maintains a slot on the server for each member, so that it has the WAL that they need if it is promoted, and the
 // WAL that pg_rewind needs. Slots that no standby uses move to each checkpoint that all standbys have passed. oldest is
 // an SQL expression for the position of the slowest one.
 func (m *member) keepSlots(ctx context.Context, oldest string) error {

@@ -57,7 +57,7 @@ const (
 	firstCollect    = 10 * time.Minute
 )
 
-// project is what a node keeps and knows about a project's WAL.
+// project is a node's state for a project's WAL.
 type project struct {
 	local
 

@@ -23,7 +23,7 @@ const (
 	maxRetry       = 20 * time.Second
 )
 
-// target is what a node knows about a destination. Only one send uses it at a time.
+// target is a node's state for a destination. Only one send uses it at a time.
 type target struct {
 	has      map[spool.File]bool // nil until it has been listed
 	listed   time.Time

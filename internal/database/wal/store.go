@@ -28,7 +28,7 @@ const (
 	transferTimeout = 2 * time.Minute
 )
 
-// listing is what a store has of a project.
+// listing describes a project's files in one store.
 type listing struct {
 	Files []spool.File `json:"files"`
 	Full  bool         `json:"full,omitempty"` // the store has evicted older files

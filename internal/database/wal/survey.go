@@ -13,7 +13,7 @@ import (
 	"kontiki/internal/volume/remote"
 )
 
-// survey is what all nodes and S3 have of a project's WAL.
+// survey describes a project's WAL on all nodes and in S3.
 type survey struct {
 	stores   []store // this node first, and S3 last
 	listings []listing

@@ -17,7 +17,7 @@ import (
 	"kontiki/internal/volume/snapshot"
 )
 
-// Databases is what snapshots of supervised PostgreSQL databases require.
+// Databases holds the dependencies of snapshots of supervised PostgreSQL databases.
 type Databases struct {
 	Archive *wal.Archive
 	Stages  engine.StageReader

@@ -118,7 +118,7 @@ var (
 	generatedDirs    = strings.Fields(".next .nuxt build dist staticfiles vendor framework sessions logs")
 	uploadExtensions = strings.Fields(".jpg .jpeg .png .gif .webp .avif .heic .tif .tiff .bmp .svg .pdf .doc .docx .odt .xls .xlsx .ods .ppt .pptx .csv .epub .zip " +
 		".mp3 .m4a .wav .ogg .flac .mp4 .mov .webm .mkv")
-	// storageKey matches the random names that multer and Active Storage give to uploads.
+	// storageKey matches the random names that multer and Active Storage assign to uploads.
 	storageKey = regexp.MustCompile(`^[a-z0-9]{24,}$`)
 )
 

@@ -41,7 +41,7 @@ func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) er
 		saved, err = sv.copyData(limited, d, id)
 	}
 	if err != nil {
-		// The data is given up only if the engine works.
+		// The data is discarded only if the engine works.
 		if _, failed := sv.InspectContainer(ctx, id); failed != nil {
 			return failed
 		}
