@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -42,13 +43,14 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// lab runs PostgreSQL servers that share a spool, which stands for the archive, and a snapshot store.
+// lab runs PostgreSQL servers that share an archive and a snapshot store.
 type lab struct {
 	*testing.T
 	dir     string
 	as      *syscall.Credential
 	program []string
-	spool   spool.Spool
+	spool   spool.Spool   // the archive
+	sources []spool.Spool // one for each server, because a spool supports only one writer
 	store   *snapshot.Store
 	roots   []string // of the snapshots
 	bases   []Base
@@ -73,7 +75,7 @@ func newLab(t *testing.T) *lab {
 		must(t, os.Chown(l.dir, id, id))
 	}
 	self, err := os.ReadFile("/proc/self/exe")
-	must(t, errors.Join(err, os.WriteFile(l.program[0], self, 0o755)))
+	must(t, errors.Join(err, os.WriteFile(l.program[0], self, 0o755), os.Mkdir(l.spool.Dir, 0o755)))
 	l.store, err = snapshot.Open(filepath.Join(l.dir, "snapshots"))
 	must(t, err)
 	l.store.Space = func() (int64, int64, error) { return 1 << 40, 1 << 40, nil }
@@ -127,7 +129,9 @@ func (l *lab) initialize(group string) *postgres {
 
 func (l *lab) start(root, group string) *postgres {
 	p := &postgres{lab: l, root: root}
-	p.archiver = &archiver.Archiver{Spool: l.spool, DataDir: filepath.Join(root, "data"), Program: l.program, Connect: func(ctx context.Context) (*pgconn.PgConn, error) {
+	own := spool.Spool{Dir: l.newRoot()}
+	l.sources = append(l.sources, own)
+	p.archiver = &archiver.Archiver{Spool: own, DataDir: filepath.Join(root, "data"), Program: l.program, Connect: func(ctx context.Context) (*pgconn.PgConn, error) {
 		return pgconn.Connect(ctx, "user=postgres host="+root)
 	}}
 	settings, err := p.archiver.Settings(group)
@@ -199,10 +203,24 @@ func (p *postgres) flush() {
 	p.Helper()
 	mark, err := p.client.Flush(p.Context())
 	must(p.T, err)
-	p.await("the segment is archived", func() bool { return slices.ContainsFunc(p.files(), mark.Within) })
+	p.await("the segment is archived", func() bool { // by this server, which may be behind its standby
+		files, err := p.archiver.Spool.List()
+		must(p.T, err)
+		return slices.ContainsFunc(files, mark.Within)
+	})
 }
 
+// files adds the files in the servers' spools to the archive, and lists it.
 func (l *lab) files() []spool.File {
+	for _, source := range l.sources {
+		files, err := source.List()
+		must(l.T, err)
+		for _, f := range files {
+			if err := os.Link(source.Path(f), l.spool.Path(f)); !errors.Is(err, fs.ErrExist) {
+				must(l.T, err)
+			}
+		}
+	}
 	files, err := l.spool.List()
 	must(l.T, err)
 	return files
@@ -297,7 +315,7 @@ func TestSnapshotUnderLoadIsAnOrdinaryVolume(t *testing.T) {
 	var load sync.WaitGroup
 	load.Go(func() { // files grow, shrink and disappear, and the sum of the lengths stays the same
 		for i := 0; ctx.Err() == nil; i++ {
-			for _, sql := range []string{fmt.Sprintf("UPDATE rows SET pad = CASE id %% 2 WHEN 0 THEN pad || 'x' ELSE substr(pad, 2) END WHERE (id - 1) / 200 = %d", i%25),
+			for _, sql := range []string{fmt.Sprintf("UPDATE rows SET pad = CASE id %% 2 WHEN 0 THEN pad || 'x' ELSE substr(pad, 2) END WHERE id > 0 AND (id - 1) / 200 = %d", i%25),
 				"INSERT INTO churn SELECT * FROM rows LIMIT 500", "DELETE FROM churn", "VACUUM churn", "VACUUM FULL churn", "CHECKPOINT"} {
 				if _, err := p.try(sql); err != nil {
 					t.Error(err)
@@ -455,10 +473,8 @@ func TestRecoveryFollowsFailovers(t *testing.T) {
 	c := follow(b)
 	b.flush()
 	b.stop()
-	shared := l.spool
-	l.spool.Dir += ".lost"
 	b = l.start(b.root, "group")
-	l.spool = shared
+	l.sources = l.sources[:len(l.sources)-1]
 	b.insert(301, 9000)
 	unarchived := b.now()
 	b.insert(9001, 9100)
