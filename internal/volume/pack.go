@@ -173,7 +173,9 @@ func DataRanges(f *os.File, size int64) (out []Range, err error) {
 			return nil, err
 		}
 		end, err := unix.Seek(int(f.Fd()), begin, unix.SEEK_HOLE)
-		if err != nil {
+		if errors.Is(err, unix.ENXIO) { // the file has just been truncated
+			return nil, io.EOF
+		} else if err != nil {
 			return nil, err
 		}
 		out, at = append(out, Range{begin, min(end, size) - begin}), end
