@@ -155,7 +155,7 @@ func delay(failures int, first, limit time.Duration) time.Duration {
 func (v view) failure() string {
 	r := v.primary.report
 	switch {
-	case r.Deposed && v.Phase == fsm.GroupSwitching:
+	case v.Phase == fsm.GroupSwitching && (r.Deposed || v.streamsEnded()):
 		return v.Reason
 	case r.Deposed || r.Damaged != "" || r.Refused != "":
 		return cmp.Or(r.Damaged, r.Refused, r.Error, "the primary stopped")
@@ -186,6 +186,13 @@ func (v view) failure() string {
 		return ""
 	}
 	return "the standbys cannot reach the primary"
+}
+
+// streamsEnded reports whether the usable standbys have stopped streaming. A primary that shuts down ends their streams after its last
+// WAL, and may then still archive that, or wait for a standby that is down.
+func (v view) streamsEnded() bool {
+	return slices.ContainsFunc(v.standbys, peer.usable) &&
+		!slices.ContainsFunc(v.standbys, func(p peer) bool { return p.usable() && (p.report.Role != Standby || p.report.Ready) })
 }
 
 func (v view) fence() fsm.Body {

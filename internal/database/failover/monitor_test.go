@@ -19,6 +19,7 @@ func TestDecisions(t *testing.T) {
 	}
 	diverged := &failover.Report{Role: failover.Standby, Diverged: true, Position: at(8)}
 	fencing := func(g *fsm.DatabaseGroup) { g.Phase, g.Avoid = fsm.GroupFencing, "m1" }
+	switching := func(g *fsm.DatabaseGroup) { g.Phase, g.Reason = fsm.GroupSwitching, "a drain" }
 	replace := failover.Wishes{Join: []failover.Join{{Replaces: "m2", Node: "n2", Generation: 1}}}
 	for name, c := range map[string]struct {
 		edit    func(*fsm.DatabaseGroup)
@@ -27,29 +28,32 @@ func TestDecisions(t *testing.T) {
 		elapsed time.Duration
 		want    string // the command's type and its member
 	}{
-		"all is well":                     {reports: [3]*failover.Report{primary, streaming, streaming}},
-		"the primary's node restarts":     {reports: [3]*failover.Report{nil, streaming, streaming}, elapsed: time.Hour},
-		"one standby has lost the link":   {reports: [3]*failover.Report{nil, silent(time.Hour), streaming}},
-		"a short outage":                  {reports: [3]*failover.Report{nil, silent(2 * time.Second), silent(2 * time.Second)}},
-		"a new leader does not wait":      {reports: [3]*failover.Report{nil, silent(3 * time.Second), silent(3 * time.Second)}, want: "DatabaseFence"},
-		"two members are down":            {reports: [3]*failover.Report{nil, silent(time.Hour), nil}},
-		"a busy primary gets more time":   {reports: [3]*failover.Report{primary, silent(5 * time.Second), silent(5 * time.Second)}},
-		"an isolated primary":             {reports: [3]*failover.Report{primary, silent(8 * time.Second), silent(8 * time.Second)}, want: "DatabaseFence"},
-		"failures back off":               {edit: func(g *fsm.DatabaseGroup) { g.Attempts = 5 }, reports: [3]*failover.Report{deposed, streaming, streaming}, elapsed: 7 * time.Second},
-		"the backoff expires":             {edit: func(g *fsm.DatabaseGroup) { g.Attempts = 5 }, reports: [3]*failover.Report{deposed, streaming, streaming}, elapsed: 8 * time.Second, want: "DatabaseFence"},
-		"a stable group ends the backoff": {edit: func(g *fsm.DatabaseGroup) { g.Attempts = 5 }, reports: [3]*failover.Report{primary, streaming, streaming}, elapsed: time.Minute, want: "DatabaseAdvance"},
-		"the higher standby":              {edit: fencing, reports: [3]*failover.Report{nil, fenced(5), fenced(6)}, want: "DatabasePromote m3"},
-		"not the primary that failed":     {edit: fencing, reports: [3]*failover.Report{fenced(7), fenced(6), fenced(5)}, want: "DatabasePromote m2"},
-		"one standby is not enough":       {edit: fencing, reports: [3]*failover.Report{nil, fenced(5), nil}, elapsed: time.Hour},
-		"a second report is preferred":    {edit: fencing, reports: [3]*failover.Report{fenced(7), nil, nil}},
-		"the last primary alone":          {edit: fencing, reports: [3]*failover.Report{fenced(7), nil, nil}, elapsed: time.Minute, want: "DatabasePromote m1"},
-		"a diverged standby is rewound":   {reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2"},
-		"but not without its primary":     {reports: [3]*failover.Report{nil, diverged, streaming}},
-		"nor if it may have more commits": {edit: func(g *fsm.DatabaseGroup) { g.Alone = at(7) }, reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2 discard"},
-		"a drain":                         {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: failover.Wishes{Leave: []string{"n1", "n2"}}, want: "DatabaseSwitchover m3"},
-		"a replacement":                   {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
-		"the only working standby stays":  {reports: [3]*failover.Report{primary, streaming, nil}, wishes: replace},
-		"rebuilds back off":               {edit: func(g *fsm.DatabaseGroup) { g.Members[1].State, g.Rebuilds = fsm.MemberDiscarded, 4 }, reports: [3]*failover.Report{primary, nil, streaming}, wishes: replace},
+		"all is well":                       {reports: [3]*failover.Report{primary, streaming, streaming}},
+		"the primary's node restarts":       {reports: [3]*failover.Report{nil, streaming, streaming}, elapsed: time.Hour},
+		"one standby has lost the link":     {reports: [3]*failover.Report{nil, silent(time.Hour), streaming}},
+		"a short outage":                    {reports: [3]*failover.Report{nil, silent(2 * time.Second), silent(2 * time.Second)}},
+		"a new leader does not wait":        {reports: [3]*failover.Report{nil, silent(3 * time.Second), silent(3 * time.Second)}, want: "DatabaseFence"},
+		"two members are down":              {reports: [3]*failover.Report{nil, silent(time.Hour), nil}},
+		"a busy primary gets more time":     {reports: [3]*failover.Report{primary, silent(5 * time.Second), silent(5 * time.Second)}},
+		"an isolated primary":               {reports: [3]*failover.Report{primary, silent(8 * time.Second), silent(8 * time.Second)}, want: "DatabaseFence"},
+		"failures back off":                 {edit: func(g *fsm.DatabaseGroup) { g.Attempts = 5 }, reports: [3]*failover.Report{deposed, streaming, streaming}, elapsed: 7 * time.Second},
+		"the backoff expires":               {edit: func(g *fsm.DatabaseGroup) { g.Attempts = 5 }, reports: [3]*failover.Report{deposed, streaming, streaming}, elapsed: 8 * time.Second, want: "DatabaseFence"},
+		"a stable group ends the backoff":   {edit: func(g *fsm.DatabaseGroup) { g.Attempts = 5 }, reports: [3]*failover.Report{primary, streaming, streaming}, elapsed: time.Minute, want: "DatabaseAdvance"},
+		"the higher standby":                {edit: fencing, reports: [3]*failover.Report{nil, fenced(5), fenced(6)}, want: "DatabasePromote m3"},
+		"not the primary that failed":       {edit: fencing, reports: [3]*failover.Report{fenced(7), fenced(6), fenced(5)}, want: "DatabasePromote m2"},
+		"one standby is not enough":         {edit: fencing, reports: [3]*failover.Report{nil, fenced(5), nil}, elapsed: time.Hour},
+		"a second report is preferred":      {edit: fencing, reports: [3]*failover.Report{fenced(7), nil, nil}},
+		"the last primary alone":            {edit: fencing, reports: [3]*failover.Report{fenced(7), nil, nil}, elapsed: time.Minute, want: "DatabasePromote m1"},
+		"a diverged standby is rewound":     {reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2"},
+		"but not without its primary":       {reports: [3]*failover.Report{nil, diverged, streaming}},
+		"nor if it may have more commits":   {edit: func(g *fsm.DatabaseGroup) { g.Alone = at(7) }, reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2 discard"},
+		"a handover waits for both streams": {edit: switching, reports: [3]*failover.Report{primary, silent(0), streaming}},
+		"but not for the primary's archive": {edit: switching, reports: [3]*failover.Report{primary, silent(0), silent(0)}, want: "DatabaseFence"},
+		"nor for a standby that is down":    {edit: switching, reports: [3]*failover.Report{primary, silent(0), nil}, want: "DatabaseFence"},
+		"a drain":                           {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: failover.Wishes{Leave: []string{"n1", "n2"}}, want: "DatabaseSwitchover m3"},
+		"a replacement":                     {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
+		"the only working standby stays":    {reports: [3]*failover.Report{primary, streaming, nil}, wishes: replace},
+		"rebuilds back off":                 {edit: func(g *fsm.DatabaseGroup) { g.Members[1].State, g.Rebuilds = fsm.MemberDiscarded, 4 }, reports: [3]*failover.Report{primary, nil, streaming}, wishes: replace},
 	} {
 		g := &fsm.DatabaseGroup{ID: "g", Epoch: 5, Phase: fsm.GroupServing, Synchronous: true, Primary: "m1"}
 		for _, node := range nodes {

@@ -90,6 +90,8 @@ type Report struct {
 	Damaged string `json:"damaged,omitempty"`
 	// Refused is why the image, settings or data cannot be used, and what to do about it, or "".
 	Refused string `json:"refused,omitempty"`
+	// Unsupported describes what has been created on a running primary that a failover would lose, or is "".
+	Unsupported string `json:"unsupported,omitempty"`
 	// DiskFull is set if the data volume is almost full.
 	DiskFull bool `json:"disk_full,omitempty"`
 	// Error is the last failure of a step that is being retried, or "".
@@ -98,7 +100,7 @@ type Report struct {
 
 // Bounded returns the report with its texts limited in length. Reports come from the user's container.
 func (r Report) Bounded() Report {
-	for _, text := range []*string{&r.Damaged, &r.Refused, &r.Error} {
+	for _, text := range []*string{&r.Damaged, &r.Refused, &r.Unsupported, &r.Error} {
 		*text = errs.ClipTo(errs.Line(*text), 500)
 	}
 	r.Group, r.Member, r.Platform, r.Role = errs.Clip(r.Group), errs.Clip(r.Member), errs.Clip(r.Platform), Role(errs.Clip(string(r.Role)))

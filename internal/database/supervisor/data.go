@@ -243,6 +243,14 @@ func (s *supervisor) adoptData(ctx context.Context) error {
 	if err := s.readSettings(ctx); err != nil {
 		return err
 	}
+	if err := s.checkSupported(); err != nil {
+		return err
+	}
+	return Release(s.data)
+}
+
+// checkSupported refuses data with parts that snapshots or standbys would not have.
+func (s *supervisor) checkSupported() error {
 	tablespaces, err := list(s.inData("pg_tblspc"))
 	if err != nil {
 		return err
@@ -256,10 +264,13 @@ func (s *supervisor) adoptData(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(slots, func(name string) bool { return !strings.HasPrefix(name, "kontiki_") }); i >= 0 && s.mode == fsm.PostgresReplicated {
+	foreign := func(name string) bool {
+		return !strings.HasPrefix(name, "kontiki_") && !strings.HasPrefix(name, "pg_basebackup_")
+	}
+	if i := slices.IndexFunc(slots, foreign); i >= 0 && s.mode == fsm.PostgresReplicated {
 		return refuse("the database has the replication slot %q, which would not survive a failover: drop it with pg_drop_replication_slot", slots[i])
 	}
-	return Release(s.data)
+	return nil
 }
 
 // control holds values of PostgreSQL's control file.

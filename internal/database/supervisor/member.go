@@ -88,8 +88,9 @@ func (m *member) giveUp(cause error) error {
 
 // Limits of a fast shutdown. A deposed primary has nothing to save, and may wait for standbys that are gone.
 const (
-	deposedStop = 2 * time.Second
-	standbyStop = 5 * time.Second
+	deposedStop  = 2 * time.Second
+	standbyStop  = 5 * time.Second
+	handOverStop = 10 * time.Second
 )
 
 // runMember carries out orders until ctx is done. It starts no server before the first, because the data may have been

@@ -158,6 +158,9 @@ func (m *member) lead(ctx context.Context) error {
 		m.r.Deposed = true
 		return err
 	}
+	if err := m.checkSupported(); err != nil {
+		m.r.Unsupported = err.Error()
+	}
 	m.r.Ready = c.clients
 	return slotErr
 }
@@ -250,6 +253,14 @@ func (m *member) handOver(ctx context.Context) error {
 	m.checkpoint(ctx, 30*time.Second)
 	if err := fault.Point("postgres.handover.before"); err != nil {
 		return err
+	}
+	// A standby that misses the last WAL cannot take over. The epoch ends once the standbys have it.
+	m.disconnect()
+	m.server.signal(syscall.SIGINT)
+	select {
+	case <-m.server.done:
+	case <-ctx.Done():
+	case <-time.After(handOverStop):
 	}
 	m.stop(deposedStop)
 	m.r.Deposed = true

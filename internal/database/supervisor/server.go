@@ -302,6 +302,8 @@ func (s *supervisor) finishStep(ctx context.Context, r failover.Report, err erro
 		r.Refused, interval = err.Error(), 5*time.Second
 	case err != nil && !errors.Is(err, errStarting):
 		r.Error, interval = err.Error(), settledInterval
+	case s.currentOrder().Phase == fsm.GroupSwitching: // the end of a standby's stream starts the next epoch
+		interval = 2 * busyInterval
 	case r.Ready || r.Fenced || r.Damaged != "" || s.server == nil || time.Since(s.busyAt) > 5*time.Second:
 		interval = settledInterval
 	}
