@@ -22,7 +22,7 @@ func (w *world) groupCommand(node string) Body {
 		DatabasePromote{Group: ref, Member: m.Name, Reports: []FenceReport{{m.Name, g.Epoch, WALPosition{1, 100}}}}, DatabaseAdvance{Group: ref, From: g.Phase},
 		DatabaseAdmit{Group: ref, Member: m.Name, Position: at, Barrier: 100}, DatabaseSuspend{Group: ref, Member: m.Name}, DatabaseJoin{Group: ref, Node: node},
 		DatabaseSwitchover{Group: ref, To: m.Name}, DatabaseAcceptLoss{Group: ref, Member: m.Name}}
-	return all[rapid.IntRange(0, 1<<20).Draw(w.T, "group command")%len(all)]
+	return oneOf(w, all)
 }
 
 // servingGroup returns a cluster whose database has the eligible members m1 (the primary), m2 and m3 in epoch 4.

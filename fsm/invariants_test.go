@@ -47,7 +47,7 @@ func checkInvariants(t *rapid.T, before, after *State) {
 	active := map[string]string{}
 	for d := range after.Deployments("") {
 		checkDeployment(t, before.Deployment(d.ID), d)
-		if d.Status == StatusActive {
+		if d.Status == StatusActive && !d.IsChild() {
 			if other := active[d.Project]; other != "" {
 				t.Fatalf("project %s has two active deployments, %s and %s", d.Project, other, d.ID)
 			}
@@ -58,12 +58,12 @@ func checkInvariants(t *rapid.T, before, after *State) {
 			t.Fatalf("deployment %s has no project", d.ID)
 		}
 	}
-	running := map[string]bool{}
+	running := map[string]string{}
 	for d := range after.DeploymentsIn(StatusRunning) {
-		if running[d.Project] {
+		if other, id := running[d.Project], after.Owner(d).ID; other != "" && other != id {
 			t.Fatalf("two deployments of %s are running", d.Project)
 		}
-		running[d.Project] = true
+		running[d.Project] = after.Owner(d).ID
 	}
 	for p := range after.Projects("") {
 		if p.Active != active[p.Name] {
@@ -95,7 +95,7 @@ func checkDeployment(t *rapid.T, old, d *Deployment) {
 	if d.Status.Terminal() != (d.Phase == PhaseActive || d.Phase == PhaseFailed) || (d.Status == StatusQueued) != (d.Phase == PhaseQueued) {
 		t.Fatalf("deployment %s is %s in %s", d.ID, d.Status, d.Phase)
 	}
-	if d.Status == StatusRunning {
+	if d.Status == StatusRunning && !d.IsParent() && !d.IsChild() { // these also wait for each other
 		open := false
 		for _, s := range d.Steps {
 			open = open || s.Phase == d.Phase && (s.State == StepPending || s.State == StepFailed)

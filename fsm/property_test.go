@@ -118,6 +118,9 @@ func (w *world) progress() Body {
 			open = append(open, x)
 		}
 	}
+	if len(open) == 0 { // it waits for another service
+		return DeploymentStart{ID: d.ID, Builder: "n1", Targets: []string{"n1"}}
+	}
 	x := rapid.SampledFrom(open).Draw(w.T, "step")
 	key := StepKey{Deployment: d.ID, Phase: x.Phase, Node: x.Node, Attempt: x.Attempt}
 	switch how := rapid.IntRange(0, 19).Draw(w.T, "report"); {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -92,6 +91,15 @@ func (w *world) volumeData() Body {
 			reports = append(reports, w.progress())
 		}
 	}
+	for d := range s.DeploymentsIn(StatusRunning) {
+		if d.IsParent() && d.AwaitsPlacement() {
+			place := DeploymentPlace{ID: d.ID, Workloads: map[string]Assignment{}}
+			for _, child := range s.Workloads(d) {
+				place.Workloads[child.ID] = Assignment{Nodes: []string{node}, Reason: "drawn"}
+			}
+			reports = append(reports, place)
+		}
+	}
 	for r := range s.Repairs() {
 		if r.State == StepPending {
 			reports = append(reports, RepairReport{ID: r.ID, Node: r.Node, Attempt: r.Attempt, Instance: Instance{Node: r.Node}})
@@ -101,6 +109,29 @@ func (w *world) volumeData() Body {
 		return oneOf(w, reports)
 	}
 	return oneOf(w, all)
+}
+
+// databaseCommand returns a command about an attached database of the project "blog", or about a member of its group.
+func (w *world) databaseCommand() Body {
+	s, node := w.f.State(), oneOf(w, []string{"n1", "n2", "n3"})
+	w.created++
+	id, spec, access := exclusive(w.created).ID, DefaultSpec(), ContainerAccess{Project: "blog", Service: "db", Node: node}
+	spec.Replicas, spec.Network.Private, spec.Env = 1, true, map[string]Sealed{"DATABASE_URL": box("url")}
+	spec.Container = Container{Postgres: PostgresArchived, Compose: &Compose{Worker: true}, Volumes: []Volume{{Name: "pg", Path: "/var/lib/postgresql/data"}}}
+	add := DatabaseAdd{ID: id, Project: "blog", Create: true, ReuseVolume: oneOf(w, []bool{false, false, true}),
+		Database: DatabaseChange{Service: "db", Engine: EnginePostgres, Variable: "DATABASE_URL", Image: &Image{Reference: "postgres:17"}, Spec: spec}}
+	if err := add.Database.check(s, "blog"); err != nil {
+		w.Fatalf("the database is invalid: %v", err)
+	}
+	dissolve := DatabaseDissolve{Node: node}
+	if d := pick(w, "workload", s.WorkloadsOf("blog")); d != nil {
+		dissolve.Deployment = d.ID
+	}
+	return oneOf(w, []Body{add, add, add, DatabaseUpdate{ID: id, Project: "blog", Mode: oneOf(w, []PostgresMode{PostgresArchived, PostgresReplicated})},
+		DatabaseRemove{ID: id, Project: "blog"}, dissolve, w.groupCommand(node), w.groupCommand(node),
+		DatabaseRecover{Project: "blog", Volume: "pg", Target: PointInTime{Service: "db", Base: 1, Time: 1}},
+		ArchiveStatus{Project: "blog", Problem: ArchiveProblem{Node: node, Gap: "the disk is full"}},
+		DatabaseShell(access), DatabaseDump(access), DatabaseImport(access)})
 }
 
 // oneOf chooses evenly, whereas rapid.SampledFrom prefers the first elements.
@@ -157,8 +188,7 @@ func TestAnyCommandsKeepTrackOfVolumeData(t *testing.T) {
 	logs, sent := testtier.Size(1, 10), map[Kind]bool{}
 	forSeeds(t, logs, func(t *testing.T, rt *rapid.T) { keepTrackOfData(t, rt, sent) })
 	for _, k := range Kinds() {
-		// These logs have no database service. The tests of package database and the simulator cover such commands.
-		if logs >= 10 && handlers[k].level == Level9 && !sent[k] && !strings.HasPrefix(string(k), "database.") {
+		if logs >= 10 && handlers[k].level == Level9 && !sent[k] {
 			t.Errorf("no log had %s", k)
 		}
 	}
@@ -170,8 +200,11 @@ func keepTrackOfData(t *testing.T, rt *rapid.T, sent map[Kind]bool) {
 	m.reassign("blog", "n1", "n2", 0, "data") // leaves a stale volume
 	m.placeAll("n2")
 	w := &world{T: rt, f: m.f, serial: serial{1000}, created: 1}
-	for range 200 {
+	for i := range 220 {
 		before, b := m.state(), w.volumeData()
+		if i%11 == 10 {
+			b = w.databaseCommand()
+		}
 		r := m.send(w.stamp(b))[0]
 		rt.Logf("%s %.150s: %v", b.Kind(), fmt.Sprintf("%+v", b), errOf(r))
 		if errs.CodeOf(errOf(r)) == errs.Internal {

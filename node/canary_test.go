@@ -192,6 +192,7 @@ func responses(t *testing.T, n *started, token string, parameters map[string]str
 	out := map[string][]byte{}
 	for path, methods := range listed.Paths {
 		// WebSocket routes, single jobs and single databases require a container, and the project is a site.
+		// TestSystemReplicatedPostgresFailsOver searches the responses about a database.
 		if op, ok := methods["get"]; !ok || op.Responses["101"] != nil || strings.Contains(path, "{job}") || strings.Contains(path, "/databases/{service}") {
 			continue
 		}

@@ -121,7 +121,6 @@ func requireEverySpecField(t *testing.T, s *fsm.State) {
 		eachField(reflect.ValueOf(d.Spec), "Spec", func(path string, v reflect.Value) { set[path] = set[path] || !v.IsZero() })
 	}
 	delete(set, "Spec.Container.Compose.Handover") // the state sets it, and only while a deployment is in progress
-	delete(set, "Spec.Container.Postgres")         // it requires a PostgreSQL service; see TestProjectRestoreKeepsTheDatabaseAttached
 	for _, field := range []string{"MayHoldData", "DiscardWrites", "Shared", "UID", "GID", "Mode"} {
 		delete(set, "Spec.Container.Runtime.Mounts."+field) // valid only in a compose file's mounts
 	}

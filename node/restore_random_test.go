@@ -118,6 +118,10 @@ func newRandomCluster(t *testing.T, r *rand.Rand, level fsm.Level) *randomCluste
 		c.Must(t, fsm.TrashAdd{Project: "dumped", Name: c.word(), Node: "n1", Reason: c.word()},
 			fsm.DatabaseGroupCreate{Project: "dumped", Service: "db", Volume: spec.Container.Volumes[0].Name, Node: "n1", Secret: c.sealed()})
 
+		spec = fsm.DefaultSpec()
+		spec.Container.Postgres, spec.Container.Volumes = fsm.PostgresArchived, []fsm.Volume{{Name: c.word(), Path: "/var/lib/postgresql/data"}}
+		c.deploy(t, "archived", spec)
+
 		spec = c.spec("detected", false)
 		spec.Build = fsm.Build{Auto: true, Image: "python:3", RuntimeImage: "python:3-slim", Packages: []string{c.word()}, Command: c.word(), Start: c.word()}
 		spec.Compose, spec.Watch = fsm.ComposeOptions{}, []string{c.word()}

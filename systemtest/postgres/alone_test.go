@@ -10,8 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime/debug"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -19,11 +17,11 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/database/supervisor"
-	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 func TestSystemServerWithoutReplication(t *testing.T) {
-	if !dockertest.InNamespace(t) {
+	if !harness.InNamespace(t) { // the supervisor is the real binary, because the race detector would multiply its memory
 		return
 	}
 	h := newHost(t, unpack(t), "alone", fsm.PostgresArchived)
@@ -48,7 +46,7 @@ func TestSystemServerWithoutReplication(t *testing.T) {
 	h.start()
 	<-h.exited
 	h.requireFired("postgres.initialize.after")
-	h.args = append(h.args, "-c", "log_statement=all")
+	h.args, h.env = append(h.args, "-c", "log_statement=all"), []string{supervisor.StopGraceVariable + "=5m"} // a busy disk must not force the first stop
 	h.start()
 	h.awaitReady()
 	if got := h.sql("select rolname || ' ' || rolsuper from pg_roles where rolname in ('first', 'last', 'app') order by 1"); got != "app false,first false,last false" {
@@ -135,16 +133,13 @@ func (h *host) fired(point string) bool {
 	return len(found) > 0
 }
 
-// checkMemory checks the supervisor's own memory. The pages of the binary are shared with the node, and reclaimable.
+// checkMemory checks the supervisor's own memory. The kernel can drop the pages of the binary.
 func (h *host) checkMemory() {
 	h.t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", h.cmd.Process.Pid))
 	must(h.t, err)
 	sizes := regexp.MustCompile(`RssAnon:\s*(\d+) kB\nRssFile:\s*(\d+)`).FindStringSubmatch(string(status))
 	h.t.Logf("the supervisor of %s uses %s kB of memory, and maps %s kB of its binary", h.name, sizes[1], sizes[2])
-	if info, _ := debug.ReadBuildInfo(); os.Getenv("KONTIKI_BINARY") == "" && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		return // the supervisor is this test's binary, and the race detector multiplies its memory
-	}
 	if own, _ := strconv.Atoi(sizes[1]); own > 30_000 {
 		h.t.Error("that is more than 30 MB")
 	}

@@ -25,6 +25,7 @@ import (
 	"kontiki/internal/database/failover"
 	"kontiki/internal/database/supervisor"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 func TestMain(m *testing.M) {
@@ -35,7 +36,7 @@ func TestMain(m *testing.M) {
 	case supervisor.Command:
 		err = supervisor.Main(os.Args[2:])
 	default:
-		os.Exit(m.Run())
+		harness.Main(m)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
-	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // round is one sequence of faults. It begins with a settled group whose primary is p.
@@ -73,11 +73,12 @@ func (c *cluster) play(r round) {
 }
 
 func TestSystemFailover(t *testing.T) {
-	if !dockertest.InNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	c := startCluster(t, unpack(t))
 	for _, r := range []round{switchover, powerOff, partition, crash} {
+		c.primary().sql("checkpoint") // before version 16, a member cannot be rewound without one on its timeline
 		c.play(r)
 	}
 	if logs := c.hosts[0].log() + c.hosts[1].log() + c.hosts[2].log(); c.group().Named > 3 || !strings.Contains(logs, "rewinding member") {

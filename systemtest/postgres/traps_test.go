@@ -117,6 +117,12 @@ func TestTraps(t *testing.T) {
 			}
 			falseAlarm.run(c, epoch, p, a, b)
 		}},
+		{"a slot is created later", func(_ *cluster, _ uint32, p, _, _ *host) {
+			p.sql("select pg_create_physical_replication_slot('own')")
+			p.awaitReport("the slot is reported", func(r failover.Report) bool { return r.Ready && strings.Contains(r.Unsupported, `slot "own"`) })
+			p.sql("select pg_drop_replication_slot('own')")
+			p.awaitReport("the report ends", func(r failover.Report) bool { return r.Ready && r.Unsupported == "" })
+		}},
 		{"paused replay", func(c *cluster, epoch uint32, p, a, b *host) {
 			b.sql("select pg_wal_replay_pause()")
 			powerOff.run(c, epoch, p, a, b)

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
@@ -67,7 +68,7 @@ func TestDataOutsideVolumesIsReportedAndSaved(t *testing.T) {
 		s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "videos", Path: "/srv/uploads/videos"}}
 	})
 	trash := &recordingTrash{d: d, err: errors.New("no leader")}
-	e.Config.Trash, e.Limits.SaveBytes = trash, 1<<20
+	e.Config.Trash, e.Limits.SaveBytes, e.Limits.Save = trash, 1<<20, 10*time.Minute
 	e.Config.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 	instance := e.ensureApp(t, d, nil)
 	want := map[string]string{"srv/shop.db": sqliteFile, "srv/state": sqliteFile, "srv/state-wal": "log", "srv/state-shm": "", "srv/pg/global/pg_control": "", "srv/pg/base/1": "rows",
