@@ -190,6 +190,9 @@ func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
 		}
 		missing = append(missing, one...)
 	}
+	if err := s.checkNoStandby(b.Project, missing); err != nil {
+		return nil, err
+	}
 	k.Node, k.Done = "", false
 	if t.has(feature.Recovery) {
 		return nil, t.requeueBackup(b.Project, k)

@@ -296,8 +296,13 @@ func (s *State) checkDatabaseVariables(project string, env map[string]Sealed, se
 	return nil
 }
 
-// trashRemovedDatabase moves the volumes of the database that d removes to the trash.
-func (t *tx) trashRemovedDatabase(d *Deployment) {
+// finishDatabaseChange applies the default snapshot schedule to the project if d has added a database, and moves the volumes of one
+// that d has removed to the trash.
+func (t *tx) finishDatabaseChange(d *Deployment) {
+	if p := *t.state().Project(d.Project); d.Operation == OperationAddDatabase && !p.DefaultSnapshots {
+		p.DefaultSnapshots = true
+		put(t, tableProjects, &p, &p.Indexes)
+	}
 	if d.Operation != OperationRemoveDatabase {
 		return
 	}

@@ -135,8 +135,10 @@ func (t *tx) targetMembers(d *Deployment) {
 		return
 	}
 	var nodes []string
+	p := t.state().Project(d.Project)
 	for _, m := range g.Members {
-		if m.State == MemberEligible && t.state().isReady(m.Node) {
+		i := p.volume(g.Volume, m.Node)
+		if lost := i >= 0 && p.Volumes[i].Missing != ""; !lost && m.State == MemberEligible && t.state().isReady(m.Node) { // the standbys replace a primary without data
 			nodes = with(nodes, m.Node)
 		}
 	}
@@ -259,7 +261,7 @@ func (s *State) checkNoStandby(project string, missing []VolumeRecord) error {
 	for _, r := range missing {
 		if g := s.GroupOfVolume(project, r.Name); g != nil && s.hasStandby(g) {
 			return errs.New(errs.Conflict, "volume %q is replicated, and a standby has its data", r.Name).
-				WithHint("wait for the failover, or continue with the standby's data: kontiki db promote %s %s --accept-loss", project, g.Service)
+				WithHint("start the database if it is stopped, and wait for the failover; or continue with the standby's data: kontiki db promote %s %s --accept-loss", project, g.Service)
 		}
 	}
 	return nil

@@ -126,7 +126,7 @@ func (t *tx) activate(d *Deployment) {
 	put(t, tableProjects, &p, &p.Indexes)
 	t.clearLeftOut(d)
 	t.syncJobs(d)
-	t.trashRemovedDatabase(d)
+	t.finishDatabaseChange(d)
 }
 
 // supersede retires an active deployment. It also retires the services that next does not reuse, each before its

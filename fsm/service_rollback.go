@@ -80,7 +80,7 @@ func (t *tx) startRollback(d *Deployment) {
 		if old = s.keepConnections(old, databases); old.OneShot && !old.needsURLs(d, databases) || old.Replica > 0 || old.Attached != "" {
 			continue
 		}
-		if live := s.ActiveFor(old); d.Automatic && slices.Contains(keep, live) {
+		if live := s.ActiveFor(old); d.Automatic && (slices.Contains(keep, live) || changesSupervision(live, old)) {
 			kept := *live
 			kept.Scale = len(s.Siblings(live))
 			t.carryOver(d, &kept, eventServiceKeepsImage)
@@ -97,6 +97,11 @@ func (t *tx) startRollback(d *Deployment) {
 	}
 	s.addDatabases(d, children, databases)
 	t.startChildren(d, children)
+}
+
+// changesSupervision reports whether replacing a live database with old would change its replication or end its archive. live may be nil.
+func changesSupervision(live, old *Deployment) bool {
+	return live != nil && live.Supervised() && live.Spec.Container.Postgres != old.Spec.Container.Postgres
 }
 
 // collectMembers garbage collects the child deployments of a collected parent, except those that another retained or

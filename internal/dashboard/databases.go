@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -12,9 +13,21 @@ func (p *projectPage) CanHaveDatabases() bool {
 	return p.PreviewOf == "" && (p.Active == nil || p.Active.HasContainers())
 }
 
+// addDatabase refuses a plan with warnings, unless the user has accepted them.
 func addDatabase(v *request) (string, error) {
 	field := func(name string) string { return strings.TrimSpace(v.PostForm.Get(name)) }
-	created, err := v.api.AddDatabase(v.Context(), v.project(), api.AddDatabase{Engine: fsm.DatabaseEngine(field("engine")), Name: field("name"),
-		Variable: field("variable"), Image: field("image"), Replicated: field("replicated") != ""})
+	in := api.AddDatabase{Engine: fsm.DatabaseEngine(field("engine")), Name: field("name"), Variable: field("variable"), Image: field("image"),
+		Replicated: field("replicated") != ""}
+	plan, _ := v.api.PlanAddDatabase(v.Context(), v.project(), in) // the request below fails too, unless it is a retry of one that succeeded
+	var warnings []string
+	for _, c := range plan.Changes {
+		if c.Warning {
+			warnings = append(warnings, c.Message)
+		}
+	}
+	if len(warnings) > 0 && field("accept") == "" {
+		return "", errs.New(errs.Conflict, "the plan has warnings: %s", strings.Join(warnings, "; ")).WithField("accept").WithHint("select “Continue despite warnings”")
+	}
+	created, err := v.api.AddDatabase(v.Context(), v.project(), in)
 	return "/deployments/" + created.Deployment.ID, err
 }

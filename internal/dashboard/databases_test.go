@@ -23,7 +23,11 @@ func TestAddDatabaseFromTheProjectPage(t *testing.T) {
 			t.Fatalf("the name %q was accepted", text)
 		}
 	}
-	res, _ := c.submit(t, me, "/projects/shop", "/projects/shop/databases", url.Values{"engine": {"redis"}, "variable": {"CACHE_URL"}})
+	res, body := c.submit(t, me, "/projects/shop", "/projects/shop/databases", url.Values{"engine": {"postgres"}, "image": {"postgres:17"}})
+	if wantText(t, "the warning", body, "names no Debian release"); res.StatusCode == http.StatusSeeOther {
+		t.Fatal("the database was added although its plan has a warning")
+	}
+	res, _ = c.submit(t, me, "/projects/shop", "/projects/shop/databases", url.Values{"engine": {"redis"}, "variable": {"CACHE_URL"}})
 	id, queued := strings.CutPrefix(res.Header.Get("Location"), "/deployments/")
 	if !queued {
 		t.Fatalf("the form responds with %s", res.Status)

@@ -43,6 +43,8 @@ func newReplicatedCluster(t *testing.T, members *streamingMembers) (*cluster, *f
 	r.Protect("n2", "n3")
 	r.Fence()
 	r.Promote("n2")
+	r.Must(t, fsm.HealthNote{Deployment: r.Workload("db").ID, Status: fsm.HealthHealthy,
+		Instances: []fsm.InstanceNote{{Node: "n1", Status: fsm.HealthHealthy}, {Node: "n2", Status: fsm.HealthHealthy}, {Node: "n3", Status: fsm.HealthHealthy}}})
 	c.Log = r.Log
 	d := httpapi.Deps{Replica: c, Members: c, Logs: c, Node: c}
 	d.Monitor, d.Usage, d.Replication = leaderStatus{c}, c.usage, members

@@ -29,7 +29,7 @@ func DatabaseChanges(s *fsm.State, d *fsm.Deployment) []api.PlanChange {
 func (l *changeList) addDatabase(s *fsm.State, live *fsm.Deployment, db *fsm.DatabaseChange) {
 	l.add(api.PlanAdd, false, db.Service, "add the database %s from %s, with volume %s", db.Service, shortImage(db.Image), db.Spec.Container.Volumes[0].Name)
 	if live == nil || live.OnlyDatabases() {
-		l.add(api.PlanAdd, false, db.Service, "give the application %s when it is deployed", db.Variable)
+		l.add(api.PlanAdd, false, db.Service, "set %s when the application is deployed", db.Variable)
 		return
 	}
 	for _, m := range live.AllServices() {
@@ -40,7 +40,7 @@ func (l *changeList) addDatabase(s *fsm.State, live *fsm.Deployment, db *fsm.Dat
 		case !w.Receives(db.Variable):
 			l.add(api.PlanUpdate, true, m.Name, "%s sets its own %s, and keeps it; to use the database, remove it from the compose file or set it to ${%[2]s}, and deploy", w.DisplayName(), db.Variable)
 		case w.Stopped || w.OneShot:
-			l.add(api.PlanUpdate, false, m.Name, "give %s %s the next time it runs", w.DisplayName(), db.Variable)
+			l.add(api.PlanUpdate, false, m.Name, "set %s in %s the next time it runs", db.Variable, w.DisplayName())
 		case w.Keeping().Spec.Exclusive():
 			l.add(api.PlanUpdate, true, m.Name, "stop %s and start it with %s; this causes downtime, because two containers cannot use its volumes at once", w.DisplayName(), db.Variable)
 		default:
@@ -69,8 +69,12 @@ func (l *changeList) warnOfAdd(s *fsm.State, p *fsm.Project, live *fsm.Deploymen
 			l.add(api.PlanAdd, true, db.Service, "the database starts empty, and an earlier %s is in the trash; to use that instead, run kontiki volume trash restore %s, and add it with --reuse-volume", volume, e.ID)
 		}
 	}
-	if live == nil && !p.DefaultSnapshots || live != nil && !s.SnapshotPolicy(p).Enabled() {
+	switch {
+	case live != nil && live.Spec.Snapshots.Off:
 		l.add(api.PlanAdd, true, db.Service, "the project has no scheduled snapshots, so the database gets none; set snapshots in the project file, and deploy")
+	case !p.DefaultSnapshots && !s.SnapshotPolicy(p).Enabled():
+		l.add(api.PlanAdd, len(p.Volumes) > 0, db.Service, "snapshot all of the project's volumes every hour and before migrations, which briefly pauses the containers "+
+			"that use them; to prevent that, set snapshots to off in the project file")
 	}
 	if p.Stopped() {
 		l.add(api.PlanAdd, true, db.Service, "start only the database %s; the other services stay stopped, also after a deployment, until you run kontiki start %s", db.Service, p.Name)

@@ -19,6 +19,11 @@ func (o View) volumeAlerts() (out []api.Alert) {
 				continue
 			}
 			if len(o.State.StandbyNodes(p.Name, r.Name)) > 0 { // a standby has the data, so neither a restore nor an empty volume would be right
+				if stopped(o.State, p, r.Name) { // a running database has its own alerts
+					out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_missing", Object: p.Name + "/" + r.Name, Project: p.Name,
+						Message: fmt.Sprintf("project %s: volume %s is missing on node %s, but its standbys have the data", p.Name, r.Name, r.Node),
+						Hint:    "start the database, so that a standby takes over: kontiki start " + p.Name})
+				}
 				continue
 			}
 			problem := o.State.RecoveryProblem(p, r)

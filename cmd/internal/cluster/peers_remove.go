@@ -48,11 +48,16 @@ The removal continues if you interrupt the command, or if it stops waiting after
 }
 
 func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
-	has := p.fetchRemovalPlan(ctx, id)
+	has, moves := p.fetchRemovalPlan(ctx, id)
 	if len(has.Kept) > 0 && has.State != fsm.NodeLost && !p.discard {
 		return fsm.RefuseKept(id, has.Kept)
 	}
 	p.app.Say("- remove node %s; its ID can never be used again\n  ! projects with volumes on this node stay stopped until you restore the volumes or choose to start with empty volumes%s", id, removalPlan(has))
+	for _, m := range moves.Moves {
+		if m.Databases != "" {
+			p.app.Say("  ! project %s loses its data outside volumes: %s. Save it first with kontiki cp", m.Project, m.Databases)
+		}
+	}
 	if err := p.app.Confirm(p.yes, fmt.Sprintf("Permanently remove node %s?", id)); err != nil {
 		return err
 	}
@@ -102,17 +107,18 @@ type peerRemoved struct {
 // plan.
 const removalPlanTimeout = 5 * time.Second
 
-// fetchRemovalPlan fetches the node's containers and volumes. Older nodes do not report them.
-func (p *peerRemoveCmd) fetchRemovalPlan(ctx context.Context, id string) (has api.PeerRemoval) {
+// fetchRemovalPlan fetches the node's containers and volumes, and the replicas that would move. Older nodes do not report them.
+func (p *peerRemoveCmd) fetchRemovalPlan(ctx context.Context, id string) (has api.PeerRemoval, moves api.DrainPlan) {
 	if !p.yes && !p.app.Terminal {
-		return has // no plan is needed, because confirm will refuse the removal
+		return has, moves // no plan is needed, because confirm will refuse the removal
 	}
 	ctx, cancel := context.WithTimeout(ctx, removalPlanTimeout)
 	defer cancel()
 	if c, err := p.app.Client(); err == nil {
 		has, _ = c.PeerRemoval(ctx, id)
+		moves, _ = c.DrainPlan(ctx, id)
 	}
-	return has
+	return has, moves
 }
 
 func removalPlan(has api.PeerRemoval) string {

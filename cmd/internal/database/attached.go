@@ -35,7 +35,7 @@ Deployments, restarts and rollbacks leave the database running. A preview gets i
 			if err != nil {
 				return err
 			}
-			return follow(ctx, a, c, created, detach, fmt.Sprintf("Added the database %s.\n  next: kontiki db shell %s %[1]s", created.Service, args[0]))
+			return follow(ctx, a, c, created, detach, "Added the database "+created.Service+"."+nextStep(args[0], created.Service, in.Replicated))
 		}),
 	}
 	f := c.Flags()
@@ -47,6 +47,14 @@ Deployments, restarts and rollbacks leave the database running. A preview gets i
 	f.BoolVar(&dryRun, "dry-run", false, "show what would change, without changing anything")
 	f.BoolVar(&detach, "detach", false, "do not wait for the deployment")
 	return c
+}
+
+// nextStep returns the end of the message about a database that has just gone live.
+func nextStep(project, service string, replicated bool) string {
+	if replicated {
+		return fmt.Sprintf(" It does not tolerate the loss of its node until two other nodes have copied it.\n  next: kontiki db members %s %s", project, service)
+	}
+	return fmt.Sprintf("\n  next: kontiki db shell %s %s", project, service)
 }
 
 func addImageFlags(c *cobra.Command, image, credential *string) {
@@ -114,7 +122,7 @@ PostgreSQL is refused, because it cannot open the data.`,
 		if err != nil {
 			return err
 		}
-		return follow(ctx, a, cl, created, detach, "Updated the database "+created.Service+".")
+		return follow(ctx, a, cl, created, detach, "Updated the database "+created.Service+"."+nextStep(project, created.Service, replicated))
 	})
 	addImageFlags(c, &in.Image, &in.Credential)
 	c.Flags().BoolVar(&replicated, "replicated", false, "run PostgreSQL on three nodes; --replicated=false returns to one")

@@ -14,6 +14,7 @@ import (
 	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
+	"kontiki/fsm"
 )
 
 type importCmd struct {
@@ -63,7 +64,7 @@ func (i *importCmd) run(ctx context.Context, c *client.Client, args []string) er
 			return cli.Usage("add --yes to replace it", "%s", reason)
 		}
 		how := "A snapshot is taken first."
-		if i.options.NoSnapshot || i.target.Deployment != "" {
+		if i.options.NoSnapshot || i.target.Deployment != "" || fsm.IsPreviewName(i.target.Project) {
 			how = "This cannot be undone."
 		}
 		if err := i.app.Confirm(false, fmt.Sprintf("In %s, %s. Replace it with %s? %s", strings.Join(args[:len(args)-1], " "), reason, file, how)); err != nil {

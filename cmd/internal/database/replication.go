@@ -38,8 +38,16 @@ func showMembers(a *cli.App, r api.Replication) error {
 	for _, m := range r.Members {
 		rows = append(rows, []string{m.Name, m.Node, string(m.Role), string(m.State), lag(m), cli.Visible(m.Activity)})
 	}
-	a.Say("%s: %s", r.Service, r.Summary())
-	return a.Table([]string{"member", "node", "role", "state", "lag", "activity"}, rows)
+	fmt.Fprintf(a.Out, "%s: %s\n", r.Service, r.Summary())
+	if err := a.Table([]string{"member", "node", "role", "state", "lag", "activity"}, rows); err != nil {
+		return err
+	}
+	for _, m := range r.Members {
+		if m.Problem != "" && m.Problem != m.Activity {
+			a.Warn(fmt.Sprintf("member %s: %s", m.Name, cli.Visible(m.Problem)))
+		}
+	}
+	return nil
 }
 
 func lag(m api.ReplicationMember) string {

@@ -78,6 +78,14 @@ func (r *restoreCmd) run(ctx context.Context, args []string) (err error) {
 		return r.app.Result(v, "Recovered the database as of %s into snapshot %d. The running database is unchanged.\n  to query it: kontiki db inspect %s\n  to use it:   kontiki db restore %[3]s --switch",
 			zonedTime(v.Recovered.Time), v.Number, name)
 	}
+	status, err := c.DatabaseStatus(ctx, project, service)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(status.Database.Volumes, v.Volumes[0]) {
+		return errs.New(errs.Conflict, "snapshot %d has the volume %s, which the database no longer uses", v.Number, v.Volumes[0]).
+			WithHint("export the data that you need: kontiki db inspect %s", name)
+	}
 	question := fmt.Sprintf("Stop the database of %s, and replace its data with that of %s? The current data is kept as a snapshot.", project, zonedTime(v.Recovered.Time))
 	if err := r.app.Confirm(r.yes, question); err != nil {
 		return err

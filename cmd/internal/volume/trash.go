@@ -194,6 +194,9 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	if current.Stopped() && len(restored) == 0 { // start would not use restored variables
 		next = "kontiki start " + project
 	}
+	if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return strings.HasSuffix(e.Name, "-data") }) {
+		next += "\n  for a database from kontiki db add, first run: kontiki db add " + project + " <engine> --reuse-volume"
+	}
 	t.app.Say("Restored %s into project %s.\n  next: %s", cli.Count(len(ids), "volume", "volumes"), project, next)
 	return nil
 }

@@ -124,7 +124,7 @@ func TestAddToComposeRestartsOnlyTheServicesThatGetTheURL(t *testing.T) {
 		t.Fatal(err)
 	}
 	requireChanges(t, deploy.DatabaseChanges(s.State(), d), "add the database db from postgres:17-bookworm", "service legacy sets its own DATABASE_URL",
-		"give service report DATABASE_URL", "restart service web with DATABASE_URL")
+		"set DATABASE_URL in service report", "restart service web with DATABASE_URL")
 	s.apply(b, b.ID)
 	s.requireConnected("the add", s.service("db"), "web", "report")
 	if s.service("legacy").ID != legacy.ID || s.service("pg").ID != pg.ID || s.State().Job("shop", "report").Deployment != s.service("report").ID {

@@ -8,6 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/database/attach"
 	"kontiki/internal/deploy"
 )
@@ -168,4 +169,24 @@ func TestPlanOfAnAddNamesTheDataInTheTrash(t *testing.T) {
 	s.add(attach.Options{})
 	s.remove("")
 	requireWarning(t, s.planAdd(attach.Options{}), "kontiki volume trash restore "+s.State().Trash()[0].ID)
+}
+
+func TestAnOlderProjectGetsSnapshotsWithItsDatabase(t *testing.T) {
+	s := shop{fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "10.0.0.1:7401", Engine: fsm.EngineDocker}), t}
+	s.Must(t, fsm.ClusterLevel{Level: fsm.Level8}, fsm.ProjectCreate{Name: "shop"}, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	s.deploy()
+	scheduled := func() bool { return s.State().SnapshotPolicy(s.State().Project("shop")).Enabled() }
+	planned := slices.ContainsFunc(s.planAdd(attach.Options{}), func(c api.PlanChange) bool { return strings.Contains(c.Message, "every hour") })
+	before := scheduled()
+	if s.add(attach.Options{}); before || !planned || !scheduled() {
+		t.Errorf("scheduled before: %t, in the plan: %t, scheduled after: %t", before, planned, scheduled())
+	}
+}
+
+func TestNoAttachedDatabaseIsRestoredIntoAFork(t *testing.T) {
+	s := newShop(t)
+	s.add(attach.Options{Engine: fsm.EngineRedis})
+	s.Must(t, fsm.SnapshotCreate{Project: "shop"})
+	s.Must(t, fsm.SnapshotReport{Ref: s.State().VolumeSnapshot("shop", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+	s.requireRefused(fsm.RestoreStart{ID: fsm.NewID(), Project: "pr7--shop", Source: "shop", Snapshot: 1}, errs.Forbidden, "fork")
 }

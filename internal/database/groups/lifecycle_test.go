@@ -164,6 +164,32 @@ func TestAnEmptyVolumeNeverReplacesAStandbysData(t *testing.T) {
 	c.want("n1 n2 n3", "n3", "")
 }
 
+func TestAStoppedDatabaseStartsWithoutItsPrimarysVolume(t *testing.T) {
+	c, id := failedOver(t, 3), fsm.NewID()
+	c.Must(t, fsm.ProjectStop{Project: "shop"})
+	c.Repair()
+	c.Must(t, fsm.VolumesReport{Project: "shop", Node: "n2", Volumes: []fsm.FoundVolume{{Name: "data", Generation: c.Group().MemberOn("n2").Generation}}})
+	backup := fsm.KeptVolumes{Digest: "sha256:" + strings.Repeat("a", 64), Size: 1, Names: []string{"data"}, From: "n2", Holder: "n1"}
+	c.refuses(fsm.VolumeRestore{Project: "shop", Data: backup}, "a standby has its data")
+	c.Must(t, fsm.ProjectStart{ID: id, Project: "shop"})
+	c.Advance(id, nil, nil)
+	c.Fence()
+	c.Promote("n3")
+	c.want("n1 n3", "n3", "")
+}
+
+func TestAnAutomaticRollbackKeepsReplication(t *testing.T) {
+	c, id := cluster{fsmtest.NewReplicated(t, 3), t}, fsm.NewID()
+	c.mustDeploy(fsmtest.PostgresServices("", "1", "1"))
+	failed := c.mustDeploy(replicated("2", "1"))
+	c.Protect("n2", "n3")
+	db := c.Workload("db")
+	c.Must(t, fsm.DeploymentRollback{ID: id, Project: "shop", From: failed.ID, Automatic: true})
+	if d := c.Advance(id, nil, nil); d.Status != fsm.StatusActive || c.Workload("db").ID != db.ID || c.Group() == nil {
+		t.Errorf("the rollback is %s, and the group is %+v", d.Status, c.Group())
+	}
+}
+
 func TestEndingReplicationKeepsThePrimarysVolume(t *testing.T) {
 	for _, how := range []string{"deployment", "rollback"} {
 		c := cluster{fsmtest.NewReplicated(t, 3), t}

@@ -12,7 +12,7 @@ import (
 func (p *prediction) database(out *api.ServiceImpact, d *fsm.Deployment, g *fsm.DatabaseGroup) {
 	running := slices.DeleteFunc(p.reachable(d), func(node string) bool {
 		i := slices.IndexFunc(d.Instances, func(i fsm.Instance) bool { return i.Node == node })
-		return d.Instances[i].Status == fsm.HealthUnhealthy
+		return !d.Instances[i].Status.Serving() // a standby that cannot stream is starting
 	})
 	standbys := slices.DeleteFunc(p.State.StandbyNodes(g.Project, g.Volume), func(node string) bool { return !slices.Contains(running, node) })
 	out.Outcome = api.OutcomeDown

@@ -32,6 +32,13 @@ func TestReplicatedDatabase(t *testing.T) {
 	}
 	want("n1", api.OutcomeDown, "no standby has caught up")
 	r.Protect("n2", "n3")
+	report := func(n3 fsm.HealthStatus) {
+		r.Must(t, fsm.HealthNote{Deployment: r.Workload("db").ID, Status: fsm.HealthHealthy,
+			Instances: []fsm.InstanceNote{{Node: "n1", Status: fsm.HealthHealthy}, {Node: "n2", Status: fsm.HealthHealthy}, {Node: "n3", Status: n3}}})
+	}
+	report(fsm.HealthStarting)
+	want("n2", api.OutcomeDown, "until a standby returns")
+	report(fsm.HealthHealthy)
 	want("n1", api.OutcomePromotion, "keeps running on n2, n3; a standby becomes the primary")
 	want("n2", api.OutcomeDegraded, "keeps running on n1, n3; writes continue")
 	want("n4", "", "")
