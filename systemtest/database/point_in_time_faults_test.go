@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/systemtest/harness"
 )
@@ -45,11 +44,7 @@ func TestRecoveryToATimeAcrossFailovers(t *testing.T) {
 	mark()
 	c.PowerOn(t, primary)
 	c.AwaitProtected(t)
-	c.AwaitReplication(t, "the former primary has caught up", func(r api.Replication) bool {
-		return slices.ContainsFunc(r.Members, func(m api.ReplicationMember) bool {
-			return m.Node == primary.Name && m.Lag != nil && *m.Lag <= fsm.MaxSwitchoverLag
-		})
-	})
+	c.AwaitCaughtUp(t, primary)
 	c.CLI(t, primary, "db", "switchover", project, "--to", primary.Name)
 	mark()
 	writers.Check(t)

@@ -132,6 +132,12 @@ func TestReplicationIsAdoptedUpdatedAndRemoved(t *testing.T) {
 	c.AwaitRemoved(t, bank, c.Engine(c.Nodes[0]), c.Engine(c.Nodes[1]), c.Engine(c.Nodes[2]))
 }
 
+// dataVolume returns the name of the Docker volume of a node's member.
+func dataVolume(t *testing.T, c *harness.ReplicatedCluster, n *harness.Node) string {
+	return harness.DockerFields(t, "--host", c.Engine(n), "inspect", "--format",
+		`{{range .Mounts}}{{if eq .Destination "/var/lib/postgresql/data"}}{{.Name}}{{end}}{{end}}`, c.MemberContainers(t, n)[0])[0]
+}
+
 func memberNodes(r api.Replication) (nodes []string) {
 	for _, m := range r.Members {
 		nodes = append(nodes, m.Node)
@@ -162,7 +168,9 @@ func TestMembersAreReplaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("stale volumes: %+v", project.StaleVolumes) // a former primary that cannot rewind is rebuilt
+	if len(project.StaleVolumes) > 0 {
+		t.Fatalf("the former primary was copied instead of rewound: %+v", project.StaleVolumes)
+	}
 	without := func(n *harness.Node) *harness.Node {
 		t.Helper()
 		c.AwaitReplication(t, "no member on "+n.Name, func(r api.Replication) bool { return !slices.Contains(memberNodes(r), n.Name) })
@@ -174,18 +182,33 @@ func TestMembersAreReplaced(t *testing.T) {
 	t.Log("drain the primary's node")
 	harness.WantText(t, c.CLI(t, drained, "node", "drain", drained.Name, "--yes"), "switches over", "gets a new member", "is drained")
 	primary := without(drained)
-	wantVolumes(t, c, primary, len(project.StaleVolumes)+1)
+	wantVolumes(t, c, primary, 1)
 	c.CLI(t, drained, "node", "undrain", drained.Name)
 
 	t.Log("lose the primary's volume")
 	engine := c.Engine(primary)
 	container := c.MemberContainers(t, primary)[0]
-	volume := harness.DockerFields(t, "--host", engine, "inspect", "--format", `{{range .Mounts}}{{if eq .Destination "/var/lib/postgresql/data"}}{{.Name}}{{end}}{{end}}`, container)[0]
+	volume := dataVolume(t, c, primary)
 	primary.Pause(t)
 	harness.DockerFields(t, "--host", engine, "rm", "--force", container)
 	harness.DockerFields(t, "--host", engine, "volume", "rm", volume)
 	primary.Resume(t)
 	c.AwaitReplication(t, "another primary", func(r api.Replication) bool { return r.Writable && r.Primary != primary.Name })
+	primary = c.AwaitProtected(t)
+	writers.Check(t)
+
+	t.Log("lose the primary's volume while the database is stopped")
+	engine = c.Engine(primary)
+	volume = dataVolume(t, c, primary)
+	c.CLI(t, primary, "stop", bank, "db", "--yes")
+	for _, id := range harness.DockerFields(t, "--host", engine, "ps", "--all", "--quiet", "--filter", "volume="+volume) {
+		harness.DockerFields(t, "--host", engine, "rm", "--force", id)
+	}
+	harness.DockerFields(t, "--host", engine, "volume", "rm", volume)
+	if out, err := c.CLIUser(t, primary, c.Token).Command(t, "start", bank, "db").CombinedOutput(); err != nil { // the node had not noticed yet
+		t.Logf("the first start has failed: %s", out)
+		c.CLI(t, primary, "start", bank, "db")
+	}
 	primary = c.AwaitProtected(t)
 	writers.Check(t)
 
@@ -206,7 +229,7 @@ func TestMembersAreReplaced(t *testing.T) {
 	writers.Stop()
 	writers = c.StartWriters(t, 50*time.Millisecond)
 	for _, n := range c.Others(removed, survivor) {
-		c.Daemons[slices.Index(c.Nodes, n)].Restart(t)
+		c.Daemons[slices.Index(c.Nodes, n)].PowerOn(t)
 	}
 	if c.AwaitProtected(t) != survivor {
 		t.Fatal("a former member became the primary")

@@ -32,13 +32,16 @@ func (r round) docker(n *harness.Node, command string, args ...string) {
 	harness.DockerFields(r.T, slices.Concat([]string{"--host", r.c.Engine(n), command}, r.c.MemberContainers(r.T, n), args)...)
 }
 
+// awaitProtected returns the primary's node. It ignores the database's health, which stays degraded long after repeated crashes.
+func (r round) awaitProtected() *harness.Node {
+	return r.c.Node(r.c.AwaitReplication(r.T, "three ready members", func(status api.Replication) bool { return status.Protected }).Primary)
+}
+
 // resumed returns the time until writes are acknowledged again.
 func (r round) resumed() time.Duration { return r.writers.AwaitWrites(r.T, time.Now()) }
 
 func (r round) switchOver(to *harness.Node) time.Duration {
-	r.c.AwaitReplication(r.T, "a standby that has caught up", func(status api.Replication) bool {
-		return slices.ContainsFunc(status.Members, func(m api.ReplicationMember) bool { return m.Node == to.Name && m.Lag != nil && *m.Lag < 1<<20 })
-	})
+	r.c.AwaitCaughtUp(r.T, to)
 	began := time.Now()
 	r.c.CLI(r.T, to, "db", "switchover", bank, "--to", to.Name)
 	r.resumed()
@@ -60,7 +63,7 @@ var rounds = map[string]func(r round) time.Duration{
 		leader := r.c.Leader(r)
 		if leader != r.primary {
 			r.switchOver(leader)
-			r.c.AwaitProtected(r.T)
+			r.awaitProtected()
 		}
 		return r.powerCycle(leader)
 	},
@@ -83,7 +86,7 @@ var rounds = map[string]func(r round) time.Duration{
 		return pause
 	},
 	"kill of primary": func(r round) time.Duration {
-		r.docker(r.primary, "kill")
+		killPrimary(r)
 		return r.resumed()
 	},
 	"power-off of two, and return of one": func(r round) time.Duration {
@@ -100,7 +103,7 @@ var rounds = map[string]func(r round) time.Duration{
 func TestSeededRoundsLoseNoCommit(t *testing.T) {
 	for _, image := range []string{"postgres", "postgres17"} {
 		t.Run(image, func(t *testing.T) {
-			if harness.InNamespace(t) {
+			if t.Parallel(); harness.InNamespace(t) {
 				playRounds(t, image)
 			}
 		})
@@ -113,28 +116,31 @@ func playRounds(t *testing.T, image string) {
 		t.Fatalf("KONTIKI_ROUNDS: %v", err)
 	}
 	random := rand.New(rand.NewPCG(harness.RandomSeed(t), 0))
-	c := harness.StartReplicated(t, harness.ReplicatedOptions{Image: image})
-	c.AwaitLive(t, c.Deploy(t, harness.ReplicatedApp{Version: "v1", Mode: fsm.PostgresReplicated}))
+	c := harness.StartReplicated(t, harness.ReplicatedOptions{Image: image, Env: func(n *harness.Node) []string { return n.FaultEnv(t, leaderPoints) }})
+	c.AwaitLive(t, c.Deploy(t, harness.ReplicatedApp{Version: "v1", Mode: fsm.PostgresReplicated, DBEnv: supervisorFaultEnv()}))
 	c.SQL(t, "CREATE EXTENSION amcheck")
 	r := round{T: t, c: c, writers: c.StartWriters(t, 50*time.Millisecond), primary: c.AwaitProtected(t)}
-	names, pauses := slices.Sorted(maps.Keys(rounds)), map[string][]time.Duration{}
+	all := killRounds()
+	maps.Copy(all, rounds)
+	names, pauses := slices.Sorted(maps.Keys(all)), map[string][]time.Duration{}
 	for i := range count {
 		if i%len(names) == 0 {
 			random.Shuffle(len(names), func(a, b int) { names[a], names[b] = names[b], names[a] })
 		}
 		name := names[i%len(names)]
 		r.standby = c.Others(r.primary)[random.IntN(2)]
-		pause := rounds[name](r)
+		pause := all[name](r)
 		pauses[name] = append(pauses[name], pause)
 		t.Logf("round %d, %s: writes stopped for %s", i+1, name, pause.Round(100*time.Millisecond))
 		c.AwaitReady(t, c.Nodes...)
+		r.awaitProtected()
 		harness.Await(t, "two streaming standbys", 2*time.Minute, func() error {
 			if n := c.SQL(t, "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'"); n != "2" {
 				return fmt.Errorf("there are %s", n)
 			}
 			return nil
 		})
-		r.primary = c.AwaitProtected(t)
+		r.primary = r.awaitProtected()
 		r.writers.Check(t)
 	}
 

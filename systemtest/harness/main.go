@@ -56,20 +56,19 @@ func NewRunDir() (string, error) {
 // Slack multiplies every timeout. Timeouts are written for an idle machine.
 const Slack = 5
 
-// Await polls check until it returns nil. On timeout, it fails the test with the last error.
+// Await polls check until it returns nil. On timeout, it fails the test with the last error. A long wait polls less often, which
+// leaves processor time for the cluster.
 func Await(t testing.TB, what string, within time.Duration, check func() error) {
 	t.Helper()
 	deadline := time.NewTimer(Slack * within)
 	defer deadline.Stop()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for {
+	for began := time.Now(); ; {
 		err := check()
 		if err == nil {
 			return
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(min(max(time.Since(began)/50, 10*time.Millisecond), 50*time.Millisecond)):
 		case <-deadline.C:
 			t.Fatalf("%s: not within %s: %v", what, within, err)
 		}

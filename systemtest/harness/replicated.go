@@ -15,6 +15,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -101,6 +102,7 @@ func (c *ReplicatedCluster) RestoreElsewhere(t *testing.T, backup []string) {
 type ReplicatedApp struct {
 	Version string           // the web application's
 	Mode    fsm.PostgresMode // "" for an ordinary container
+	DBEnv   string           // further variables of the service db, as in "A: b, C: d"
 	DB      string           // further keys of the service db, one per line, without indentation
 }
 
@@ -123,13 +125,13 @@ func (c *ReplicatedCluster) Deploy(t *testing.T, app ReplicatedApp) fsm.Deployme
       db: {condition: service_healthy}
   db:
     image: %s
-    environment: {POSTGRES_PASSWORD: correct-horse}
+    environment: {POSTGRES_PASSWORD: correct-horse, %s}
     volumes: [data:/var/lib/postgresql/data]
     healthcheck: {test: [CMD-SHELL, pg_isready -U postgres], interval: 10s}
     %s
 volumes:
   data:
-`, app.Version, c.image, strings.ReplaceAll(app.DB, "\n", "\n    "))
+`, app.Version, c.image, app.DBEnv, strings.ReplaceAll(app.DB, "\n", "\n    "))
 	return c.DeployUpload(t, ReplicatedProject, dockertest.Tree(t, map[string][]byte{"compose.yaml": []byte(file)}), api.Deploy{})
 }
 
@@ -148,7 +150,7 @@ func (c *ReplicatedCluster) AwaitReplication(t *testing.T, what string, check fu
 	all := c.Client(t)
 	Await(t, what, 2*time.Minute, func() (err error) {
 		if r, err = all.Replication(t.Context(), ReplicatedProject, "db"); err == nil && !check(r) {
-			err = fmt.Errorf("the status is %+v", r)
+			err = errors.Join(fmt.Errorf("the status is %+v", r), backoff.For(t.Context(), 200*time.Millisecond)) // each request involves all nodes
 		}
 		return err
 	})
@@ -159,6 +161,14 @@ func (c *ReplicatedCluster) AwaitReplication(t *testing.T, what string, check fu
 func (c *ReplicatedCluster) AwaitProtected(t *testing.T) *Node {
 	t.Helper()
 	return c.Node(c.AwaitReplication(t, "three healthy members", func(r api.Replication) bool { return r.Protected && r.Health.Status == fsm.HealthHealthy }).Primary)
+}
+
+// AwaitCaughtUp waits until the standby on a node can take over in a switchover.
+func (c *ReplicatedCluster) AwaitCaughtUp(t *testing.T, n *Node) {
+	t.Helper()
+	c.AwaitReplication(t, "the standby on "+n.Name+" has caught up", func(r api.Replication) bool {
+		return slices.ContainsFunc(r.Members, func(m api.ReplicationMember) bool { return m.Node == n.Name && m.Lag != nil && *m.Lag < 1<<20 })
+	})
 }
 
 // Engine returns the address of a node's engine.
@@ -176,8 +186,7 @@ func (c *ReplicatedCluster) MemberContainers(t *testing.T, n *Node) []string {
 // SetConnected connects a node's host to the LAN, or disconnects it.
 func (c *ReplicatedCluster) SetConnected(t *testing.T, n *Node, connected bool) {
 	t.Helper()
-	port := fmt.Sprint("host", c.Hosts[slices.Index(c.Nodes, n)].Addr.As4()[3]-dockertest.LANGateway.As4()[3])
-	new(dockertest.Namespace).IP(t, "link set "+port+map[bool]string{true: " master lan", false: " nomaster"}[connected])
+	c.Hosts[slices.Index(c.Nodes, n)].SetConnected(t, connected)
 }
 
 // PowerOff stops a node's machine. It is disconnected first, so that its kernel closes no connection.
@@ -192,7 +201,7 @@ func (c *ReplicatedCluster) PowerOff(t *testing.T, n *Node) {
 func (c *ReplicatedCluster) PowerOn(t *testing.T, n *Node) {
 	t.Helper()
 	c.SetConnected(t, n, true)
-	c.Daemons[slices.Index(c.Nodes, n)].Restart(t)
+	c.Daemons[slices.Index(c.Nodes, n)].PowerOn(t)
 	n.Start(t)
 }
 

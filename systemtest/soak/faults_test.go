@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -38,14 +37,8 @@ var (
 			m.engine.PowerOff()
 		},
 		end: func(r *run, m *machine) {
-			m.host.Run(r.t, "", "nft", "flush ruleset")
-			for line := range strings.Lines(m.host.Run(r.t, "", "ip", "-brief", "link")) {
-				if name, _, _ := strings.Cut(strings.Fields(line)[0], "@"); name != "lo" && name != "eth0" {
-					m.host.Run(r.t, "", "sh", "-c", `ip link delete "$0" || true`, name) // it may have gone with its peer
-				}
-			}
 			m.host.IP(r.t, "link set eth0 up", "route replace default via "+dockertest.LANGateway.String())
-			m.engine.Restart(r.t)
+			m.engine.PowerOn(r.t)
 			m.Start(r.t)
 		}}
 	// A partition separates a machine from the other nodes. Visitors and the CLI still reach it.

@@ -19,14 +19,14 @@ import (
 
 // Daemon is a private Docker engine for one test.
 type Daemon struct {
-	Host  string // unix:///…, as in DOCKER_HOST
-	own   *scratch.Dir
-	dir   string
-	path  string // PATH, with the engine's programs first
-	args  []string
-	enter []string // command prefix that enters the engine's network namespace
-	cmd   *exec.Cmd
-	done  chan struct{} // closed when the process has ended
+	Host string // unix:///…, as in DOCKER_HOST
+	own  *scratch.Dir
+	dir  string
+	path string // PATH, with the engine's programs first
+	args []string
+	in   *Namespace // the engine's network namespace
+	cmd  *exec.Cmd
+	done chan struct{} // closed when the process has ended
 }
 
 // Start starts an engine. It requires root and dockerd.
@@ -72,7 +72,7 @@ func start(t testing.TB, in *Namespace, root, system, config string) *Daemon {
 		t.Fatal(err)
 	}
 	dir := own.Path
-	d := &Daemon{Host: "unix://" + filepath.Join(dir, "sock"), own: own, dir: dir, path: os.Getenv("PATH")}
+	d := &Daemon{Host: "unix://" + filepath.Join(dir, "sock"), own: own, dir: dir, path: os.Getenv("PATH"), in: &Namespace{}}
 	if system != "" {
 		d.path = filepath.Join(system, "usr/sbin") + ":" + filepath.Join(system, "usr/bin") + ":" + d.path
 	}
@@ -86,7 +86,7 @@ func start(t testing.TB, in *Namespace, root, system, config string) *Daemon {
 	d.args = []string{"--config-file", filepath.Join(dir, "config.json"), "--host", d.Host, "--data-root", root,
 		"--exec-root", filepath.Join(dir, "run"), "--pidfile", filepath.Join(dir, "pid"), "--ip6tables=false"}
 	if in != nil {
-		d.enter = in.Enter()
+		d.in = in
 	} else {
 		// Give the engine its own bridge. Otherwise it would remove the bridge of the system's engine.
 		d.args = append(d.args, "--bridge", link(t, dir), "--iptables=false", "--ip-masq=false")
@@ -121,7 +121,7 @@ func (d *Daemon) tryLaunch(more []string) error {
 		return err
 	}
 	defer log.Close()
-	d.cmd = exec.Command("env", slices.Concat([]string{"PATH=" + d.path}, d.enter, []string{"dockerd"}, d.args, more)...) // dockerd finds containerd through PATH
+	d.cmd = exec.Command("env", slices.Concat([]string{"PATH=" + d.path}, d.in.Enter(), []string{"dockerd"}, d.args, more)...) // dockerd finds containerd through PATH
 	d.cmd.Stdout, d.cmd.Stderr = log, log
 	d.cmd.Env = append(os.Environ(), "DOCKER_HOST=", "TMPDIR=")
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM} // SIGTERM also stops its containers

@@ -104,6 +104,13 @@ func NewHost(t testing.TB) *Namespace {
 	return n
 }
 
+// SetConnected connects a host to the LAN, or disconnects it. The host's kernel does not notice.
+func (n *Namespace) SetConnected(t testing.TB, connected bool) {
+	t.Helper()
+	port := fmt.Sprint("host", n.Addr.As4()[3]-LANGateway.As4()[3])
+	(&Namespace{}).IP(t, "link set "+port+map[bool]string{true: " master lan", false: " nomaster"}[connected])
+}
+
 // NamespaceOf returns the network namespace of a running container.
 func NamespaceOf(t testing.TB, host, container string) *Namespace {
 	t.Helper()
