@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/internal/mirror/pgserver"
 )
@@ -24,6 +25,7 @@ const (
 	shop  = "shop"  // a compose file: web, a worker, a migration, PostgreSQL, uploads with a sidecar, and a job
 	wiki  = "wiki"  // a Dockerfile with uploads, a release command and a job
 	notes = "notes" // an image from a registry, with PostgreSQL in the image's VOLUME
+	bank  = "bank"  // a Dockerfile with a release command, and PostgreSQL from kontiki db add
 )
 
 // The stores. uploads and archive are also the names of their volumes.
@@ -47,7 +49,10 @@ type config struct {
 	web      int    // replicas
 	workers  int    // replicas
 	stopped  bool
+	database fsm.PostgresMode // of the added database; "" if there is none
 }
+
+func (c config) replicated() bool { return c.database == fsm.PostgresReplicated }
 
 // service is what the model expects of one service.
 type service struct {
@@ -76,7 +81,7 @@ type application struct {
 
 func newApplication(name string) *application {
 	a := &application{name: name, stores: map[string]*store{}}
-	for _, s := range map[string][]string{shop: {rows, uploads, archive}, wiki: {uploads, archive}, notes: {rows}}[name] {
+	for _, s := range map[string][]string{shop: {rows, uploads, archive}, wiki: {uploads, archive}, notes: {rows}, bank: {rows}}[name] {
 		a.stores[s] = &store{application: name, name: s}
 	}
 	a.forget()
@@ -97,6 +102,15 @@ func (a *application) services(c config) map[string]service {
 	switch a.name {
 	case notes:
 		return map[string]service{"db": {1, settingsOf(version, tuning, c.greeting, "", c.fail), []string{rows}}}
+	case bank:
+		all := map[string]service{}
+		if c.version != 0 {
+			all["web"] = service{1, settingsOf(version, tuning, c.greeting, "", c.fail), nil}
+		}
+		if c.database != "" {
+			all["db"] = service{map[bool]int{false: 1, true: fsm.DatabaseGroupSize}[c.replicated()], string(c.database), []string{rows}}
+		}
+		return all
 	case wiki:
 		stores := []string{uploads}
 		if c.archive {
@@ -135,7 +149,9 @@ func (a *application) storeIn(volume string) *store {
 func (a *application) changed(next config) (roles []string) {
 	after := a.services(next)
 	for role, s := range a.services(a.live) {
-		if a.name != shop || next.stopped || after[role].settings != s.settings || after[role].replicas < s.replicas {
+		// A deployment always replaces a single container. A change of its database does so only if it adds the database.
+		replaced := a.name != shop && role != "db" && (next.database == a.live.database || a.live.database == "") || a.name == notes
+		if replaced || next.stopped || after[role].settings != s.settings || after[role].replicas < s.replicas {
 			roles = append(roles, role)
 		}
 	}
@@ -155,7 +171,7 @@ func (a *application) mounting(volumes ...string) (roles []string) {
 const shopCompose = `x-app: &app
   build: .
   restart: unless-stopped
-  environment: &env {APP: shop, DATABASE: "db:5432"}
+  environment: &env {APP: shop, DATABASE_URL: "postgres://postgres@db/postgres?sslmode=disable"}
   depends_on:
     migrate: {condition: service_completed_successfully}
 x-health: &health {test: [CMD, /app, check], interval: 10s, timeout: 10s, retries: 3, start_period: 1m}
@@ -226,6 +242,8 @@ func (a *application) source(c config) map[string]string {
 	case notes:
 		return map[string]string{"kontiki.yaml": project + containerHealth +
 			fmt.Sprintf("image: {reference: %q}\nport: 8080\nenv: {APP: notes, VERSION: \"%d\", TUNING: \"%d\", FAIL: %q}\n", postgresImage, c.version, c.tuning, c.fail)}
+	case bank:
+		return map[string]string{"Dockerfile": dockerfile, "kontiki.yaml": project + containerHealth + fmt.Sprintf("env: {APP: bank, TUNING: \"%d\"}\nrelease: [migrate]\n", c.tuning)}
 	case wiki:
 		volumes := "uploads:/uploads"
 		if c.archive {
@@ -298,7 +316,7 @@ func servePostgresImage(t *testing.T, program string, machines []*machine) {
 	t.Setenv("DOCKER_HOST", machines[0].engine.Host) // Push asks the default engine which image store it uses
 	registry := dockertest.NewRegistry(t)
 	registry.Push(t, "postgres", "soak", dockertest.Image{Program: program, Files: files, Cmd: []string{"db"}, Ports: []string{"5432/tcp"},
-		Env: []string{"PATH=/bin:" + bin, "DATABASE=127.0.0.1:5432"}, Volumes: []string{"/var/lib/postgresql/data"}})
+		Env: []string{"PATH=/bin:" + bin, "DATABASE_URL=postgres://postgres@127.0.0.1/postgres?sslmode=disable"}, Volumes: []string{"/var/lib/postgresql/data"}})
 	server := &http.Server{Handler: registry}
 	t.Cleanup(func() { _ = server.Close() }) // it only closes the listeners
 	for _, m := range machines {

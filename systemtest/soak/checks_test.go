@@ -198,7 +198,7 @@ func (r *run) agrees(a *application) error {
 	volumes, err := r.client().Volumes(r.ctx, a.name)
 	for _, p := range r.processes.of(a) {
 		for _, v := range volumes.Items {
-			if slices.Contains(a.mounting(v.Name), p.role) && v.Node != p.node {
+			if slices.Contains(a.mounting(v.Name), p.role) && v.Node != p.node && !p.isMember() {
 				return fmt.Errorf("volume %s is listed on %s, but %s uses it", v.Name, v.Node, p)
 			}
 		}
@@ -211,7 +211,7 @@ func (r *run) setLive(a *application, c config) {
 	a.live = c
 	for _, v := range r.visitors {
 		if v.store.application == a.name {
-			v.active.Store(c != config{} && slices.Contains(a.mounted(), v.store))
+			v.active.Store(c.version != 0 && slices.Contains(a.mounted(), v.store))
 		}
 	}
 }

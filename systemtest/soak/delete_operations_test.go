@@ -62,6 +62,9 @@ func (r *run) deleteProject(a *application) {
 
 // create deploys a project that has no deployment.
 func (r *run) create(a *application, withArchive, withFailover bool) {
+	if a.name == bank {
+		r.addDatabase(a)
+	}
 	c := r.newCode(a)
 	c.archive, c.failover = withArchive && a.stores[archive] != nil, withFailover
 	for !r.deploy(a, c) {

@@ -18,6 +18,7 @@ var (
 	duration = flag.Duration("duration", 10*time.Minute, "start no step after this time")
 	seed     = flag.Uint64("seed", 0, "the seed; 0 for a random one")
 	favor    = flag.String("favor", "", "comma-separated names of operations to run more often")
+	only     = flag.String("applications", strings.Join([]string{shop, wiki, notes, bank}, ","), "comma-separated names of the applications")
 	hold     = flag.Duration("hold", 0, "keep the cluster running for this long after a failure")
 )
 
@@ -30,15 +31,15 @@ func TestSoak(t *testing.T) {
 		for *seed == 0 {
 			*seed = rand.Uint64N(1_000_000)
 		}
-		t.Setenv(optionsEnv, fmt.Sprintf("%d %d %d %q", *seed, *duration, *hold, *favor))
+		t.Setenv(optionsEnv, fmt.Sprintf("%d %d %d %q %q", *seed, *duration, *hold, *favor, *only))
 	}
 	if !harness.InNamespace(t) {
 		return
 	}
-	o := options{names: []string{shop, wiki, notes}, faultLengths: []time.Duration{time.Second, 8 * time.Second, 8 * time.Second, 20 * time.Second, 40 * time.Second, 90 * time.Second}}
-	_, err := fmt.Sscanf(os.Getenv(optionsEnv), "%d %d %d %q", &o.seed, &o.duration, &o.hold, favor)
+	o := options{faultLengths: []time.Duration{time.Second, 8 * time.Second, 8 * time.Second, 20 * time.Second, 40 * time.Second, 90 * time.Second}}
+	_, err := fmt.Sscanf(os.Getenv(optionsEnv), "%d %d %d %q %q", &o.seed, &o.duration, &o.hold, favor, only)
 	check(t, err)
-	o.favored = strings.Split(*favor, ",")
+	o.favored, o.names = strings.Split(*favor, ","), strings.Split(*only, ",")
 	t.Logf("repeat with: make soak SEED=%d DURATION=%s", o.seed, o.duration)
 	soak(t, o)
 }

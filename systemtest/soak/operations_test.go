@@ -38,8 +38,10 @@ func always(*application) bool       { return true }
 func running(a *application) bool    { return !a.live.stopped }
 func stopped(a *application) bool    { return a.live.stopped }
 func composed(a *application) bool   { return running(a) && a.name == shop }
-func leased(a *application) bool     { return running(a) && a.live.failover }
-func notLeased(a *application) bool  { return running(a) && !a.live.failover }
+func single(a *application) bool     { return !a.live.replicated() }
+func runsOnce(a *application) bool   { return running(a) && single(a) }
+func leased(a *application) bool     { return runsOnce(a) && a.live.failover }
+func notLeased(a *application) bool  { return runsOnce(a) && !a.live.failover }
 func hasUploads(a *application) bool { return a.stores[uploads] != nil }
 func unmounted(a *application) bool  { return a.stores[archive] != nil && !a.live.archive }
 func redeployed(a *application) bool { return len(a.deployments) > 1 }
@@ -64,8 +66,8 @@ var operations = []operation{
 	{name: "restore", weight: 9, applies: always, run: restoreSnapshot, routes: []string{restoreRoute}},
 	{name: "cancel a restore", weight: 2, applies: running, run: cancelRestore, routes: []string{restoreRoute, volumesRoute + "/cancel-restore"}},
 	{name: "export and import", weight: 3, applies: hasUploads, run: exportAndImport, routes: []string{snapshotRoute + "/:number/export", volumesRoute + "/import"}},
-	{name: "move", weight: 9, applies: always, run: move, routes: []string{volumesRoute + "/move"}},
-	{name: "cancel a move", weight: 2, applies: running, run: cancelMove, routes: []string{volumesRoute + "/move", "DELETE" + projectRoute + "/volumes/move"}},
+	{name: "move", weight: 9, applies: single, run: move, routes: []string{volumesRoute + "/move"}},
+	{name: "cancel a move", weight: 2, applies: runsOnce, run: cancelMove, routes: []string{volumesRoute + "/move", "DELETE" + projectRoute + "/volumes/move"}},
 	{name: "delete stale volumes", weight: 2, applies: always, run: deleteStale, routes: []string{volumesRoute + "/delete-stale"}},
 	{name: "drain", weight: 4, applies: always, run: drain, routes: []string{"POST /api/cluster/peers/:id/drain", "POST /api/cluster/peers/:id/undrain"}},
 	{name: "fail over manually", weight: 5, applies: notLeased, run: failOver, ownFault: true, routes: []string{"POST" + projectRoute + "/failover"}},
@@ -251,7 +253,7 @@ func scale(r *run, a *application) {
 
 func restart(r *run, a *application) {
 	roles, selection := slices.Sorted(maps.Keys(a.services(a.live))), ""
-	if role := pick(r, roles); a.name == shop && r.chance(70) {
+	if role := pick(r, roles); a.name == shop && r.chance(70) || a.name == bank {
 		roles, selection = []string{role}, role
 	}
 	r.mayStop(a, roles...)
@@ -306,10 +308,10 @@ func rollBack(r *run, a *application) {
 	}
 }
 
-// rollBackTo rolls back, which keeps the numbers of replicas and the failover setting.
+// rollBackTo rolls back, which keeps the numbers of replicas, the failover setting and the added database.
 func (r *run) rollBackTo(a *application, number uint64) {
 	c := a.deployments[number]
-	c.web, c.workers, c.failover = a.live.web, a.live.workers, a.live.failover
+	c.web, c.workers, c.failover, c.database = a.live.web, a.live.workers, a.live.failover, a.live.database
 	r.gather(a, c)
 	if r.change(a, c, "rollback %s --to %d --confirm-stateful --yes", a.name, number) {
 		r.remember(a)

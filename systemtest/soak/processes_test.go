@@ -1,7 +1,6 @@
 package soak
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -13,7 +12,10 @@ import (
 	"syscall"
 	"time"
 
+	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/database/supervisor"
+	"kontiki/internal/engine/docker/volumes"
 )
 
 // process is the main process of an application's container.
@@ -29,9 +31,13 @@ func (p process) String() string {
 	return fmt.Sprintf("%s/%s on %s (PID %d, started at %s, %s)", p.application, p.role, p.node, p.pid, p.started, p.settings)
 }
 
+// isMember reports whether the process supervises a member of a replicated database.
+func (p process) isMember() bool { return p.settings == string(fsm.PostgresReplicated) }
+
 // exclusive returns a name that the process shares with those that must not run at the same time, or "".
 func (p process) exclusive() string {
 	switch {
+	case p.isMember(): // the acknowledged writes show whether two were the primary
 	case p.application == wiki && (p.role == "web" || p.role == "migrate"): // both write to the uploads
 		return wiki
 	case slices.Contains([]string{"db", "files", "sidecar", "archive"}, p.role):
@@ -61,7 +67,13 @@ func statusField(pid int, name string) string {
 	return value
 }
 
-func runsProgram(pid int) bool { return bytes.HasPrefix(procFile(pid, "cmdline"), []byte("/app\x00")) }
+// supervisorLine begins the command line of an added database's main process.
+const supervisorLine = volumes.SupervisorPath + "\x00" + supervisor.Command + "\x00run\x00"
+
+func runsProgram(pid int) bool {
+	line := string(procFile(pid, "cmdline"))
+	return strings.HasPrefix(line, "/app\x00") || strings.HasPrefix(line, supervisorLine)
+}
 
 // alive reports whether a process can still run. With cgroup v1, one that is killed while it is paused stays listed.
 func alive(pid int) bool {
@@ -97,10 +109,10 @@ func (t *processTable) list() (all []process) {
 
 // identify adds a process to the table if it is an application's. It returns false if the process can never become one.
 func (t *processTable) identify(pid int) bool {
-	args := strings.Split(string(procFile(pid, "cmdline")), "\x00")
-	if args[0] != "/app" {
+	if !runsProgram(pid) {
 		return strings.HasPrefix(statusField(pid, "NSpid"), fmt.Sprint(pid, "\t")) // a container's process may have yet to execute the program
 	}
+	args := strings.Split(string(procFile(pid, "cmdline")), "\x00")
 	parent, _ := strconv.Atoi(statusField(pid, "PPid")) // 0 if the process has exited
 	if len(args) < 2 || args[1] == "check" || args[1] == "report" || parent == 0 || runsProgram(parent) {
 		return false
@@ -110,10 +122,14 @@ func (t *processTable) identify(pid int) bool {
 		name, value, _ := strings.Cut(entry, "=")
 		env[name] = value
 	}
+	p := process{pid, env["APP"], args[1], "", settingsOf(env["VERSION"], env["TUNING"], env["GREETING"], env["ARCHIVE"], env["FAIL"]), now()}
+	if args[1] == supervisor.Command {
+		p.application, p.role, p.settings = bank, "db", env[supervisor.ModeVariable]
+	}
 	mounts := string(procFile(pid, "mountinfo"))
 	for _, m := range t.machines {
-		if env["APP"] != "" && strings.Contains(mounts, filepath.Base(filepath.Dir(m.engine.Host))+"/") {
-			t.running[pid] = process{pid, env["APP"], args[1], m.Name, settingsOf(env["VERSION"], env["TUNING"], env["GREETING"], env["ARCHIVE"], env["FAIL"]), now()}
+		if p.node = m.Name; p.application != "" && strings.Contains(mounts, filepath.Base(filepath.Dir(m.engine.Host))+"/") {
+			t.running[pid] = p
 		}
 	}
 	return true

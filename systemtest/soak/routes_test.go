@@ -34,13 +34,7 @@ var exempt = map[string][]string{
 		"POST /api/backups", "DELETE /api/backups/:name", "PUT /api/credentials/:name", "PATCH /api/credentials/:name", "DELETE /api/credentials/:name",
 		"POST /api/projects/:project/host-rights/grant", "POST /api/projects/:project/host-rights/revoke",
 	},
-	"the soak test's applications declare their own databases": {
-		"POST /api/projects/:project/databases", "PATCH /api/projects/:project/databases/:service", "POST /api/projects/:project/databases/:service/remove",
-		"POST /api/projects/:project/databases/:service/recover",
-	},
-	"the soak test has no replicated database; systemtest/database covers these": {
-		"POST /api/projects/:project/databases/:service/switchover", "POST /api/projects/:project/databases/:service/promote",
-	},
+	"requires two failed machines, and a step has at most one": {"POST /api/projects/:project/databases/:service/promote"},
 	"requires a git server": {
 		"PUT /api/projects/:project/hook", "DELETE /api/projects/:project/hook",
 		"PUT /api/projects/:project/previews", "DELETE /api/projects/:project/previews", "PATCH /api/projects/:project/previews/env",
@@ -76,7 +70,7 @@ func routeOf(method, path string) string {
 // reasons returns, for each route that the soak test accounts for, the operations that generate it and the reasons to exempt it.
 func reasons() (generated, exempted map[string][]string) {
 	generated, exempted = map[string][]string{}, map[string][]string{}
-	for _, op := range operations {
+	for _, op := range slices.Concat(operations, databaseOperations) {
 		for _, route := range op.routes {
 			generated[route] = append(generated[route], op.name)
 		}

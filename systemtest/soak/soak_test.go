@@ -1,7 +1,7 @@
 // Package soak runs random user operations and faults against three real nodes with default settings, and compares the
 // outcome with an independent model.
 //
-// A run is a sequence of steps. Each step is one operation (operations_test.go) on one application (applications_test.go),
+// A run is a sequence of steps. Each step is one operation (*operations_test.go) on one application (applications_test.go),
 // often with a fault on one machine (faults_test.go). Visitors write to the applications throughout. The model checks that:
 //
 //   - acknowledged data is present, unless a restore, a deletion or a failover's alert named its loss (store_test.go);
@@ -161,7 +161,11 @@ func (r *run) beginStep(number int) {
 
 func (r *run) pickOperation(a *application) operation {
 	var weighted []operation
-	for _, op := range operations {
+	all := operations
+	if a.name == bank {
+		all = slices.Concat(all, databaseOperations)
+	}
+	for _, op := range all {
 		if slices.Contains(r.favored, op.name) {
 			op.weight = 200
 		}
@@ -222,6 +226,11 @@ func startRun(t *testing.T, o options) *run {
 		r.machines, hosts.Hosts, hosts.Engines = append(r.machines, m), append(hosts.Hosts, m.host), append(hosts.Engines, m.engine.Host)
 	}
 	servePostgresImage(t, buildProgram(t, r.dir), r.machines)
+	if slices.Contains(o.names, bank) {
+		for _, m := range r.machines {
+			harness.ImportImage(t, m.engine.Host, "postgres")
+		}
+	}
 	r.cluster = harness.StartCluster(t, len(r.machines), hosts)
 	reader := &http.Client{Transport: consistentReads{&http.Transport{TLSClientConfig: r.cluster.TLS}}}
 	for i, m := range r.machines {

@@ -80,6 +80,9 @@ func (r *run) reapplyFailovers(a *application, since instant) {
 // restore runs a restore of a snapshot's volumes.
 func (r *run) restore(a *application, s fsm.VolumeSnapshot, volumes []string, commands func()) (complete bool) {
 	r.t.Helper()
+	if s.Recovered != nil {
+		return r.replacing(a, volumes, instant(s.Recovered.Time), instant(s.Recovered.Time), commands)
+	}
 	earliest, isUndo := a.undo[s.Number]
 	if !isUndo {
 		earliest = instant(s.Instant())
@@ -108,7 +111,7 @@ func restoreSnapshot(r *run, a *application) {
 	volumes, flags := s.Volumes, ""
 	if volume, target, kind := pick(r, volumes), pick(r, r.machines), r.random.IntN(4); kind == 0 {
 		volumes, flags = []string{volume}, "--volume "+volume
-	} else if kind == 1 {
+	} else if kind == 1 && single(a) {
 		flags = "--to " + target.Name
 	}
 	colocated := r.colocated(a, volumes)
@@ -218,7 +221,7 @@ func drain(r *run, a *application) {
 	m := r.owner(a, pick(r, a.mounted()))
 	r.step.drained = m.Name
 	if r.succeeded(r.kontiki("node drain %s --move-volumes --yes", m.Name)) {
-		r.awaitEnd("the drained node runs nothing", func(p process) bool { return p.node == m.Name })
+		r.awaitEnd("the drained node runs nothing but standbys", func(p process) bool { return p.node == m.Name && !p.isMember() })
 	}
 	r.repeat(nil, "node undrain %s", m.Name)
 }

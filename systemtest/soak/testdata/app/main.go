@@ -31,7 +31,7 @@ func main() {
 }
 
 func run(ctx context.Context, role string) error {
-	db := &database{addr: os.Getenv("DATABASE")}
+	db := &database{url: os.Getenv("DATABASE_URL")}
 	switch role {
 	case "check":
 		return check(db)
@@ -76,7 +76,7 @@ func every(ctx context.Context, work func() error) error {
 
 // check is the health check. It queries the database only in the database's own container.
 func check(db *database) error {
-	if strings.HasPrefix(db.addr, "127.") {
+	if strings.Contains(db.url, "@127.") {
 		_, err := db.query("SELECT 1")
 		return err
 	}
@@ -93,12 +93,15 @@ func migrate(db *database) error {
 		return errors.New("this migration fails")
 	}
 	version := os.Getenv("VERSION")
-	if db.addr == "" {
+	if db.url == "" {
 		return save("/uploads/.schema", version)
 	}
 	_, err := db.query("ALTER TABLE rows ADD COLUMN IF NOT EXISTS added_in_" + version + " text")
 	return err
 }
+
+// selectInstance identifies the server's process, and the table, which an import replaces without a restart.
+const selectInstance = "SELECT pg_postmaster_start_time() || '/' || 'rows'::regclass::oid"
 
 func serve(ctx context.Context, db *database) error {
 	started := fmt.Sprint(time.Now().UnixNano())
@@ -121,15 +124,15 @@ func serve(ctx context.Context, db *database) error {
 		})
 	}
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
-		if strings.HasPrefix(db.addr, "127.") && check(db) != nil {
+		if strings.Contains(db.url, "@127.") && check(db) != nil {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	})
 	handle("POST /rows/{id}", func(id int) ([]string, error) {
-		return db.query(fmt.Sprintf("INSERT INTO rows VALUES (%d, '%s') ON CONFLICT DO NOTHING; SELECT pg_postmaster_start_time()", id, content(id)))
+		return db.query(fmt.Sprintf("INSERT INTO rows VALUES (%d, '%s') ON CONFLICT DO NOTHING; %s", id, content(id), selectInstance))
 	})
 	handle("GET /rows", func(int) ([]string, error) {
-		return db.query("SELECT pg_postmaster_start_time(); SELECT id FROM rows WHERE body = repeat(id || '-', 50)")
+		return db.query(selectInstance + "; SELECT id FROM rows WHERE body = repeat(id || '-', 50)")
 	})
 	for _, dir := range []string{"/uploads", "/archive"} {
 		handle("POST "+dir+"/{id}", func(id int) ([]string, error) {
