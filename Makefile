@@ -83,13 +83,14 @@ demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, conta
 screenshots: ## retake the screenshots in docs/images, using a temporary cluster
 	env=$$(scripts/setup chromium) && eval "$$env" && go test -tags screenshots -count=1 -v -run '^TestScreenshots' ./systemtest/dashboard
 
-bench: ALSO := web chromium debian haproxy compose restic runtimes
+bench: ALSO := web chromium debian haproxy compose restic runtimes database patroni
 bench: ## run the benchmarks, each beside its baseline
 	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 2h -v -run '^TestBench' ./...
 
 faults: ## the system tests in full, with every fault point; AREA=volume runs one area, and KONTIKI_SEED=n repeats a run
 	scripts/faults $(AREA)
 
+soak: ALSO := database
 soak: ## random operations and faults on three real nodes (DURATION=10m; SEED=n repeats a run)
 	$(ENGINE) go test -tags soak -count=1 -timeout 0 -v ./systemtest/soak -run '^TestSoak$$' -args -duration $(DURATION) $(if $(SEED),-seed $(SEED))
 

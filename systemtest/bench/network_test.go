@@ -126,14 +126,9 @@ func TestBenchNetworkOnOneNode(t *testing.T) {
 	total := 0.0
 	for _, role := range []string{"holder", "router", "guard"} {
 		process := strings.TrimSuffix(dockertest.NamespaceOf(t, c.Engines[0], c.Container(t, 0, "kontiki.role="+role).ID).Path, "ns/net")
-		status, err := os.ReadFile(process + "status")
-		_, anonymous, _ := strings.Cut(string(status), "RssAnon:")
-		var kib float64
-		if _, failed := fmt.Sscan(anonymous, &kib); cmp.Or(err, failed) != nil {
-			t.Fatal(err, failed)
-		}
-		total += kib * 1024 / 1e6
-		row(role, fmt.Sprintf("%.1f", kib*1024/1e6))
+		anonymous := statusMB(t, process, "RssAnon")
+		total += anonymous
+		row(role, fmt.Sprintf("%.1f", anonymous))
 	}
 	if total > 40 {
 		t.Errorf("the network uses %.1f MB, the target is 40 MB", total)
