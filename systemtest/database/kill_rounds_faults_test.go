@@ -27,7 +27,8 @@ var leaderPoints = map[string]string{"database.decision.before": "kill", "databa
 // supervisorPoints holds, for each fault point of a member, an event that leads to it.
 var supervisorPoints = map[string]func(round){
 	"postgres.epoch.before": killPrimary, "postgres.epoch.after": killPrimary, "postgres.fence.after": killPrimary, "postgres.follow.before": killPrimary,
-	"postgres.promote.before": killPrimary, "postgres.promote.placeholders": killPrimary, "postgres.promote.after": killPrimary,
+	"postgres.promote.before": killPrimary, "postgres.promote.placeholders": killPrimary,
+	"postgres.promote.after": func(round) {}, // every primary reaches it, including the current one
 	"postgres.barrier.after": killPrimary, "postgres.handover.before": startSwitchover, "postgres.handover.after": startSwitchover,
 	"postgres.rewind.before": diverge, "postgres.rewind.after": diverge, "postgres.copy.after": emptyStandby,
 }

@@ -86,8 +86,10 @@ var rounds = map[string]func(r round) time.Duration{
 		return pause
 	},
 	"kill of primary": func(r round) time.Duration {
+		began := time.Now()
 		killPrimary(r)
-		return r.resumed()
+		r.resumed()
+		return r.writers.LongestPause(began)
 	},
 	"power-off of two, and return of one": func(r round) time.Duration {
 		r.c.PowerOff(r.T, r.primary)
@@ -103,7 +105,7 @@ var rounds = map[string]func(r round) time.Duration{
 func TestSeededRoundsLoseNoCommit(t *testing.T) {
 	for _, image := range []string{"postgres", "postgres17"} {
 		t.Run(image, func(t *testing.T) {
-			if t.Parallel(); harness.InNamespace(t) {
+			if harness.InNamespace(t) {
 				playRounds(t, image)
 			}
 		})

@@ -79,7 +79,7 @@ func Open(ctx context.Context, cfg engine.Config) (_ *Engine, err error) {
 	e.Supervisor = containers.New(cli, tb, e.Manager)
 	e.Bridge = networks.New(cli, tb, e.Supervisor)
 	e.Runner = apps.New(cli, e.Store, e.Manager, e.Supervisor, e.Bridge)
-	e.Gateway = exec.New(cli, tb, e.Manager, e.Supervisor, e.Runner)
+	e.Gateway = exec.New(cli, tb, e.Store, e.Manager, e.Supervisor, e.Runner)
 	return e, nil
 }
 

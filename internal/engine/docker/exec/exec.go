@@ -26,6 +26,7 @@ import (
 	"kontiki/internal/engine/docker/apps"
 	"kontiki/internal/engine/docker/containers"
 	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/images"
 	"kontiki/internal/engine/docker/toolbox"
 	"kontiki/internal/engine/docker/volumes"
 )
@@ -34,14 +35,15 @@ import (
 type Gateway struct {
 	*daemon.Client
 	toolbox    *toolbox.Toolbox
+	images     *images.Store
 	volumes    *volumes.Manager
 	containers *containers.Supervisor
 	apps       *apps.Runner
 }
 
 // New returns a Gateway.
-func New(cli *daemon.Client, tb *toolbox.Toolbox, vm *volumes.Manager, sv *containers.Supervisor, rn *apps.Runner) *Gateway {
-	return &Gateway{Client: cli, toolbox: tb, volumes: vm, containers: sv, apps: rn}
+func New(cli *daemon.Client, tb *toolbox.Toolbox, st *images.Store, vm *volumes.Manager, sv *containers.Supervisor, rn *apps.Runner) *Gateway {
+	return &Gateway{Client: cli, toolbox: tb, images: st, volumes: vm, containers: sv, apps: rn}
 }
 
 // defaultShell starts bash if the image has it, and otherwise sh.

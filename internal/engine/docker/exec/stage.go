@@ -10,7 +10,6 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/api"
-	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/toolbox"
@@ -25,8 +24,9 @@ const (
 
 // StartOnStage implements engine.StageReader.
 func (gw *Gateway) StartOnStage(ctx context.Context, d *fsm.Deployment, s engine.Stage, cmd api.ExecCommand, args func(root string) []string) (engine.Process, error) {
-	if d.Artifact == nil || d.Artifact.Image == nil {
-		return nil, errs.New(errs.ImageMissing, "%s has no image", d.DisplayName())
+	img, err := gw.images.ImageOf(ctx, d) // its ID can differ between engines
+	if err != nil {
+		return nil, err
 	}
 	stage, root := gw.volumes.StageMount(s)
 	install := volumes.Copier(s.Project, "install", stage) // the binary is removed with the stage
@@ -34,7 +34,7 @@ func (gw *Gateway) StartOnStage(ctx context.Context, d *fsm.Deployment, s engine
 	if err := gw.toolbox.RunHelper(ctx, install, strings.NewReader(""), io.Discard); err != nil {
 		return nil, err
 	}
-	h := toolbox.Helper{Purpose: "run PostgreSQL on a copy of its data", Project: s.Project, Image: d.Artifact.Image.ID,
+	h := toolbox.Helper{Purpose: "run PostgreSQL on a copy of its data", Project: s.Project, Image: img.ID,
 		Program: path.Join(stage.Target, "kontiki"), Args: args(root), Env: cmd.Env, TTY: cmd.TTY,
 		Host: container.HostConfig{Mounts: []mount.Mount{stage}, Tmpfs: map[string]string{"/tmp": "mode=1777"},
 			CapAdd:    []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID"},
