@@ -33,6 +33,13 @@ var supervisorPoints = map[string]func(round){
 	"postgres.rewind.before": diverge, "postgres.rewind.after": diverge, "postgres.copy.after": emptyStandby,
 }
 
+// restartAtOnce makes the engines restart the members after every crash. The cluster would wait for up to five minutes after so many.
+func (r round) restartAtOnce() {
+	for _, n := range r.c.Nodes {
+		r.docker(n, "update", "--restart", "on-failure")
+	}
+}
+
 // killPrimary kills the first process of the primary's container. Unlike after docker kill, the engine restarts it.
 func killPrimary(r round) {
 	id := r.c.MemberContainers(r.T, r.primary)[0]

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -131,6 +132,9 @@ func playRounds(t *testing.T, image string) {
 		}
 		name := names[i%len(names)]
 		r.standby = c.Others(r.primary)[random.IntN(2)]
+		if strings.HasPrefix(name, "kill ") {
+			r.restartAtOnce()
+		}
 		pause := all[name](r)
 		pauses[name] = append(pauses[name], pause)
 		t.Logf("round %d, %s: writes stopped for %s", i+1, name, pause.Round(100*time.Millisecond))

@@ -38,6 +38,9 @@ func Main(args []string) error {
 	case len(args) == 2 && args[0] == "release":
 		return Release(args[1])
 	case len(args) > 1 && args[0] == WALAction:
+		quit := make(chan os.Signal, 1)
+		signal.Notify(quit, syscall.SIGQUIT) // an immediate shutdown sends it, and Go would print its stacks in the database's log
+		go func() { <-quit; os.Exit(128 + int(syscall.SIGQUIT)) }()
 		os.Exit(spool.Run(args[1:], os.Stderr))
 	}
 	return errors.New("expected run ENTRYPOINT..., health or release PGDATA")

@@ -221,7 +221,8 @@ func (m *member) observeStandby(ctx context.Context, p probe) error {
 	if i := slices.IndexFunc(p.history, func(end fsm.WALPosition) bool { return replayed <= end.LSN }); i >= 0 {
 		m.r.Position.Timeline = p.history[i].Timeline
 	}
-	m.r.Ready, m.r.Lag = number(v[1]) == uint64(m.Epoch) && m.upstream.silence() < sqlPatience, p.flushed-min(replayed, p.flushed)
+	reached := m.upstream.silence() < sqlPatience || m.Phase == fsm.GroupSwitching // a primary that shuts down refuses probes, but still streams
+	m.r.Ready, m.r.Lag = number(v[1]) == uint64(m.Epoch) && reached, p.flushed-min(replayed, p.flushed)
 	return m.keepSlots(ctx, "'"+formatLSN(p.oldestSlot)+"'")
 }
 
