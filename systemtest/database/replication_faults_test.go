@@ -153,15 +153,9 @@ func TestMembersAreReplaced(t *testing.T) {
 	c := harness.StartReplicated(t, harness.ReplicatedOptions{Nodes: 4})
 	c.AwaitLive(t, c.Deploy(t, harness.ReplicatedApp{Version: "v1", Mode: fsm.PostgresReplicated}))
 	writers := c.StartWriters(t, 50*time.Millisecond)
-	frozen := c.AwaitProtected(t)
 
 	t.Log("freeze the primary") // the pool's connections would hang unless they are reset
-	frozen.Pause(t)             // it would resume the container
-	paused := c.MemberContainers(t, frozen)[0]
-	harness.DockerFields(t, "--host", c.Engine(frozen), "pause", paused)
-	t.Logf("writes resumed after %s", writers.AwaitWrites(t, time.Now()))
-	harness.DockerFields(t, "--host", c.Engine(frozen), "unpause", paused)
-	frozen.Resume(t)
+	t.Logf("writes resumed after %s", rounds["freeze of primary"](round{T: t, c: c, writers: writers, primary: c.AwaitProtected(t)}))
 	writers.Check(t)
 	drained := c.AwaitProtected(t)
 	project, err := c.Client(t).Project(t.Context(), bank)

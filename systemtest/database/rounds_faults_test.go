@@ -74,7 +74,7 @@ var rounds = map[string]func(r round) time.Duration{
 		return r.resumed()
 	},
 	"freeze of primary": func(r round) time.Duration {
-		// The cluster would undo docker pause at once.
+		// The cluster would undo docker pause at once, and the engine hangs if it meets the start of a health check.
 		id, engine := r.c.MemberContainers(r.T, r.primary)[0], r.c.Engine(r.primary)
 		r.docker(r.primary, "exec", "bash", "-c", "kill -STOP -1")
 		harness.DockerFields(r.T, "--host", engine, "kill", "--signal", "STOP", id)
