@@ -93,6 +93,9 @@ func (c *ReplicatedCluster) RestoreElsewhere(t *testing.T, backup []string) {
 	for _, n := range c.Nodes {
 		c.PowerOff(t, n)
 	}
+	for _, d := range c.Daemons {
+		t.Cleanup(func() { d.Restart(t) }) // the former cluster's cleanup empties its engines
+	}
 	var o Options
 	c.addHosts(t, &o, 3)
 	c.use(t, c.restoredOn(t, o, backup[0], backup[2], make([][]string, 3)))
