@@ -97,7 +97,8 @@ func checkRollback(t *rapid.T, s *State, d *Deployment) {
 	if of := s.Deployment(d.RollbackOf); d.RollbackOf != "" && !d.Status.Terminal() && (of == nil || of.Collected || d.Artifact == nil) {
 		t.Fatalf("the rollback %s is of %+v", d.ID, of)
 	}
-	if d.WantedAt != 0 && !d.OnDemand() || d.OnDemand() && (!d.IsImage() || d.Spec.Exclusive() || s.volumeConflict(d) != nil) {
+	// A site runs on demand after its nodes were lost, and they may have returned since.
+	if d.WantedAt != 0 && !d.OnDemand() || d.OnDemand() && d.IsImage() && (d.Spec.Exclusive() || s.volumeConflict(d) != nil) {
 		t.Fatalf("%+v is wanted", d)
 	}
 	if d.Preview && (d.Status == StatusActive || d.Status == StatusSuperseded) {
