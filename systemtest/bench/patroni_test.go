@@ -27,7 +27,7 @@ import (
 	"kontiki/systemtest/harness"
 )
 
-// patroniConfig has synchronous commits. The timeouts are the lowest that Patroni's manual allows; the default ttl is 30.
+// patroniConfig has synchronous commits. The timeouts are below the defaults, in which ttl is 30 and loop_wait 10.
 const patroniConfig = `scope: bench
 name: %[1]s
 restapi: {listen: "%[2]s:8008", connect_address: "%[2]s:8008"}
