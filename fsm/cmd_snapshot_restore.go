@@ -128,8 +128,7 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 }
 
 // hasDatabase reports whether a snapshot has the data of an attached or supervised database. One of a stopped database has no base.
-// volume is
-// the one to restore, or "" for all.
+// volume is the one to restore, or "" for all.
 func (s *State) hasDatabase(v *VolumeSnapshot, volume string) bool {
 	p := s.Project(v.Project)
 	return v.Recovered != nil || len(v.Bases) > 0 || p != nil && slices.ContainsFunc(s.Databases(p), func(db Database) bool {

@@ -54,6 +54,7 @@ func checkInvariants(t *rapid.T, before, after *State) {
 			active[d.Project] = d.ID
 		}
 		checkRollback(t, after, d)
+		checkSiteOnDemand(t, before, after, d)
 		if after.Project(d.Project) == nil {
 			t.Fatalf("deployment %s has no project", d.ID)
 		}
@@ -95,12 +96,12 @@ func checkDeployment(t *rapid.T, old, d *Deployment) {
 	if d.Status.Terminal() != (d.Phase == PhaseActive || d.Phase == PhaseFailed) || (d.Status == StatusQueued) != (d.Phase == PhaseQueued) {
 		t.Fatalf("deployment %s is %s in %s", d.ID, d.Status, d.Phase)
 	}
-	if d.Status == StatusRunning && !d.IsParent() && !d.IsChild() { // these also wait for each other
+	if d.Status == StatusRunning {
 		open := false
 		for _, s := range d.Steps {
 			open = open || s.Phase == d.Phase && (s.State == StepPending || s.State == StepFailed)
 		}
-		if open == d.AwaitsPlacement() {
+		if waitsForService := (d.IsParent() || d.IsChild()) && !open; !waitsForService && open == d.AwaitsPlacement() {
 			t.Fatalf("deployment %s in %s must wait for either a step or the scheduler: %s", d.ID, d.Phase, steps(d))
 		}
 		checkPhases(t, d)

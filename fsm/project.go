@@ -25,8 +25,7 @@ type Project struct {
 	// operator has since accepted; see State.CheckVolumeChange.
 	VolumeChange string `json:"volume_change,omitempty"`
 	// DefaultSnapshots is set for projects created from Level9 on, except previews, and by the first attached database.
-	// Their volumes are snapshotted hourly and
-	// before each migration, unless the deployment configures a schedule or turns snapshots off.
+	// Their volumes are snapshotted hourly and before each migration, unless the deployment configures a schedule or turns snapshots off.
 	DefaultSnapshots bool `json:"default_snapshots,omitempty" level:"9,optional"`
 	// SnapshotKey encrypts the snapshots of the project's volumes. It is created with the first one.
 	SnapshotKey *Sealed `json:"snapshot_key,omitempty"`

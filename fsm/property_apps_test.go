@@ -88,6 +88,22 @@ func (w *world) startOnDemand() Body {
 	return ReleaseWanted{ID: w.anyID()}
 }
 
+// checkSiteOnDemand checks that a site does not start on demand while a node has had it throughout the entry, and was not lost.
+func checkSiteOnDemand(t *rapid.T, before, after *State, d *Deployment) {
+	old := before.Deployment(d.ID)
+	if !d.OnDemand() || d.IsImage() || old == nil || old.CreateIndex != d.CreateIndex || old.OnDemand() {
+		return
+	}
+	for _, was := range old.Instances {
+		n := after.Node(was.Node)
+		for _, i := range d.Instances {
+			if i.Node == was.Node && i.PlacedAt == was.PlacedAt && n != nil && n == before.Node(i.Node) && n.State != NodeLost {
+				t.Fatalf("site %s is started on demand, although node %s has it", d.ID, n.ID)
+			}
+		}
+	}
+}
+
 // checkRollback checks that a running rollback has what it needs, that no collected deployment serves, and that only
 // eligible deployments run on demand.
 func checkRollback(t *rapid.T, s *State, d *Deployment) {
@@ -97,7 +113,6 @@ func checkRollback(t *rapid.T, s *State, d *Deployment) {
 	if of := s.Deployment(d.RollbackOf); d.RollbackOf != "" && !d.Status.Terminal() && (of == nil || of.Collected || d.Artifact == nil) {
 		t.Fatalf("the rollback %s is of %+v", d.ID, of)
 	}
-	// A site runs on demand after its nodes were lost, and they may have returned since.
 	if d.WantedAt != 0 && !d.OnDemand() || d.OnDemand() && d.IsImage() && (d.Spec.Exclusive() || s.volumeConflict(d) != nil) {
 		t.Fatalf("%+v is wanted", d)
 	}
