@@ -127,12 +127,12 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 	return nil, t.startRestore(b.Project, r, v, b.To)
 }
 
-// hasDatabase reports whether a snapshot has the data of an attached or supervised database. One of a stopped database has no base.
+// hasDatabase reports whether a snapshot has the data of a database. One of a stopped database has no base.
 // volume is the one to restore, or "" for all.
 func (s *State) hasDatabase(v *VolumeSnapshot, volume string) bool {
 	p := s.Project(v.Project)
-	return v.Recovered != nil || len(v.Bases) > 0 || p != nil && slices.ContainsFunc(s.Databases(p), func(db Database) bool {
-		return (db.Attached || db.Workload.Supervised()) && slices.ContainsFunc(db.Workload.Spec.Container.Volumes, func(x Volume) bool {
+	return v.Recovered != nil || len(v.Bases) > 0 || p != nil && s.Has(feature.Databases) && slices.ContainsFunc(s.Databases(p), func(db Database) bool {
+		return slices.ContainsFunc(db.Workload.Spec.Container.Volumes, func(x Volume) bool {
 			return slices.Contains(v.Volumes, x.Name) && (volume == "" || volume == x.Name)
 		})
 	})

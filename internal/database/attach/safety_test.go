@@ -190,3 +190,11 @@ func TestNoAttachedDatabaseIsRestoredIntoAFork(t *testing.T) {
 	s.Must(t, fsm.SnapshotReport{Ref: s.State().VolumeSnapshot("shop", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
 	s.requireRefused(fsm.RestoreStart{ID: fsm.NewID(), Project: "pr7--shop", Source: "shop", Snapshot: 1}, errs.Forbidden, "fork")
 }
+
+func TestNoDeclaredDatabaseIsRestoredIntoAFork(t *testing.T) {
+	s := newShop(t)
+	s.deploy(postgresService("postgres:17"))
+	s.Must(t, fsm.SnapshotCreate{Project: "shop"})
+	s.Must(t, fsm.SnapshotReport{Ref: s.State().VolumeSnapshot("shop", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+	s.requireRefused(fsm.RestoreStart{ID: fsm.NewID(), Project: "pr7--shop", Source: "shop", Snapshot: 1}, errs.Forbidden, "fork")
+}
