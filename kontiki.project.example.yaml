@@ -142,6 +142,8 @@ failover:
 
 # Roll back automatically if the deployment becomes unhealthy within this time after going live.
 rollback_window: 5m
+# Also roll back if it responds with clearly more 5xx errors than the previous deployment.
+rollback_on_errors: true
 
 # Deploy a push or a pull request only if it changes one of these paths, in .gitignore syntax.
 # watch: [apps/shop/, package-lock.json, "!*.md"]

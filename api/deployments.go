@@ -18,6 +18,8 @@ type Deploy struct {
 	// Inherit names the deployment that supplies every setting and variable that neither Spec nor the project file sets. It
 	// is InheritLive, or a deployment's number or ID. If it is "", the defaults are used.
 	Inherit string `json:"inherit,omitempty"`
+	// ReplaceEnvironment allows replacing a live deployment that has another Environment.
+	ReplaceEnvironment bool `json:"replace_environment,omitempty"`
 }
 
 // Rollback is the body of POST /api/projects/{project}/rollback.
@@ -27,6 +29,43 @@ type Rollback struct {
 	Variables bool `json:"variables,omitempty"`
 	// ConfirmStateful allows the rollback to change the image of services with exclusive volumes.
 	ConfirmStateful bool `json:"confirm_stateful,omitempty"`
+	// KeepVariables runs the earlier deployment with the current variables instead of its own.
+	KeepVariables bool `json:"keep_variables,omitempty"`
+}
+
+// Promotion is the body of POST /api/projects/{project}/promotions, which releases in that project what another one runs.
+type Promotion struct {
+	From       string `json:"from"`                 // the other project
+	Deployment string `json:"deployment,omitempty"` // its deployment's ID or number; "" for the live one
+	// Environment selects an overlay in the source's project file. If it is "", the project keeps its environment.
+	Environment        string `json:"environment,omitempty"`
+	ReplaceEnvironment bool   `json:"replace_environment,omitempty"` // as in Deploy
+}
+
+// PromotionPlan is the plan of a Promotion.
+type PromotionPlan struct {
+	Plan
+	From PlanDeployment `json:"from"` // the deployment to promote
+}
+
+// LinkCreate is the body of POST /api/deployments/{id}/links.
+type LinkCreate struct {
+	TTL fsm.Millis `json:"ttl,omitempty"` // 1m to 168h; defaults to 1h
+}
+
+// Link opens an old deployment until it expires. It is returned only once.
+type Link struct {
+	Host      string   `json:"host"`
+	Query     string   `json:"query"` // the query string to request Host with; it contains the secret
+	ExpiresAt fsm.Time `json:"expires_at"`
+}
+
+// LinkParameter is the name of the query parameter, and of the cookie, that holds the secret of a Link.
+const LinkParameter = "kontiki-link"
+
+// ComposeFile is the response to POST /api/projects/{project}/compose-file/reveal.
+type ComposeFile struct {
+	Content string `json:"content"`
 }
 
 // InheritLive is the value of Deploy.Inherit that keeps the project's current settings.

@@ -33,6 +33,14 @@ type EnvName struct {
 	At fsm.Time `json:"at,omitzero"`
 	// Pending is true if the live deployment does not have the change yet.
 	Pending bool `json:"pending,omitempty"`
+	// Unused is true if the live deployment's compose file passes the variable to no service.
+	Unused bool `json:"unused,omitempty"`
+}
+
+// Variable is the response to POST /api/projects/{project}/env/{name}/reveal.
+type Variable struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
 }
 
 // EnvChange is the body of PATCH /api/projects/{project}/env. Values are never returned.

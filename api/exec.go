@@ -79,5 +79,5 @@ type ExecTarget struct {
 	Service    string // may be "" if the project has only one
 	Replica    int    // replica number, from 1; 0 for any
 	Node       string // "" for any
-	Deployment string // ID of a preview; "" for the live deployment
+	Deployment string // ID or number of a preview; "" for the live deployment
 }

@@ -22,6 +22,17 @@ type LeaderStatus struct {
 	Former   []FormerNode           `json:"former,omitempty"`   // nodes that a recovery removed
 	// Replication has the recent status of each live replicated database.
 	Replication []Replication `json:"replication,omitempty"`
+	ErrorRates  []ErrorRate   `json:"error_rates,omitempty"`
+}
+
+// AlertErrorRate is the kind of the alert about an ErrorRate.
+const AlertErrorRate = "error_rate_high"
+
+// ErrorRate is a live deployment that responds with clearly more 5xx errors than its predecessor.
+type ErrorRate struct {
+	Project string `json:"project"`
+	Message string `json:"message"`
+	Kept    string `json:"kept"` // why it was not rolled back
 }
 
 // StateCheck is the result of the leader's last comparison of state hashes.

@@ -27,6 +27,8 @@ type ProjectCreate struct {
 // ProjectUpdate is the body of PATCH /api/projects/{project}. Omitted fields are unchanged. Metadata is merged, and an
 // empty value removes its key.
 type ProjectUpdate struct {
-	Domains  *[]string         `json:"domains,omitempty"`
-	Metadata map[string]string `json:"metadata,omitempty"`
+	Domains       *[]string         `json:"domains,omitempty"` // replaces all domains
+	AddDomains    []string          `json:"add_domains,omitempty"`
+	RemoveDomains []string          `json:"remove_domains,omitempty"`
+	Metadata      map[string]string `json:"metadata,omitempty"`
 }

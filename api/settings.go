@@ -2,8 +2,10 @@ package api
 
 import (
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -52,7 +54,11 @@ var SettingGroups = []SettingGroup{
 		{"keep", "number of successful deployments kept per project for rollbacks"},
 		{"keep_logs", "how long to keep the logs of failed deployments and removed containers; 0s keeps them until the deployment is deleted"},
 		{"on_demand", "whether to start an old deployment's container when its URL is requested (on) or return 404 (off)"},
+		{"protect_old_deployments", "whether old deployments open only through an expiring link from kontiki open or the dashboard; recommended"},
 		{"wanted_idle", "idle time after which a container that was started on demand is stopped"},
+		{"default_memory", "memory limit of services that set none, such as 1GiB; applies from their next deployment; only administrators can change it"},
+		{"default_cpus", "CPU limit of services that set none, such as 0.5; applies from their next deployment; only administrators can change it"},
+		{"reveal_variables", "whether operators can read the value of a variable, which is audited; kontiki init turns it on; only administrators can change it"},
 		{"sources.local", "whether to allow deploying from git repositories on a node's local disk"},
 		{"sources.private", "whether to allow git servers at loopback and private addresses"},
 		{"sources.limit", "maximum size of a git clone, such as 2GiB"},
@@ -175,7 +181,7 @@ func (x Setting) Kind() Kind {
 		return KindDuration
 	case t.Kind() == reflect.Bool:
 		return KindSwitch
-	case t.Kind() == reflect.Int, t.Kind() == reflect.Int64:
+	case t.Kind() == reflect.Int, t.Kind() == reflect.Int64, t.Kind() == reflect.Float64:
 		return KindNumber
 	case t.Kind() == reflect.Slice:
 		return KindList
@@ -245,7 +251,12 @@ func (x Setting) parse(text string) (any, error) {
 		return input.Bool(text)
 	case kind == KindList:
 		return input.List(text), nil
-	case x.Name == "sources.limit", strings.HasSuffix(x.Name, "_bytes"):
+	case x.Name == "default_cpus":
+		if n, err := strconv.ParseFloat(text, 64); err == nil && !math.IsNaN(n) && !math.IsInf(n, 0) {
+			return n, nil
+		}
+		return nil, errs.New(errs.Invalid, "%q is not a number", errs.Clip(text)).WithHint("use a number such as 0.5")
+	case x.Name == "sources.limit", x.Name == "default_memory", strings.HasSuffix(x.Name, "_bytes"):
 		return input.Size(text)
 	case x.Name == "alerts.disk_low", x.Name == "alerts.disk_full":
 		return input.Int(strings.TrimSuffix(text, "%"))

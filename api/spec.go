@@ -34,6 +34,8 @@ type Spec struct {
 	Runtime        *RuntimeSpec `json:"runtime,omitempty"`
 	Build          *fsm.Build   `json:"build,omitempty"`
 	RollbackWindow *fsm.Millis  `json:"rollback_window,omitempty"`
+	// RollbackOnErrors also rolls back within RollbackWindow if the share of 5xx responses is clearly higher than before.
+	RollbackOnErrors *bool `json:"rollback_on_errors,omitempty"`
 	// Snapshots schedules snapshots of the volumes. It replaces the project file's value as a whole. An empty value turns
 	// snapshots off.
 	Snapshots *fsm.SnapshotPolicy `json:"snapshots,omitempty"`
@@ -113,6 +115,7 @@ type RuntimeSpec struct {
 func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	set(&base.Replicas, s.Replicas)
 	set(&base.RollbackWindow, s.RollbackWindow)
+	set(&base.RollbackOnErrors, s.RollbackOnErrors)
 	s.overNetwork(&base.Network)
 	if s.Snapshots != nil {
 		base.Snapshots = *s.Snapshots

@@ -48,3 +48,8 @@ func (c *Client) Logs(ctx context.Context, id string) (api.Logs, error) {
 }
 
 func deploymentPath(id string) string { return "/api/deployments/" + url.PathEscape(id) }
+
+// CreateLink returns a link that opens an old deployment for the given time, or for an hour if ttl is 0.
+func (c *Client) CreateLink(ctx context.Context, deployment string, ttl fsm.Millis) (api.Link, error) {
+	return send[api.Link](ctx, c, http.MethodPost, "/api/deployments/"+url.PathEscape(deployment)+"/links", api.LinkCreate{TTL: ttl})
+}

@@ -21,10 +21,21 @@ func (c *Client) ChangeEnv(ctx context.Context, project string, in api.EnvChange
 
 // ApplyEnvPlan returns the plan of ApplyEnv. Nodes of earlier versions return errs.Invalid for the field "variables".
 func (c *Client) ApplyEnvPlan(ctx context.Context, project string) (api.RollbackPlan, error) {
-	return get[api.RollbackPlan](ctx, c, projectPath(project)+"/rollback", url.Values{"variables": {"true"}})
+	return c.RollbackPlanWith(ctx, project, api.Rollback{Variables: true})
 }
 
 // ApplyEnv redeploys the project's live deployment with the current variables.
 func (c *Client) ApplyEnv(ctx context.Context, project string) (fsm.Deployment, error) {
 	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/rollback", api.Rollback{Variables: true})
+}
+
+// RevealVariable returns the value of a variable. The request is recorded in the audit log.
+func (c *Client) RevealVariable(ctx context.Context, project, name string) (api.Variable, error) {
+	return send[api.Variable](ctx, c, http.MethodPost, projectPath(project)+"/env/"+url.PathEscape(name)+"/reveal", nil)
+}
+
+// RevealComposeFile returns the compose file of a project that was deployed from that file alone. The request is recorded in
+// the audit log.
+func (c *Client) RevealComposeFile(ctx context.Context, project string) (api.ComposeFile, error) {
+	return send[api.ComposeFile](ctx, c, http.MethodPost, projectPath(project)+"/compose-file/reveal", nil)
 }

@@ -104,8 +104,9 @@ func (b ProjectEnv) changesTo(env map[string]Sealed) []string {
 func (b ProjectCreate) changes(*State) []string { return []string{labelled("domains:", b.Domains)} }
 
 func (b ProjectUpdate) changes(s *State) (out []string) {
-	if p := s.Project(b.Name); p != nil && b.Domains != nil {
-		out = []string{labelled("added domain", missingFrom(p.Domains, *b.Domains)), labelled("removed domain", missingFrom(*b.Domains, p.Domains))}
+	if p := s.Project(b.Name); p != nil && b.changesDomains() {
+		domains := b.DomainsOf(p)
+		out = []string{labelled("added domain", missingFrom(p.Domains, domains)), labelled("removed domain", missingFrom(domains, p.Domains))}
 	}
 	return append(out, labelled("metadata:", slices.Sorted(maps.Keys(b.Metadata))))
 }
@@ -147,17 +148,25 @@ func (b DeploymentCreate) changes(s *State) []string {
 	if p := s.Project(b.Project); p != nil {
 		number = p.NextNumber
 	}
-	return []string{strings.TrimSpace(fmt.Sprintf("#%d %s", number, clip(b.Source.Label)))}
+	out := []string{strings.TrimSpace(fmt.Sprintf("#%d %s", number, clip(b.Source.Label)))}
+	if from := s.Deployment(b.PromotedFrom); from != nil {
+		out = append(out, fmt.Sprintf("promoted from #%d of %s", from.Number, from.Project))
+	}
+	return out
 }
 
 func (b DeploymentRollback) changes(s *State) []string {
 	if b.Variables {
 		return []string{"redeployed with the current variables"}
 	}
+	to := "to the previous deployment"
 	if d := s.Deployment(b.Target); d != nil && d.Project == b.Project {
-		return []string{fmt.Sprintf("to #%d", d.Number)}
+		to = fmt.Sprintf("to #%d", d.Number)
 	}
-	return []string{"to the previous deployment"}
+	if b.KeepVariables {
+		to += " with the current variables"
+	}
+	return []string{to}
 }
 
 func (b DeploymentCancel) changes(s *State) []string {

@@ -34,6 +34,8 @@ type DeploymentCreate struct {
 	ClusterWide bool   `cbor:"cluster_wide,omitempty" level:"8"`
 	Inherits    string `cbor:"inherits,omitempty" level:"8"`
 	SetBy       SetBy  `cbor:"set_by,omitempty" level:"8"`
+	// PromotedFrom supplies the archive of Source, and the files that were moved out of that archive.
+	PromotedFrom string `cbor:"promoted_from,omitempty" level:"9"`
 }
 
 // Kind implements Body.
@@ -113,8 +115,14 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, code eventCode, a
 	d := &Deployment{ID: b.ID, Project: b.Project, Source: b.Source, Spec: b.Spec.sorted()}
 	d.Preview, d.Environment, d.Requested, d.ClusterWide = b.Preview, b.Environment, b.Requested, b.ClusterWide
 	d.Inherits, d.SetBy = b.Inherits, b.SetBy
+	d.Spec.Container.DefaultLimits = s.Settings().DefaultLimits()
+	if b.PromotedFrom != "" {
+		if err := s.takeSource(d, b.PromotedFrom); err != nil {
+			return nil, err
+		}
+	}
 	if p := s.Project(b.Project); p != nil {
-		d.Spec.Env = envOver(p.Env, b.Spec.Env)
+		d.Spec.Env = envOver(p.Env, d.Spec.Env)
 		if err := d.Spec.validateEnv(t.level()); err != nil {
 			return nil, err
 		}

@@ -26,6 +26,8 @@ type DeploymentRollback struct {
 	Variables bool `cbor:"variables,omitempty" level:"6"`
 	// ConfirmStateful allows the rollback to change the images of stateful services; see State.StatefulChanges.
 	ConfirmStateful bool `cbor:"confirm_stateful,omitempty" level:"8"`
+	// KeepVariables runs the target with the current variables instead of its own.
+	KeepVariables bool `cbor:"keep_variables,omitempty" level:"9"`
 }
 
 // Kind implements Body.
@@ -72,7 +74,7 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 		return nil, errs.New(errs.Conflict, "project %q has a newer deployment in progress", p.Name)
 	}
 	switch {
-	case b.Variables, t.has(feature.InheritedSettings) && s.Promotes(d):
+	case b.Variables, b.KeepVariables, t.has(feature.InheritedSettings) && s.Promotes(d):
 		d.EnvIndex = t.index
 	case t.has(feature.VariableHistory):
 		d.EnvIndex = cmp.Or(target.EnvIndex, s.envSince(target))
@@ -193,13 +195,13 @@ func (s *State) runnable(d *Deployment) bool {
 func (s *State) RollbackInto(id string) *Deployment {
 	for _, status := range []Status{StatusRunning, StatusQueued} {
 		for d := range s.DeploymentsIn(status) {
-			if d.RollbackOf == id {
+			if d.RollbackOf == id || d.Reverts == id {
 				return d
 			}
 		}
 	}
 	for d := range s.ParentsIn(StatusRunning) {
-		if d.RollbackOf == id {
+		if d.RollbackOf == id || d.Reverts == id {
 			return d
 		}
 	}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -28,6 +29,22 @@ type ProjectUpdate struct {
 	Name     string            `cbor:"name"`
 	Domains  *[]string         `cbor:"domains,omitempty"`
 	Metadata map[string]string `cbor:"metadata,omitempty"`
+	// AddDomains and RemoveDomains change single domains, so that concurrent changes do not undo each other.
+	AddDomains    []string `cbor:"add_domains,omitempty" level:"9"`
+	RemoveDomains []string `cbor:"remove_domains,omitempty" level:"9"`
+}
+
+func (b ProjectUpdate) changesDomains() bool {
+	return b.Domains != nil || len(b.AddDomains)+len(b.RemoveDomains) > 0
+}
+
+// DomainsOf returns the domains that the project has after the update, in any order.
+func (b ProjectUpdate) DomainsOf(p *Project) []string {
+	domains := *cmp.Or(b.Domains, &p.Domains)
+	if len(b.AddDomains)+len(b.RemoveDomains) == 0 {
+		return domains
+	}
+	return missingFrom(b.RemoveDomains, slices.Concat(domains, missingFrom(domains, b.AddDomains)))
 }
 
 // Needs implements Demanding.
@@ -135,8 +152,8 @@ func applyProjectUpdate(t *tx, _ Command, b ProjectUpdate) (any, error) {
 		return nil, notFound("project", b.Name)
 	}
 	c := *p
-	if b.Domains != nil {
-		domains, err := t.domains(b.Name, *b.Domains)
+	if b.changesDomains() {
+		domains, err := t.domains(b.Name, b.DomainsOf(p))
 		if err != nil {
 			return nil, err
 		}

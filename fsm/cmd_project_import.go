@@ -247,7 +247,7 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 	}
 	for _, old := range b.Deployments {
 		d := &Deployment{ID: b.ID, Project: b.Project.Name, Number: live.Number, Source: old.Source, Spec: old.Spec}
-		d.Origin = Origin{Scaled: old.Scaled, Environment: old.Environment, Requested: old.Requested, SetBy: old.SetBy, ClusterWide: old.ClusterWide}
+		d.Origin = Origin{Scaled: old.Scaled, Environment: old.Environment, Requested: old.Requested, SetBy: old.SetBy, ClusterWide: old.ClusterWide, VariableUse: old.VariableUse}
 		d.Progress = Progress{Status: StatusActive, Phase: PhaseActive, PhaseProgress: PhaseActive.Progress(), PhaseUpdatedAt: t.now, Attempt: 1}
 		d.Artifact, d.Stopped, d.Connections = old.Artifact, old.Stopped, old.Connections
 		d.History = History{Actor: cmd.Actor, CreatedAt: t.now, StartedAt: t.now, FinishedAt: t.now, StartedIndex: t.index}

@@ -36,6 +36,8 @@ type StepReport struct {
 	SealedSource *SealedSource `cbor:"sealed_source,omitempty" level:"8"`
 	// Databases is reported with the artifact or services of a preview; see State.PreviewDatabases.
 	Databases DatabaseCredentials `cbor:"databases,omitempty" level:"9"`
+	// VariableUse is reported with the Services of a compose file, unless they get all variables.
+	VariableUse *VariableUse `cbor:"variable_use,omitempty" level:"9,optional"`
 	// Skip is reported by the build phase instead of any result, if State.Unaffected is true. It cancels the deployment.
 	Skip bool `cbor:"skip,omitempty" level:"8"`
 }

@@ -26,6 +26,12 @@ type Deployment struct {
 type Origin struct {
 	// RollbackOf is the deployment whose artifact and spec this one reuses. Nothing is pulled or built.
 	RollbackOf string `json:"rollback_of,omitempty"`
+	// PromotedFrom is the deployment of another project whose source this one releases; see State.ImageSource.
+	PromotedFrom string `json:"promoted_from,omitempty" level:"9"`
+	// Reverts is set on a rollback that keeps the current variables and so declares the services of that deployment again.
+	Reverts string `json:"reverts,omitempty" level:"9"`
+	// VariableUse is set if a compose file chose which variables the services get.
+	VariableUse *VariableUse `json:"-" cbor:"variable_use,omitempty" level:"9"`
 	// Operation is set for a restart, start, scale or update of the live deployment. RollbackOf is then the ID of that
 	// deployment, and Updates lists the affected services.
 	Operation Operation       `json:"operation,omitempty"`
@@ -95,6 +101,8 @@ type Placement struct {
 	// Stopped is set if a user has stopped this site or service. A new deployment of a stopped Compose service inherits
 	// it.
 	Stopped bool `json:"stopped,omitempty"`
+	// Links open a superseded deployment if Settings.ProtectOldDeployments is set.
+	Links []Link `json:"-" cbor:"links,omitempty" level:"9"`
 }
 
 // History is the deployment's timeline.

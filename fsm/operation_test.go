@@ -98,7 +98,7 @@ func TestRestartReplacesOnlyTheSelectedServices(t *testing.T) {
 	web := m.operate(2, ProjectRestart{ID: nth(2), Project: "shop", Services: []string{"web"}})
 	m.wantServices(web, "db#1:active migrate#1:completed web#2:active worker#1:active")
 	m.wantOrders("retire:web#1")
-	if !sameImage(m.member(web, "web"), m.member(nth(1), "web")) {
+	if !m.member(web, "web").SameImage(m.member(nth(1), "web")) {
 		t.Error("the restart changed the image")
 	}
 	m.ok(ProjectStop{Project: "shop", Services: []string{"worker"}})
@@ -208,7 +208,7 @@ func TestAStoppedServiceIsUpdatedButNotStartedByADeployment(t *testing.T) {
 	m.ok(DeploymentStart{ID: nth(3), Builder: "n1", Targets: []string{"n1"}})
 	var tasks []int
 	for _, w := range m.state().children(m.deployment(nth(3))) {
-		if tasks = append(tasks, m.state().TaskCount(w)); w.Stopped || !sameImage(w, worker) {
+		if tasks = append(tasks, m.state().TaskCount(w)); w.Stopped || !w.SameImage(worker) {
 			t.Errorf("replica %d is stopped or has another image", w.Replica)
 		}
 	}

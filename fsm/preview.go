@@ -218,7 +218,7 @@ func (s *State) ConfineToPreview(project string, spec Spec) Spec {
 	}
 	spec.Domains, spec.Edge.DomainCheck = nil, ""
 	spec.Network.Links, spec.Network.Ports, spec.Network.Private = nil, nil, true // containers on the shared bridge can reach each other
-	spec.Replicas, spec.RollbackWindow = 1, 0
+	spec.Replicas, spec.RollbackWindow, spec.RollbackOnErrors = 1, 0, false
 	spec.Snapshots, spec.Failover = SnapshotPolicy{}, FailoverPolicy{}
 	spec.Build.Credential, spec.Build.SSH = s.previewCredential(project), ""
 	// The preview asks for the parent's passwords, so it must not accept them over HTTP unless the parent does.

@@ -19,6 +19,9 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	if target.hasNamedServices() && (b.Variables || target.Preview) {
 		return s.rebuild(p, target, b.ID)
 	}
+	if target.hasNamedServices() && b.KeepVariables {
+		return s.revert(p, target, b)
+	}
 	d := s.reuse(target)
 	if err := s.checkBesideDatabases(d); err != nil {
 		return nil, err
@@ -34,10 +37,14 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	if live != nil && s.Has(feature.DefaultSnapshots) && !(promotes && d.Spec.Snapshots.Enabled()) {
 		d.keepProtection(p, live)
 	}
+	if live != nil && b.KeepVariables && !b.Variables && !promotes {
+		d.Spec.Env = withSourceFiles(s.CurrentEnv(p, live), target)
+		return d, d.Spec.validateEnv(s.Level())
+	}
 	if !b.Variables && !promotes {
 		return d, nil
 	}
-	d.Spec.Env = s.CurrentEnv(p, target)
+	d.Spec.Env, d.Spec.Container.DefaultLimits = s.CurrentEnv(p, target), s.Settings().DefaultLimits()
 	if live != nil && promotes {
 		d.keepFromLive(live, s.CurrentEnv(p, live))
 	}
@@ -50,7 +57,7 @@ func (s *State) reuse(target *Deployment) *Deployment {
 	d.Spec.Env = target.OwnEnv()
 	d.RollbackOf, d.Environment, d.Artifact, d.Scaled = target.ID, target.Environment, target.Artifact, target.Scaled
 	if target.hasNamedServices() {
-		d.Members = target.Members
+		d.Members, d.VariableUse = target.Members, target.VariableUse
 	}
 	if s.Has(feature.InheritedSettings) {
 		d.Requested, d.Inherits, d.SetBy = target.Requested, target.Inherits, target.SetBy
@@ -135,7 +142,7 @@ func (s *State) DomainsAfter(p *Project, d *Deployment) []string {
 
 // declaresDomains reports whether d changes the project's domains when it goes live.
 func (s *State) declaresDomains(d *Deployment) bool {
-	return d.Spec.Domains != nil && (d.RollbackOf == "" || s.Promotes(d))
+	return d.Spec.Domains != nil && d.Reverts == "" && (d.RollbackOf == "" || s.Promotes(d))
 }
 
 // DefaultReplicas resolves ReplicasAuto for the deployment: one replica for a container, and one on every node for a

@@ -73,7 +73,7 @@ func (t *tx) declare(d *Deployment, b StepReport) error {
 		return err
 	}
 	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
-	d.Members = members
+	d.Members, d.VariableUse = members, b.VariableUse
 	s.addDatabases(d, children, databases)
 	t.startChildren(d, children)
 	return nil
@@ -84,6 +84,7 @@ func (d *Deployment) newChild(service Service) *Deployment {
 	c := &Deployment{ID: ChildID(d.ID, service.Name), Project: d.Project, Number: d.Number, Source: d.Source, Spec: service.Spec.sorted()}
 	c.Parent, c.Service, c.OneShot, c.Input = d.ID, service.Name, service.OneShot, service.Input
 	c.Preview, c.Environment, c.ClusterWide, c.Actor = d.Preview, d.Environment, d.ClusterWide, d.Actor
+	c.PromotedFrom, c.Reverts = d.PromotedFrom, d.Reverts
 	if service.Image != nil {
 		c.Source = Source{Type: SourceImage, Image: service.Image}
 	}
@@ -231,18 +232,22 @@ func (s *State) Unchanged(c *Deployment) *Deployment {
 		return nil
 	case c.Source.Image == nil: // built from source: the same Input means the same image
 		return live
-	case c.Artifact == nil && c.Source.Image.Pull != PullAlways, sameImage(c, live):
+	case c.Artifact == nil && s.PinnedImage(c) != nil:
+		if live.SameImage(s.PinnedImage(c)) {
+			return live
+		}
+	case c.Artifact == nil && c.Source.Image.Pull != PullAlways, c.SameImage(live):
 		return live
 	}
 	return nil
 }
 
-// sameImage reports whether two workloads are known to run the same image.
-func sameImage(a, b *Deployment) bool {
-	if a.Artifact == nil || a.Artifact.Image == nil || b.Artifact == nil || b.Artifact.Image == nil {
+// SameImage reports whether two workloads are known to run the same image.
+func (d *Deployment) SameImage(other *Deployment) bool {
+	if d.Artifact == nil || d.Artifact.Image == nil || other.Artifact == nil || other.Artifact.Image == nil {
 		return false
 	}
-	x, y := a.Artifact.Image, b.Artifact.Image
+	x, y := d.Artifact.Image, other.Artifact.Image
 	return x.ID == y.ID || x.Identity != "" && x.Identity == y.Identity || x.Reference != "" && x.Reference == y.Reference
 }
 

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -16,7 +17,7 @@ func (s *State) rebuild(p *Project, target *Deployment, id string) (*Deployment,
 	}
 	d := &Deployment{ID: id, Project: p.Name, Source: target.Source, Spec: target.Spec}
 	d.Environment, d.Requested, d.Inherits, d.SetBy = target.Environment, target.Requested, target.Inherits, target.SetBy
-	d.Rebuilds = target.ID
+	d.Rebuilds, d.Spec.Container.DefaultLimits = target.ID, s.Settings().DefaultLimits()
 	if g := target.Source.Git; g != nil {
 		pinned := *g
 		pinned.Ref, d.Source.Git = g.Commit, &pinned
@@ -33,17 +34,38 @@ func (s *State) rebuild(p *Project, target *Deployment, id string) (*Deployment,
 	return d, d.Spec.validateEnv(s.Level())
 }
 
+// revert returns a rollback to target, a parent deployment, that has the current variables.
+func (s *State) revert(p *Project, target *Deployment, b DeploymentRollback) (*Deployment, error) {
+	if err := s.checkBesideDatabases(s.reuse(target)); err != nil {
+		return nil, err
+	}
+	d, err := s.rebuild(p, target, b.ID)
+	if err != nil {
+		return nil, err
+	}
+	d.Reverts, d.ConfirmStateful, d.SetBy = target.ID, b.ConfirmStateful, maps.Clone(d.SetBy)
+	for name := range d.Spec.Env { // a current variable also overrides the earlier project file
+		if d.SetBy[EnvKey(name)] == SetByFile {
+			delete(d.SetBy, EnvKey(name))
+		}
+	}
+	if live := s.ActiveOf(p); live != nil {
+		d.keepProtection(p, live)
+	}
+	return d, nil
+}
+
 // StatefulChanges returns the live services with exclusive volumes whose data the rollback d would open with a different
 // image. It returns nil if neither d nor the live deployment has services.
 func (s *State) StatefulChanges(d *Deployment) (out []*Deployment) {
-	p, target := s.Project(d.Project), s.Deployment(d.RollbackOf)
+	p, target := s.Project(d.Project), s.Deployment(cmp.Or(d.RollbackOf, d.Reverts))
 	if active := s.ActiveOf(p); target == nil || active == nil || !target.hasNamedServices() && !active.hasNamedServices() {
 		return nil
 	}
 	for _, live := range s.ActiveWorkloads(p) {
 		takesOver := func(w *Deployment) bool {
 			heir := w.Service == live.Service || s.Workload(target, live.Service) == nil
-			return heir && !w.OneShot && w.Spec.SharesVolume(live.Spec) && !sameImage(w, live) && s.Unchanged(w) == nil
+			return heir && !w.OneShot && w.Spec.SharesVolume(live.Spec) && !w.SameImage(live) && s.Unchanged(w) == nil
 		}
 		if live.Attached == "" && live.Spec.Exclusive() && slices.ContainsFunc(s.Workloads(target), takesOver) {
 			out = append(out, live)
@@ -65,7 +87,7 @@ func (s *State) CheckStateful(d *Deployment) error {
 		return nil
 	}
 	return errs.New(errs.Conflict, "the rollback would change the image of %s, and the older image may not be able to read the current data", join(names)).
-		WithField("confirm_stateful").WithHint("back up the data, then confirm with: kontiki rollback %s --confirm-stateful", d.RollbackOf)
+		WithField("confirm_stateful").WithHint("back up the data, then confirm with: kontiki rollback %s --confirm-stateful", cmp.Or(d.RollbackOf, d.Reverts))
 }
 
 // startRollback starts a rollback or an operation of a multi-service project. d's members are still those of the deployment being

@@ -222,7 +222,7 @@ func TestRollbackOfServices(t *testing.T) {
 	id := m.rollBack(3, DeploymentRollback{})
 	m.runServices(id)
 	m.wantServices(id, "db#1:active migrate#1:completed web#3:active worker#3:active")
-	if !sameImage(m.member(id, "web"), m.member(first, "web")) {
+	if !m.member(id, "web").SameImage(m.member(first, "web")) {
 		t.Error("the rollback does not run the old image")
 	}
 
@@ -421,7 +421,7 @@ func TestReplicasAreSpreadAndMayShareANode(t *testing.T) {
 	if web, worker := m.nodesOf(first, "web"), m.nodesOf(first, "worker"); web != "n1 n2 n3 n1" || worker != "n1 n1" {
 		t.Errorf("web runs on %s, and worker on %s", web, worker)
 	}
-	if view := m.state().View(m.member(first, "worker")); len(view) != 6 || !sameImage(view[0].Workload, view[3].Workload) {
+	if view := m.state().View(m.member(first, "worker")); len(view) != 6 || !view[0].Workload.SameImage(view[3].Workload) {
 		t.Errorf("the view has %d replicas, or they have different images", len(view))
 	}
 	m.ok(HealthNote{Deployment: m.member(first, "web").ID, Status: HealthUnhealthy})

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"math"
 
 	"kontiki/errs"
 )
@@ -34,6 +35,13 @@ type Settings struct {
 	NetworkPool string `json:"network_pool,omitempty" level:"8"`
 	// IsolateProjects attaches single containers to their project's network by default; see State.IsolatesByDefault.
 	IsolateProjects bool `json:"isolate_projects,omitempty" level:"9"`
+	// ProtectOldDeployments serves a superseded deployment only to visitors who have a Link to it.
+	ProtectOldDeployments bool `json:"protect_old_deployments,omitempty" level:"9"`
+	// RevealVariables lets operators read the value of a variable; see VariableReveal.
+	RevealVariables bool `json:"reveal_variables,omitempty" level:"9"`
+	// DefaultMemory (bytes) and DefaultCPUs limit the containers that set no such limit; see Container.DefaultLimits.
+	DefaultMemory int64   `json:"default_memory,omitempty" level:"9"`
+	DefaultCPUs   float64 `json:"default_cpus,omitempty" level:"9"`
 	HTTPSSettings
 	Alerts AlertRules `json:"alerts,omitzero" level:"6"`
 	MailSettings
@@ -96,6 +104,10 @@ func (s Settings) Validate(level Level) error {
 		return bad("keep_logs", "use a duration from 0 to 720h")
 	case s.Sources.Limit < 1<<20 || s.Sources.Limit > 64<<30:
 		return bad("sources.limit", "use a size from 1048576 (1 MiB) to 68719476736 (64 GiB)")
+	case s.DefaultMemory != 0 && (s.DefaultMemory < minMemory || s.DefaultMemory > maxMemory):
+		return bad("default_memory", "use a size of at least 6MiB, such as 1GiB")
+	case s.DefaultCPUs != 0 && !(s.DefaultCPUs*1000 >= minMilliCPU && s.DefaultCPUs*1000 <= maxMilliCPU):
+		return bad("default_cpus", "use a number from 0.01 to 1000")
 	}
 	if err := s.validatePasses(bad); err != nil {
 		return err
@@ -120,6 +132,11 @@ func (s Settings) validatePasses(bad func(field, hint string) error) error {
 		return bad("deep_pass", "use a duration between the full_pass setting and 720h")
 	}
 	return nil
+}
+
+// DefaultLimits returns the value of Container.DefaultLimits for a new deployment.
+func (s Settings) DefaultLimits() Resources {
+	return Resources{Memory: s.DefaultMemory, MilliCPU: int64(math.Round(s.DefaultCPUs * 1000))}
 }
 
 // StuckAfter returns how long a deployment may go without progress or a heartbeat in the phase.

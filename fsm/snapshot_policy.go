@@ -120,5 +120,5 @@ func (m SetBy) WithProtection(from SetBy) SetBy {
 // RollsBack reports whether d returns to an earlier deployment, as opposed to promoting a preview or redeploying the live one.
 func (s *State) RollsBack(d *Deployment) bool {
 	p := s.Project(d.Project)
-	return p != nil && d.RollbackOf != "" && d.RollbackOf != p.Active && !s.Promotes(d)
+	return d.Reverts != "" || p != nil && d.RollbackOf != "" && d.RollbackOf != p.Active && !s.Promotes(d)
 }

@@ -17,8 +17,10 @@ type Spec struct {
 	Container      Container `json:"container,omitzero"`
 	Build          Build     `json:"build,omitzero"`
 	RollbackWindow Millis    `json:"rollback_window,omitempty"` // measured from going live; 0 disables automatic rollback
-	Edge           Edge      `json:"edge,omitzero" level:"5"`
-	Network        Network   `json:"network,omitzero" level:"8"`
+	// RollbackOnErrors also rolls back within RollbackWindow if the share of 5xx responses is clearly higher than before.
+	RollbackOnErrors bool    `json:"rollback_on_errors,omitempty" level:"9"`
+	Edge             Edge    `json:"edge,omitzero" level:"5"`
+	Network          Network `json:"network,omitzero" level:"8"`
 	// Snapshots schedules snapshots of the volumes of all services.
 	Snapshots SnapshotPolicy `json:"snapshots,omitzero" level:"8"`
 	// Failover restarts the services with volumes on another node if theirs is lost.
@@ -59,6 +61,8 @@ type Container struct {
 	Compose *Compose `json:"compose,omitempty" level:"8"`
 	// Postgres is set if the container runs PostgreSQL under Kontiki's supervisor.
 	Postgres PostgresMode `json:"postgres,omitempty" level:"9"`
+	// DefaultLimits are the cluster's default limits at the time of the deployment. They apply where Resources sets none.
+	DefaultLimits Resources `json:"default_limits,omitzero" level:"9"`
 }
 
 // Default timeouts for a container's requests.

@@ -45,7 +45,8 @@ func (c Container) Options() ContainerOptions {
 		o.Compose = *c.Compose
 		o.NoNewPrivileges = o.NoNewPrivileges || noNewPrivileges
 	}
-	o.Limits = Resources{Memory: cmp.Or(c.Resources.Memory, o.Limits.Memory), MilliCPU: c.Resources.MilliCPU, Pids: cmp.Or(c.Resources.Pids, o.Limits.Pids)}
+	o.Limits = Resources{Memory: cmp.Or(c.Resources.Memory, c.DefaultLimits.Memory, o.Limits.Memory), MilliCPU: cmp.Or(c.Resources.MilliCPU, c.DefaultLimits.MilliCPU),
+		Pids: cmp.Or(c.Resources.Pids, o.Limits.Pids)}
 	o.WorkingDir, o.StopSignal = cmp.Or(r.WorkingDir, o.WorkingDir), cmp.Or(r.StopSignal, o.StopSignal)
 	o.TTY, o.StdinOpen, o.Privileged = o.TTY || r.TTY, o.StdinOpen || r.StdinOpen, o.Privileged || r.Privileged
 	o.HostNetwork, o.HostPID, o.HostIPC = o.HostNetwork || r.NetworkMode == hostMode, o.HostPID || r.PID == hostMode, o.HostIPC || r.IPC == hostMode
@@ -84,4 +85,16 @@ func overlaid(base, over map[string]string) map[string]string {
 	all := maps.Collect(maps.All(base))
 	maps.Copy(all, over)
 	return all
+}
+
+// EffectiveDefaults returns those of the container's DefaultLimits that its own limits do not override.
+func (c Container) EffectiveDefaults() Resources {
+	limits := c.DefaultLimits
+	if c.Resources.Memory != 0 {
+		limits.Memory = 0
+	}
+	if c.Resources.MilliCPU != 0 {
+		limits.MilliCPU = 0
+	}
+	return limits
 }

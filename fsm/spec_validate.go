@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"io/fs"
 	"maps"
 	"path"
@@ -125,6 +126,8 @@ func (s Spec) validateRun() error {
 		return s.Failover.validate(s.Snapshots)
 	case s.RollbackWindow < 0 || s.RollbackWindow > maxRollbackFor:
 		return invalid("rollback_window", "invalid rollback window %s", s.RollbackWindow.Std()).WithHint("use a duration from 0 to 24h")
+	case s.RollbackOnErrors && s.RollbackWindow == 0:
+		return invalid("rollback_on_errors", "rollback_on_errors requires a rollback window").WithHint("set rollback_window, such as 10m")
 	}
 	return nil
 }
@@ -192,7 +195,7 @@ func (c Container) validate() error {
 	if c.ResponseTimeout < 0 || c.ResponseTimeout > maxDrain {
 		return invalid("response_timeout", "invalid response timeout %s", c.ResponseTimeout.Std()).WithHint("use a duration from 1ms to 24h")
 	}
-	if err := c.Resources.validate(); err != nil {
+	if err := cmp.Or(c.Resources.validate(), c.DefaultLimits.validate()); err != nil {
 		return err
 	}
 	if err := checkVolumes(c.Volumes); err != nil {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"strconv"
 	"strings"
 
 	"github.com/hashicorp/go-memdb"
@@ -99,6 +100,24 @@ func (s *State) Projects(after string) func(yield func(*Project) bool) {
 // Deployment returns the deployment with the given ID, or nil.
 func (s *State) Deployment(id string) *Deployment {
 	return get[Deployment](s, tableDeployments, byID, id)
+}
+
+// DeploymentNamed returns the project's deployment with the given ID or number, or nil.
+func (s *State) DeploymentNamed(project, name string) *Deployment {
+	number, err := strconv.ParseUint(name, 10, 63)
+	if err != nil || ValidID(name) {
+		if d := s.Deployment(name); d != nil && d.Project == project {
+			return d
+		}
+		return nil
+	}
+	for d := range s.DeploymentsOf(project, number+1) {
+		if d.Number == number {
+			return d
+		}
+		break
+	}
+	return nil
 }
 
 // ActiveOf returns the project's active deployment, or nil.

@@ -45,7 +45,7 @@ func (s *State) TasksIsolated(d *Deployment) bool {
 // single-container project also skips them, because its variables point to the production database; its tasks run when
 // it is promoted.
 func (s *State) RunsTasks(d *Deployment) bool {
-	return (!d.Preview || d.IsChild() && d.previewTasks() != PreviewTasksSkip) && (d.RollbackOf == "" || d.TasksPending || s.Promotes(d))
+	return d.Reverts == "" && (!d.Preview || d.IsChild() && d.previewTasks() != PreviewTasksSkip) && (d.RollbackOf == "" || d.TasksPending || s.Promotes(d))
 }
 
 // TaskCount returns the number of tasks that must succeed before the deployment's containers start: its release commands,

@@ -3,6 +3,8 @@ package fsm
 import (
 	"cmp"
 	"slices"
+
+	"kontiki/errs"
 )
 
 // envSince returns the log index at which the deployment copied the project's variables, or 0 if that is no longer
@@ -57,4 +59,51 @@ func (s *State) CurrentEnv(p *Project, d *Deployment) map[string]Sealed {
 		}
 	}
 	return env
+}
+
+// VariableUse lists the variables that a Compose application refers to.
+type VariableUse struct {
+	Names []string `cbor:"names,omitempty"` // sorted; they need not be set
+}
+
+// Uses reports whether a variable of the project can reach one of the deployment's services.
+func (d *Deployment) Uses(variable string) bool {
+	if d.VariableUse == nil {
+		return true
+	}
+	_, found := slices.BinarySearch(d.VariableUse.Names, variable)
+	return found
+}
+
+// VariableReveal records in the audit log that a variable's value was read. It changes nothing else.
+type VariableReveal struct {
+	Project string `cbor:"project"`
+	Name    string `cbor:"name"`
+}
+
+// Kind implements Body.
+func (VariableReveal) Kind() Kind { return "project.reveal_variable" }
+
+func (b VariableReveal) changes(*State) []string { return []string{clip(b.Name)} }
+
+// SourceReveal is like VariableReveal for the live deployment's compose file, which may contain values.
+type SourceReveal struct {
+	Project string `cbor:"project"`
+}
+
+// Kind implements Body.
+func (SourceReveal) Kind() Kind { return "project.reveal_compose_file" }
+
+func init() {
+	registerAt(Level9, true, func(t *tx, _ Command, _ VariableReveal) (any, error) { return nil, t.state().CheckReveal() }, func(b VariableReveal) string { return b.Project })
+	registerAt(Level9, true, func(t *tx, _ Command, _ SourceReveal) (any, error) { return nil, t.state().CheckReveal() }, func(b SourceReveal) string { return b.Project })
+}
+
+// CheckReveal returns an error unless the cluster allows revealing variables.
+func (s *State) CheckReveal() error {
+	if s.Settings().RevealVariables {
+		return nil
+	}
+	return errs.New(errs.Policy, "this cluster does not allow revealing the values of variables").
+		WithHint("an administrator can allow it: kontiki settings set reveal_variables=true")
 }

@@ -12,6 +12,7 @@ import (
 	"kontiki/httpapi/internal/monitoring"
 	"kontiki/httpapi/internal/projects"
 	"kontiki/httpapi/internal/rest"
+	"kontiki/internal/source"
 )
 
 // Types that the node's implementations of the dependencies use.
@@ -79,6 +80,8 @@ type Apps struct {
 	// Obtainable fails with errs.ImageMissing if no node can get the deployment's image from a Docker engine or its
 	// registry. If nil, the check is skipped.
 	Obtainable func(ctx context.Context, d *fsm.Deployment) error
+	// ReadSource returns the project file and the named files of a stored source archive.
+	ReadSource func(ctx context.Context, src fsm.Source, names ...string) (source.Texts, error)
 	// LogPause is the polling interval when following a project's logs; 0 means 500 ms.
 	LogPause time.Duration
 }

@@ -55,7 +55,7 @@ func newServer(d Deps) (*server, map[string]handler) {
 		MaxStreams: cmp.Or(d.MaxStreams, 1000), Heartbeat: cmp.Or(d.Heartbeat, 15*time.Second)}
 	leader := &rest.Observer{Monitor: d.Monitor, Members: d.Members, Raft: d.Raft}
 	s.deployments = &deployments.Handlers{Uploads: d.Uploads, Logs: d.Logs, Mirror: d.Mirror, Hosts: leader.Hosts, CheckGit: d.CheckGit, BranchHead: d.BranchHead,
-		NormalizeImage: d.NormalizeImage, Obtainable: d.Obtainable, MaxUpload: cmp.Or(d.MaxUpload, 512<<20), MaxUploads: cmp.Or(d.MaxUploads, 128)}
+		NormalizeImage: d.NormalizeImage, Obtainable: d.Obtainable, ReadSource: d.ReadSource, MaxUpload: cmp.Or(d.MaxUpload, 512<<20), MaxUploads: cmp.Or(d.MaxUploads, 128)}
 	data := &volumes.Handlers{Observer: leader, VolumeData: d.VolumeData, VolumeArchives: d.VolumeArchives, VolumeReader: d.VolumeReader, Imports: d.Imports}
 	monitors := &monitoring.Handlers{Observer: leader, Channels: d.Channels, Usage: d.Usage, Traffic: d.Traffic}
 	monitors.ExportMetrics(s.backend, d.Metrics, d.Ingress)

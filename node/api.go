@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"time"
 
@@ -112,7 +113,20 @@ func (n *Node) Leader() (string, time.Duration) { return n.readiness.Leader() }
 func (n *Node) apiApps() httpapi.Apps {
 	return httpapi.Apps{Secrets: n.secrets, ProjectLogs: n.logs, Exec: n.exec, Channels: n.notify, Fingerprint: n.Fingerprint,
 		NormalizeImage: engine.NormalizeImage, CheckGit: build.CheckGit, BranchHead: n.branchHead, Collectable: reconcile.Collectable,
-		Unneeded: reconcile.Unneeded, Obtainable: n.images.CheckAvailable}
+		Unneeded: reconcile.Unneeded, Obtainable: n.images.CheckAvailable, ReadSource: n.readSource}
+}
+
+// readSource implements httpapi.Apps.ReadSource.
+func (n *Node) readSource(ctx context.Context, src fsm.Source, names ...string) (source.Texts, error) {
+	if err := n.blobs.Ensure(ctx, src.Digest); err != nil {
+		return source.Texts{}, fmt.Errorf("failed to fetch the source archive: %w", err)
+	}
+	f, err := n.blobs.Open(src.Digest)
+	if err != nil {
+		return source.Texts{}, fmt.Errorf("failed to open the source archive: %w", err)
+	}
+	defer f.Close()
+	return source.ReadTexts(ctx, f, source.Format(src.Format), names...)
 }
 
 // branchHead implements httpapi.Apps.BranchHead.

@@ -148,7 +148,7 @@ func (n *Node) agentApps() agent.Apps {
 	none := engine.None{Hint: n.cfg.EngineHint}
 	apps := agent.Apps{Sources: build.NewSources(n.cfg.path(clonesDir), n.fsm.State),
 		Images: none, Containers: none, Output: none, Secrets: n.secrets, Peers: n.images,
-		Mask: maskSecrets, Builds: n.cfg.Builds}
+		BuildDifference: build.BuildDifference, Mask: maskSecrets, Builds: n.cfg.Builds}
 	if n.containers != nil {
 		apps.Images, apps.Containers, apps.Output, apps.PutBack = n.containers, n.containers, n.containers, n.volumes.Restore
 		apps.FindVolumes, apps.Traffic, apps.Jobs = n.containers.FindVolumes, n.proxy, n.containers

@@ -73,7 +73,7 @@ func initIn(ctx context.Context, o InitOptions, settings fsm.Settings) (InitResu
 	token := newTokenSecret()
 	body := fsm.ClusterInit{ID: clusterID, Settings: settings, Node: id.node(EngineAuto), SecretKey: keyID,
 		Token: fsm.Token{ID: fsm.NewID(), Name: "admin", Role: "admin", Hash: hashSecret(token)}}
-	if err := firstEntries(ctx, o.Config, id, bundle, body, cmp.Or(o.Level, fsm.LevelNewest), o.IsolateProjects); err != nil {
+	if err := firstEntries(ctx, o.Config, id, bundle, body, cmp.Or(o.Level, fsm.LevelNewest), o.Configure); err != nil {
 		return InitResult{}, fmt.Errorf("failed to write the first log entries: %w", err)
 	}
 	id.Started = true
@@ -84,8 +84,8 @@ func initIn(ctx context.Context, o InitOptions, settings fsm.Settings) (InitResu
 }
 
 // firstEntries bootstraps the Raft group with this node as its only voter, and commits the commands that initialize the
-// cluster, set its feature level and turn on the isolation of projects.
-func firstEntries(ctx context.Context, cfg Config, id Identity, bundle *pki.Bundle, body fsm.ClusterInit, level fsm.Level, isolate bool) error {
+// cluster, set its feature level and apply configure, which may be nil.
+func firstEntries(ctx context.Context, cfg Config, id Identity, bundle *pki.Bundle, body fsm.ClusterInit, level fsm.Level, configure func(*fsm.Settings)) error {
 	if err := claimLog(cfg.path("raft"), id); err != nil {
 		return err
 	}
@@ -98,12 +98,12 @@ func firstEntries(ctx context.Context, cfg Config, id Identity, bundle *pki.Bund
 		if level > fsm.Level1 {
 			commands = append(commands, fsm.ClusterLevel{Level: level})
 		}
-		if err := proposeAll(ctx, c, id, commands); err != nil || !isolate {
+		if err := proposeAll(ctx, c, id, commands); err != nil || configure == nil {
 			return err
 		}
 		created := machine.State().Cluster()
 		put := fsm.SettingsPut{From: created.ModifyIndex, Settings: created.Settings}
-		put.Settings.IsolateProjects = true
+		configure(&put.Settings)
 		return proposeAll(ctx, c, id, []fsm.Body{put})
 	})
 }
@@ -153,9 +153,9 @@ type InitOptions struct {
 	NodeID     string
 	BaseDomain string       // "" uses the default base domain
 	Settings   fsm.Settings // zero for the defaults
-	// IsolateProjects turns on the setting of that name, which Settings cannot hold because a log begins at level 1.
-	IsolateProjects bool
-	Level           fsm.Level // initial feature level; 0 for the newest
+	// Configure, if not nil, changes the settings that Settings cannot hold because a log begins at level 1.
+	Configure func(*fsm.Settings)
+	Level     fsm.Level // initial feature level; 0 for the newest
 }
 
 // InitResult describes the new cluster. Token is the first admin token, and is not stored anywhere.

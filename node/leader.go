@@ -9,6 +9,7 @@ import (
 	"kontiki/cluster"
 	"kontiki/fsm"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/errorrate"
 	"kontiki/internal/jobs"
 	"kontiki/internal/leader"
 	"kontiki/internal/member"
@@ -22,10 +23,11 @@ import (
 func (n *Node) openLeader() {
 	n.hints = leader.NewHints(n.ID(), n.cluster, n.peers(), n.cfg.Logger)
 	n.inventories = &leader.Inventories{Node: n.ID(), Raft: n.cluster, Peers: n.peers(), Local: n.localInventory}
+	n.errorRates = &errorrate.Watcher{Node: n.ID(), State: n.fsm.State, Propose: n.cluster.Propose, Fetch: n.responsesOf, Logger: n.cfg.Logger}
 	n.leader = &leader.Leader{Node: n.ID(), Replica: n.fsm, Raft: n.cluster, Peers: n.peers(), FullPass: n.cfg.FullPass,
 		Complete: func(s *api.LeaderStatus) {
 			s.Mirror, s.States, s.Clocks, s.Former = n.mirror.Status(), n.stateCheck.Result(), n.clocks.Offsets(), n.fence.Former()
-			s.Replication = n.groupPoller.Latest()
+			s.Replication, s.ErrorRates = n.groupPoller.Latest(), n.errorRates.Found()
 		}}
 }
 
@@ -64,6 +66,7 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	wg.Go(func() { n.fence.Lead(ctx) })
 	wg.Go(func() { n.leadDatabases(ctx, term) })
 	wg.Go(func() { n.groupPoller.Run(ctx, n.groupLink) })
+	wg.Go(func() { n.errorRates.Lead(ctx, term) })
 	uptime := leader.Uptime{Node: n.ID(), State: n.fsm.State, Propose: n.proposeCommand, Logger: n.cfg.Logger}
 	wg.Go(func() { uptime.Lead(ctx) })
 	scheduler := &jobs.Scheduler{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, EngineDown: n.engineDown, Logger: n.cfg.Logger}

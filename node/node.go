@@ -22,6 +22,7 @@ import (
 	"kontiki/internal/database/wal"
 	"kontiki/internal/engine"
 	imagetransfer "kontiki/internal/engine/transfer"
+	"kontiki/internal/errorrate"
 	"kontiki/internal/exec"
 	"kontiki/internal/fence"
 	"kontiki/internal/ingress"
@@ -83,6 +84,8 @@ type Node struct {
 	databases   *agent.DatabaseScanner // nil without an engine
 	groupLink   *groups.Link
 	groupPoller groups.Poller
+	responses   errorrate.Counters
+	errorRates  *errorrate.Watcher
 	local       *static.Sites
 	images      *imagetransfer.Images
 	blobs       *replicate.Store
@@ -204,7 +207,7 @@ func (n *Node) openServers(servers engine.SiteServers) error {
 	n.requests = monitor.NewTrafficHistory(n.fsm.State)
 	in := ingress.New(ingress.Config{NodeID: n.ID(), States: n.fsm, Local: n.localServer(), Peers: peers{n}, Start: n.startOnDemand, ReadBarrier: n.Renew,
 		Trusted: n.cfg.Trusted, TLSPort: n.tlsPort, Challenge: n.certs.ServeChallenge, CheckOnDemandTLS: n.certs.CheckOnDemand,
-		API: n.apiOnIngress(), Observe: n.observeRequest, AccessLog: accessLog, Logger: n.cfg.Logger})
+		API: n.apiOnIngress(), Observe: n.observeRequest, Responses: &n.responses, AccessLog: accessLog, Logger: n.cfg.Logger})
 	n.traffic = in
 	n.onClose(in.Close)
 	n.createIngressServers(in.Handler())

@@ -109,10 +109,12 @@ func newRandomCluster(t *testing.T, r *rand.Rand, level fsm.Level) *randomCluste
 		c.Must(t, fsm.DeploymentCreate{ID: id, Project: "passthrough", Create: true, Spec: spec, Nodes: []string{"n1"},
 			Source: fsm.Source{Type: fsm.SourceUpload, Digest: c.blob.Digest, Size: c.blob.Size, Format: "tar"}},
 			fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
-		c.FinishServices(t, id, fsmtest.PassthroughService(spec.Domains[0]))
+		service := fsmtest.PassthroughService(spec.Domains[0])
+		service.Spec.Container.DefaultLimits = fsm.Resources{Memory: 64 << 20, MilliCPU: 500, Pids: 100}
+		c.FinishServices(t, id, service)
 
 		spec = c.spec("dumped", false)
-		spec.Snapshots.Off, spec.Network.Shared = true, true
+		spec.Snapshots.Off, spec.Network.Shared, spec.RollbackOnErrors = true, true, true
 		spec.Snapshots.Hook = &fsm.SnapshotHook{Command: []string{c.word()}, Volume: spec.Container.Volumes[0].Name, Timeout: 60_000}
 		c.deploy(t, "dumped", spec)
 		c.Must(t, fsm.TrashAdd{Project: "dumped", Name: c.word(), Node: "n1", Reason: c.word()},

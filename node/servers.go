@@ -66,6 +66,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	mux.HandleFunc("GET /belongings", peer.Serve(func(r *http.Request) (teardown.Resources, error) { return n.ownedResources(r.Context()) }))
 	mux.HandleFunc("GET /usage", peer.Serve(n.serveUsage))
 	mux.HandleFunc("GET /traffic", peer.Serve(n.serveTraffic))
+	mux.HandleFunc("GET /responses", peer.Serve(n.serveResponses))
 	mux.HandleFunc("GET /standing", peer.Serve(n.serveStatus))
 	mux.HandleFunc("POST "+pathAdminToken, peer.Take(10_000, n.createAdminToken))
 	n.hints.Serve(mux)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/internal/errorrate"
 	"kontiki/internal/monitor"
 	"kontiki/internal/peer"
 )
@@ -29,5 +30,19 @@ func (n *Node) trafficOf(ctx context.Context, id, project string, period api.Tra
 		return n.requests.Report(project, period), nil
 	}
 	err = n.callPeer(ctx, id, peer.Call{Path: "/traffic?" + url.Values{"project": {project}, "range": {string(period)}}.Encode(), Within: peer.Timeout}, &out)
+	return out, err
+}
+
+// serveResponses serves this node's counts of responses by release: GET /responses?project=…
+func (n *Node) serveResponses(r *http.Request) (map[string]errorrate.Counts, error) {
+	return n.responses.Report(r.URL.Query().Get("project")), nil
+}
+
+// responsesOf implements errorrate.Watcher.Fetch.
+func (n *Node) responsesOf(ctx context.Context, id, project string) (out map[string]errorrate.Counts, err error) {
+	if id == n.ID() {
+		return n.responses.Report(project), nil
+	}
+	err = n.callPeer(ctx, id, peer.Call{Path: "/responses?" + url.Values{"project": {project}}.Encode(), Within: peer.Timeout}, &out)
 	return out, err
 }

@@ -12,7 +12,7 @@ import (
 // specs.
 func FullSpecs(t testing.TB) []fsm.Spec {
 	t.Helper()
-	spec := fsm.Spec{Replicas: 2, RollbackWindow: 60_000, Watch: []string{"app/"}, Domains: []string{"shop.example.org"},
+	spec := fsm.Spec{Replicas: 2, RollbackWindow: 60_000, RollbackOnErrors: true, Watch: []string{"app/"}, Domains: []string{"shop.example.org"},
 		Snapshots: fsm.SnapshotPolicy{Every: 3_600_000, MaxPause: 5000, KeepHourly: 6, KeepDaily: 3, KeepWeekly: 2, Off: true,
 			Hook: &fsm.SnapshotHook{Command: []string{"dump"}, Volume: "dumps", Timeout: 60_000}},
 		Failover: fsm.FailoverPolicy{MaxLoss: 7_200_000, Lease: 60_000},
@@ -21,7 +21,8 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 			Command: []string{"check"}},
 		Container: fsm.Container{Port: 8080, Command: []string{"serve"}, Resources: fsm.Resources{Memory: 256 << 20, MilliCPU: 500, Pids: 100},
 			Volumes: []fsm.Volume{{Name: "data", Path: "/data", ReadOnly: true}, {Name: "dumps", Path: "/dumps"}}, StopGrace: 3000, Overlap: true, Drain: 4000, ResponseTimeout: 7000,
-			Postgres: fsm.PostgresArchived, ImageVolumes: fsm.ImageVolumesFresh, Release: []fsm.ReleaseCommand{{Command: []string{"migrate"}}},
+			DefaultLimits: fsm.Resources{Memory: 1, MilliCPU: 1, Pids: 1},
+			Postgres:      fsm.PostgresArchived, ImageVolumes: fsm.ImageVolumesFresh, Release: []fsm.ReleaseCommand{{Command: []string{"migrate"}}},
 			Compose: &fsm.Compose{WorkingDir: "/app", Labels: map[string]string{"team": "shop"},
 				Mounts: []fsm.Mount{{Type: fsm.MountTmpfs, Target: "/cache"}}},
 			Runtime: fsm.Runtime{Entrypoint: []string{"init"}, User: "app", Init: true, ReadOnly: true, Tmpfs: []string{"/tmp"}, ShmSize: 64 << 20, CapAdd: []string{"FSETID"},
@@ -54,10 +55,11 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 		}
 	}
 	walk("Spec", reflect.ValueOf(spec), reflect.ValueOf(fsm.DefaultSpec()))
-	spec.Container.Postgres = "" // only a service can have it
-	spec.Network.Shared = false  // it has no effect with Private
-	spec.Snapshots.Off = false   // it has no effect with a schedule
-	other := spec                // a health check has either a path or a command
+	spec.Container.Postgres = ""                   // only a service can have it
+	spec.Container.DefaultLimits = fsm.Resources{} // they come from the cluster's settings
+	spec.Network.Shared = false                    // it has no effect with Private
+	spec.Snapshots.Off = false                     // it has no effect with a schedule
+	other := spec                                  // a health check has either a path or a command
 	spec.Health.Command, other.Health.Path, other.Health.Type = nil, "", fsm.HealthCommand
 	spec.Snapshots.Hook, other.Failover = nil, fsm.FailoverPolicy{}                      // they exclude each other
 	spec.Build.Auto, other.Build.Target, other.Compose = false, "", fsm.ComposeOptions{} // so do these

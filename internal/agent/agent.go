@@ -49,6 +49,9 @@ type Apps struct {
 	Secrets    Secrets
 	Peers      Peers
 	Traffic    Traffic // nil if the node has no container engine
+	// BuildDifference returns why the image that was built from an archive with the settings from cannot stand in for one with
+	// the settings to, or "". If it is nil, no built image is reused.
+	BuildDifference func(ctx context.Context, archive Blob, format string, from, to fsm.Build) (string, error)
 	// SealSecret encrypts the password of a replicated database.
 	SealSecret func(ctx context.Context, scope, value string) (fsm.Sealed, error)
 	// PutBack restores backed-up data into the deployment's volumes before its first container starts on this node. It

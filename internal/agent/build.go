@@ -131,6 +131,11 @@ func (st *step) requireLevel(l RequiredLevel) error {
 // registry. The deployment's variables and env (the project file's variables) are available to build steps as secrets.
 // generated is nil if the source has a Dockerfile.
 func (st *step) buildImage(ctx context.Context, archive Blob, spec fsm.Spec, env map[string]string, generated *Generated, report *fsm.StepReport) error {
+	if generated == nil {
+		if reused, err := st.reuseBuilt(ctx, archive, spec, report); reused || err != nil {
+			return err
+		}
+	}
 	ref, err := st.build(ctx, archive, spec.Build, env, generated)
 	if err != nil {
 		return fmt.Errorf("failed to build the image: %w", err)

@@ -22,6 +22,7 @@ type Declaration struct {
 	Generated    map[string]fsm.Sealed // new variables of the project
 	SealedSource *fsm.SealedSource     // nil if the source has no secret file to encrypt
 	Held         []fsm.Held            // the blobs that hold the mounted files and SealedSource
+	VariableUse  *fsm.VariableUse      // nil if the services get all variables
 	Hosts        []string              // hostnames used by the routes
 	Notes        []string              // messages about Compose settings that were adapted
 	Warnings     []string
@@ -44,6 +45,7 @@ func (st *step) declareServices(ctx context.Context, declare Declare, report *fs
 	if err != nil {
 		return nil, err
 	}
+	app.Warnings = append(app.Warnings, otherImages(st.a.cfg.Replica.State(), st.d, app.Services)...)
 	for _, note := range app.Notes {
 		st.log.line("info", "note: "+note)
 	}
@@ -57,6 +59,7 @@ func (st *step) declareServices(ctx context.Context, declare Declare, report *fs
 		st.addDomains(report, app.Hosts)
 	}
 	report.Services, report.Generated, report.SealedSource, report.Held = app.Services, app.Generated, app.SealedSource, app.Held
+	report.VariableUse = app.VariableUse
 	report.Metadata = map[string]string{"kind": "compose", "services": fmt.Sprint(len(app.Services))}
 	return app.Warnings, fault.Point("agent.declare.after")
 }
@@ -108,9 +111,8 @@ func (st *step) buildService(ctx context.Context, archive Blob) (report fsm.Step
 		return report, err
 	}
 	spec := st.d.Spec
-	spec.Build.Args = maps.Clone(spec.Build.Args)
-	for name, value := range spec.Build.Args {
-		spec.Build.Args[name] = fsm.ExpandPrivate(value, env)
+	if spec.Build, err = st.expandedBuild(ctx, st.d); err != nil {
+		return report, err
 	}
 	var found Inspection
 	if spec.Build.Auto { // a process of a Procfile

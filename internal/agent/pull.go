@@ -80,6 +80,10 @@ func (st *step) pullGit(ctx context.Context) (fsm.StepReport, error) {
 // pullImage gets the image onto this node's engine and makes it available to other nodes: by its registry digest, or as
 // a blob if the image is in no registry.
 func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
+	var pinned fsm.StepReport
+	if reused, err := st.reusePulled(ctx, &pinned); reused || err != nil {
+		return pinned, err
+	}
 	img, err := st.obtain(ctx)
 	if err != nil {
 		return fsm.StepReport{}, err

@@ -63,7 +63,7 @@ func (a application) load(ctx context.Context, o compose.Options) (*compose.App,
 			o.Files[i] = inner
 		}
 	}
-	o.Live = a.liveShape()
+	o.Live, o.Promoted = a.liveShape(), deploy.HasPromotedSource(a.d) && a.d.Source.Type == fsm.SourceUpload
 	tree, err := a.unpack(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -103,6 +103,9 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 		app.Warnings = append(a.removedFromServices(state, app), app.Warnings...)
 	}
 	out = agent.Declaration{Hosts: app.Hosts(), Notes: app.Notes, Warnings: append(compose.UnusedSettings(a.spec), app.Warnings...)}
+	if out.VariableUse = variableUse(app); out.VariableUse != nil {
+		out.Warnings = append(out.Warnings, unusedVariables(state.Project(a.d.Project), app)...)
+	}
 	if err := state.CheckNewDomains(a.d.Project, out.Hosts, state.ClusterWide(a.d)); err != nil {
 		return out, err
 	}
@@ -146,6 +149,30 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	}
 	err = a.sealSource(ctx, app, tree, secrets, put, &out)
 	return out, err
+}
+
+// maxReferences limits the size of a fsm.VariableUse.
+const maxReferences = 64 << 10
+
+// variableUse returns the variables that app refers to, or nil if it gets all of them or there are too many to record.
+func variableUse(app *compose.App) *fsm.VariableUse {
+	names := slices.Sorted(maps.Keys(app.Referenced))
+	if app.Referenced == nil || len(strings.Join(names, " ")) > maxReferences {
+		return nil
+	}
+	return &fsm.VariableUse{Names: names}
+}
+
+// unusedVariables returns a warning if app does not refer to some variables of its project.
+func unusedVariables(p *fsm.Project, app *compose.App) []string {
+	if p == nil {
+		return nil
+	}
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(p.Env)), func(name string) bool { return app.Referenced[name] })
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"no service uses these variables: " + errs.ClipTo(strings.Join(names, ", "), 300) + `. To pass one on, list it under a service's "environment"`}
 }
 
 // omitDatabaseURLs removes the URLs of attached databases that a service only passes on. The state adds them, and keeps them current.
@@ -222,6 +249,11 @@ func (a application) applyProjectSettings(state *fsm.State, s *fsm.Service) {
 		s.Spec.Build.Credential, s.Spec.Build.SSH, s.Spec.Build.NoCache = build.Credential, build.SSH, s.Spec.Build.NoCache || build.NoCache
 	} else if s.Image.Credential = build.Credential; state.CheckSource(a.d.Project, fsm.Source{Type: fsm.SourceImage, Image: s.Image}) != nil {
 		s.Image.Credential = "" // the credential is for another registry
+	}
+	c := &s.Spec.Container
+	c.DefaultLimits = a.spec.Container.DefaultLimits
+	if c.DefaultLimits = c.EffectiveDefaults(); c.DefaultLimits.Memory > 0 { // a service with its own limits does not change with the defaults
+		c.DefaultLimits.Memory = max(c.DefaultLimits.Memory, s.Scheduling.Memory)
 	}
 	if len(s.Routes) > 0 {
 		s.Spec.Edge.Protocol = a.spec.Edge.Protocol

@@ -74,7 +74,7 @@ func (a application) process(name string, command []string, variables map[string
 	s.Spec.Build.Auto, s.Spec.Build.Target = true, ""
 	s.Spec.Network = fsm.Network{Private: !a.spec.Container.Options().HostNetwork, Links: a.spec.Network.Links, DNS: a.spec.Network.DNS}
 	c := &s.Spec.Container
-	c.Command, c.Port, c.Release, c.Volumes = command, 0, nil, slices.Clone(c.Volumes)
+	c.Command, c.Port, c.Release, c.Volumes, c.DefaultLimits = command, 0, nil, slices.Clone(c.Volumes), c.EffectiveDefaults()
 	c.Compose = &fsm.Compose{Worker: true, CapAdd: c.Runtime.CapAdd}
 	if c.Runtime.CapAdd = nil; c.Runtime.Preset == "" {
 		c.Compose.NoNewPrivileges, c.Compose.CapDrop = true, []string{"ALL"}

@@ -202,13 +202,13 @@ func lfsWarnings(survey source.Survey, site *source.Manifest, d *fsm.Deployment)
 // its environment overlay, and the request.
 func (s Sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, error) {
 	if file == nil {
-		if d.Environment == "" {
+		if d.Environment == "" || deploy.HasPromotedSource(d) {
 			return agent.Inspection{}, nil
 		}
 		return agent.Inspection{}, errs.New(errs.Invalid, "the environment %q does not exist, because the source has no %s", d.Environment, source.ProjectFile).
 			WithField("environment").WithHint("omit the environment, or add the file to the root of the source")
 	}
-	p, err := config.ReadProject(file, config.Reading{File: source.ProjectFile, Environment: d.Environment})
+	p, err := config.ReadProject(file, config.Reading{File: source.ProjectFile, Environment: d.Environment, SkipLocal: deploy.HasPromotedSource(d)})
 	if err != nil {
 		return agent.Inspection{}, err
 	}
@@ -285,6 +285,13 @@ func (s Sources) checkDomains(found agent.Inspection, d *fsm.Deployment) error {
 	}
 	state := s.state()
 	return state.CheckNewDomains(d.Project, found.Spec.Domains, state.ClusterWide(d))
+}
+
+// BuildDifference implements agent.Apps.BuildDifference.
+func BuildDifference(ctx context.Context, archive agent.Blob, format string, from, to fsm.Build) (string, error) {
+	name := deploy.DockerfileOf(to)
+	texts, err := source.ReadTexts(ctx, archive, source.Format(format), name)
+	return deploy.BuildDifference(from, to, texts.Files[name]), err
 }
 
 // CheckGit validates a repository against the cluster's source rules and returns the URL to store.

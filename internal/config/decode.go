@@ -210,6 +210,14 @@ func (d *decoder) variables(it *item) (map[string]string, error) {
 }
 
 func environment(d *decoder, it *item) (err error) {
+	if d.SkipLocal {
+		literal := *it
+		literal.entries = slices.DeleteFunc(slices.Clone(it.entries), func(e entry) bool {
+			_, err := interpolate(e.value.text, nil)
+			return e.value == fromCaller || err != nil
+		})
+		it = &literal
+	}
 	d.p.Spec.Env, err = d.variables(it)
 	return err
 }
@@ -221,6 +229,9 @@ func arguments(d *decoder, it *item) (err error) {
 
 // environmentFiles reads variables from files. It runs after env, whose values take precedence.
 func environmentFiles(d *decoder, it *item) error {
+	if d.SkipLocal {
+		return nil
+	}
 	files, err := d.all(it)
 	if err != nil {
 		return err

@@ -107,6 +107,9 @@ func versionKeys() []key {
 		{name: "rollback_window", form: "duration", doc: "Roll back automatically if the deployment becomes unhealthy within this time after going live. Default: never.",
 			flag: Flag{Name: "rollback-window", Form: Duration, Help: "roll back automatically if the deployment becomes unhealthy within this time after going live"},
 			set:  value(parseDuration, func(p *Project, v fsm.Millis) { p.Spec.RollbackWindow = &v })},
+		{name: "rollback_on_errors", form: "true or false", doc: "Also roll back within rollback_window if a clearly higher share of requests gets a 5xx status than with the previous deployment. After a migration, only an alert is raised.",
+			flag: Flag{Name: "rollback-on-errors", Form: Switch, Help: "also roll back within --rollback-window if the rate of 5xx responses rises"},
+			set:  value(input.Bool, func(p *Project, v bool) { p.Spec.RollbackOnErrors = &v })},
 		{name: "watch", form: "list or string", doc: "Paths in .gitignore syntax, such as apps/web/. A push or a pull request is deployed only if a matching file or kontiki.yaml differs from the live deployment. Default: always deploy.",
 			set: texts(func(p *Project, v []string) { p.Spec.Watch = v })},
 	}, containerKeys(), edgeKeys())

@@ -34,6 +34,8 @@ type Reading struct {
 	Lookup func(name string) (string, bool)
 	// EnvFile returns the content of an env_file entry. If it is nil, files that use env_file are rejected.
 	EnvFile func(name string) ([]byte, error)
+	// SkipLocal ignores env_file, and the entries of env that need Lookup, instead of rejecting them.
+	SkipLocal bool
 	// Warn, if not nil, is called for likely mistakes.
 	Warn func(what string)
 }

@@ -41,7 +41,7 @@ func TestEveryFieldOfASpecIsCompared(t *testing.T) {
 			f := typ.Field(i)
 			if f.Type.Kind() == reflect.Struct {
 				walk(f.Type, name+f.Name+".")
-			} else if f.Name != "Compose" && f.Name != "Postgres" && name != "Network." { // not settings of kontiki.yaml
+			} else if f.Name != "Compose" && f.Name != "Postgres" && name != "Network." && name != "Container.DefaultLimits." { // not settings of kontiki.yaml
 				spec := fsm.DefaultSpec()
 				fill(reflect.ValueOf(&spec).Elem().FieldByIndex(at))
 				specs[name+f.Name] = spec

@@ -69,9 +69,13 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 				Message: fmt.Sprintf("revert deployment #%d, which is still in progress. When it finishes, it is replaced by a redeployment of #%d", running.Number, live.Number)})
 		}
 	}
+	if next.Reverts != "" {
+		changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeSetting,
+			Message: "declare the earlier services again with the current variables, without running migrations"})
+	}
 	// Warn if a rollback changes access rules, because it can restore a password or network that was revoked.
 	for i, c := range changes {
-		if c.Kind == api.ChangeAccess && next.RollbackOf != "" && !s.Promotes(next) && before.Edge.Access.Restricted() {
+		if c.Kind == api.ChangeAccess && (next.Reverts != "" || next.RollbackOf != "" && !s.Promotes(next)) && before.Edge.Access.Restricted() {
 			changes[i].Warning = true
 		}
 	}
@@ -100,7 +104,7 @@ func Diff(before, after fsm.Spec, unread ...api.ChangeKind) []api.PlanChange {
 	custom := after.ChangedKeys(fsm.DefaultSpec())
 	for _, key := range before.ChangedKeys(after) {
 		switch {
-		case key == "volumes" || key == "domains" || strings.HasPrefix(key, "access."):
+		case key == "volumes" || key == "domains" || strings.HasPrefix(key, "access.") || strings.HasPrefix(key, "default_limits."):
 		case key == "jobs":
 			compare(&d, api.ChangeSetting, "job", "update job", jobsByName(before), jobsByName(after))
 		case slices.Contains(custom, key):

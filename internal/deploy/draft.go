@@ -33,6 +33,7 @@ func Placeholders(env map[string]string) map[string]fsm.Sealed {
 func NewDraft(state *fsm.State, r api.Deploy, cmd fsm.DeploymentCreate, kind fsm.ArtifactKind, file *api.Spec) Draft {
 	d := &fsm.Deployment{Project: cmd.Project, Source: cmd.Source, Spec: cmd.Spec}
 	d.Preview, d.SetBy, d.Spec.Env = r.Preview, cmd.SetBy, map[string]fsm.Sealed{}
+	d.Spec.Container.DefaultLimits = state.Settings().DefaultLimits()
 	if p := state.Project(d.Project); p != nil {
 		maps.Copy(d.Spec.Env, p.Env)
 	}
@@ -78,7 +79,11 @@ func assumeSameFile(next, live *fsm.Deployment, asked api.Spec) {
 // Changes returns the differences from the live deployment.
 func (in Draft) Changes(state *fsm.State) []api.PlanChange {
 	_, left := in.imageData(state.ActiveOf(state.Project(in.Next.Project)))
-	return append(Changes(state, in.Next, in.Unread...), LeftData(left)...)
+	changes := append(Changes(state, in.Next, in.Unread...), LeftData(left)...)
+	if in.Kind == fsm.ArtifactStatic {
+		return changes
+	}
+	return append(changes, defaultLimitChanges(state, in.Next)...)
 }
 
 // imageData splits the live image's VOLUME paths into those whose data the new deployment keeps (kept) and those whose

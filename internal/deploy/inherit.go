@@ -16,6 +16,8 @@ type requested struct {
 	api.Spec
 	// Inherited is used instead of fsm.Origin.Inherits while the cluster's feature level is below 8.
 	Inherited bool `json:"inherited,omitempty"`
+	// Promoted is set if the source came from another project. Unlike fsm.Origin.PromotedFrom, it is kept by redeployments.
+	Promoted bool `json:"promoted,omitempty"`
 }
 
 // Inheritance holds the settings that a new deployment starts with, before the request's settings are
@@ -75,7 +77,7 @@ func Inherit(state *fsm.State, base *fsm.Deployment, preview bool) Inheritance {
 // returns a copy of the origin of each setting.
 func declared(d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
 	spec, setBy := d.Spec, fsm.SetBy{}
-	spec.Container.Volumes = spec.Container.NamedVolumes()
+	spec.Container.Volumes, spec.Container.DefaultLimits = spec.Container.NamedVolumes(), fsm.Resources{}
 	// Reset a replica count that is the default or was set by scaling. fsm.State.KeepsScale carries a scaled count over
 	// separately.
 	if d.Scaled || d.Artifact != nil && spec.Replicas == d.DefaultReplicas() {
@@ -124,7 +126,7 @@ func (h Inheritance) Apply(cmd *fsm.DeploymentCreate, level fsm.Level) {
 // EncodeRequested returns the request's spec as a deployment stores it.
 func EncodeRequested(spec api.Spec, inherited bool) ([]byte, error) {
 	spec.Env = nil
-	b, err := json.Marshal(requested{spec, inherited})
+	b, err := json.Marshal(requested{Spec: spec, Inherited: inherited})
 	if err != nil {
 		return nil, errs.New(errs.Internal, "failed to encode the spec: %w", err)
 	}

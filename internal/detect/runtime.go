@@ -12,7 +12,7 @@ const defaultMemory = 512 << 20
 
 // workerCount returns how many workers of a size fit into the container's memory limit, between 1 and most.
 func (p *project) workerCount(size, most int64) string {
-	return strconv.FormatInt(min(max(cmp.Or(p.spec.Container.Resources.Memory, defaultMemory)/size, 1), most), 10)
+	return strconv.FormatInt(min(max(cmp.Or(p.spec.Container.Options().Limits.Memory, defaultMemory)/size, 1), most), 10)
 }
 
 // commands returns the commands that run in the image.

@@ -89,7 +89,7 @@ func workloadsOf(s *fsm.State, kind Kind, t api.ExecTarget) ([]*fsm.Deployment, 
 	}
 	d := s.ActiveOf(p)
 	if t.Deployment != "" {
-		if d = s.Deployment(t.Deployment); d == nil || d.Project != p.Name {
+		if d = s.DeploymentNamed(p.Name, t.Deployment); d == nil {
 			return nil, errs.New(errs.NotFound, "project %q has no deployment %q", p.Name, errs.Clip(t.Deployment)).WithField("deployment")
 		}
 	}

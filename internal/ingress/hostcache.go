@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/errorrate"
 	"kontiki/internal/ingress/rules"
 )
 
@@ -26,6 +27,10 @@ type hostEntry struct {
 	closed *fsm.Maintenance // the project's maintenance mode; nil if it is off
 	rules  *rules.Rules     // nil if the deployment has no rules
 	limits fsm.EdgeLimits
+	// protected is the old deployment that the host names, if it opens only through a link.
+	protected *fsm.Deployment
+	// responses is set for the hosts of a live deployment, except in maintenance mode.
+	responses *errorrate.Counter
 	// passthrough is set if the host's service terminates TLS itself.
 	passthrough bool
 	// services holds one hostEntry for each element of Route.Services, in the same order.
@@ -48,7 +53,7 @@ func (g *Ingress) placeOf(r *http.Request) (*hostEntry, <-chan struct{}) {
 // sameRules reports whether p and o have the same rules, so that a request that passed the rules of p needs no second
 // check before it is sent to o.
 func (p *hostEntry) sameRules(o *hostEntry) bool {
-	return p.Deployment == o.Deployment || p.rules == nil && o.rules == nil && p.closed == o.closed && p.limits == o.limits
+	return p.Deployment == o.Deployment || p.rules == nil && o.rules == nil && p.closed == o.closed && p.limits == o.limits && o.protected == nil
 }
 
 // mostPlaces limits the size of the host cache. Clients could otherwise grow it without bound, by varying the port and
@@ -126,6 +131,12 @@ func (g *Ingress) lookup(s *fsm.State, host string) *hostEntry {
 			"Strict-Transport-Security": "max-age=" + strconv.FormatInt(int64(age.Std()/time.Second), 10)}}}})
 	}
 	p.rules = g.rules.of(s, d, active)
+	switch named := namedDeployment(s, p.name); {
+	case named == nil && p.closed == nil && g.cfg.Responses != nil:
+		p.responses = g.cfg.Responses.Of(s, active)
+	case named != nil && named.Status == fsm.StatusSuperseded && settings.ProtectOldDeployments:
+		p.protected = named
+	}
 	for _, r := range p.Services { // each service inherits the rules of the deployment that it belongs to
 		service := *p
 		service.Route, service.services = r.To, nil

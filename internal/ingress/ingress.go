@@ -16,6 +16,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/coalesce"
+	"kontiki/internal/errorrate"
 	"kontiki/internal/ingress/proxy"
 	"kontiki/internal/ingress/rules"
 )
@@ -74,7 +75,9 @@ type Config struct {
 	// API handles requests for the api_domain host.
 	API http.Handler
 	// Observe, if not nil, is called after each request to a project, with the time until the response started.
-	Observe   func(project string, status int, latency time.Duration)
+	Observe func(project string, status int, latency time.Duration)
+	// Responses, if not nil, counts the responses of live deployments.
+	Responses *errorrate.Counters
 	AccessLog *AccessLog   // nil for none
 	Logger    *slog.Logger // slog.Default when nil
 }
@@ -174,7 +177,7 @@ func (g *Ingress) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	rec := &recorder{ResponseWriter: w, start: time.Now()}
-	defer g.observe(rec, r, to.Project, by.user)
+	defer g.observe(rec, r, to, by.user)
 	if !g.enforceHTTPS(rec, r, to, by) {
 		g.admit(rec, r, to, changed, by)
 	}
@@ -211,6 +214,12 @@ func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *hostEntry, c
 	w = coalesceWrites(w, r)
 	if to.hsts != nil && by.scheme == schemeHTTPS {
 		w = to.hsts.Headers(w, r)
+	}
+	if to.protected != nil {
+		if g.requireLink(w, r, to.protected, by) {
+			return
+		}
+		w = privateResponses.Headers(w, r)
 	}
 	r = userRequest(r, by)
 	if to.closed != nil && rules.Closed(w, r, to.closed) {

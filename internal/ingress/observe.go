@@ -65,13 +65,16 @@ func (w *recorder) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 func (w *recorder) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // observe reports a finished request to the metrics and the access log.
-func (g *Ingress) observe(w *recorder, r *http.Request, project, client string) {
+func (g *Ingress) observe(w *recorder, r *http.Request, to *hostEntry, client string) {
 	if w.returned {
 		w.started(http.StatusOK)
 	}
 	w.started(statusClientClosed)
+	if to.responses != nil && len(to.Instances) > 0 && w.status != statusClientClosed { // a stopped service has no instances
+		to.responses.Add(w.status)
+	}
 	if g.cfg.Observe != nil {
-		g.cfg.Observe(project, w.status, w.latency)
+		g.cfg.Observe(to.Project, w.status, w.latency)
 	}
 	if g.cfg.AccessLog == nil {
 		return
@@ -79,5 +82,5 @@ func (g *Ingress) observe(w *recorder, r *http.Request, project, client string) 
 	h := w.Header()
 	g.cfg.AccessLog.add(accessEntry{Time: w.start.UTC(), Client: client, Method: r.Method, Host: r.Host, Path: cmp.Or(r.URL.EscapedPath(), "/"),
 		Protocol: r.Proto, Status: w.status, Bytes: w.bytes, Duration: time.Since(w.start).Round(time.Microsecond).Seconds(),
-		Project: project, Deployment: h.Get(HeaderRelease), Node: h.Get(HeaderNode), UserAgent: r.UserAgent()})
+		Project: to.Project, Deployment: h.Get(HeaderRelease), Node: h.Get(HeaderNode), UserAgent: r.UserAgent()})
 }

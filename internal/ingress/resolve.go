@@ -124,6 +124,16 @@ func releaseRoute(s *fsm.State, p *fsm.Project, name, host string) (Route, bool)
 	return hostRoute(s, d, host)
 }
 
+// namedDeployment returns the deployment that a normalized host names by its ID or number, or nil for any other host.
+func namedDeployment(s *fsm.State, host string) *fsm.Deployment {
+	label, below := strings.CutSuffix(host, "."+s.Settings().BaseDomain)
+	name, project, release := strings.Cut(label, "--")
+	if !below || !release || strings.Contains(label, ".") || fsm.IsPreviewName(label) {
+		return nil
+	}
+	return findRelease(s, project, name)
+}
+
 // findRelease finds a deployment by its ID in lower case, or by "d" and its number without leading zeros.
 func findRelease(s *fsm.State, project, name string) *fsm.Deployment {
 	digits, numbered := strings.CutPrefix(name, "d")

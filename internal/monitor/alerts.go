@@ -23,6 +23,7 @@ func (o View) Alerts() []api.Alert {
 		all = append(all, o.nodeAlerts(&o.Group.Peers[i], rules)...)
 	}
 	all = append(all, o.projectAlerts()...)
+	all = append(all, o.errorRateAlerts()...)
 	all = append(all, o.volumeAlerts()...)
 	all = append(all, o.databaseAlerts()...)
 	all = append(all, o.savedDataAlerts()...)

@@ -1,4 +1,4 @@
-// Package plantext renders plans and repairs for the command line, the dashboard and alerts.
+// Package plantext renders plans, repairs and DNS advice for the command line, the dashboard and alerts.
 package plantext
 
 import (
@@ -72,6 +72,16 @@ func Rollback(plan api.RollbackPlan, age string) []Line {
 	default:
 		b.add(New, "roll back to %s, created %s", target, age)
 	}
+	return append(b, Steps(plan.Plan)...)
+}
+
+// Promotion renders the plan of a promotion from another project.
+func Promotion(plan api.PromotionPlan, from string) []Line {
+	var b lines
+	if plan.CreateProject {
+		b.add(New, "create project %s, served at %s", plan.Project, plan.Host)
+	}
+	b.add(New, "promote #%d%s of %s, with the variables and data of %s", plan.From.Number, labelled(plan.From.Label), from, plan.Project)
 	return append(b, Steps(plan.Plan)...)
 }
 

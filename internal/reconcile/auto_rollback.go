@@ -187,7 +187,7 @@ func (p *planner) rollbackTarget(d *fsm.Deployment) *fsm.Deployment {
 // rollback.
 func (p *planner) isRollback(d *fsm.Deployment) bool {
 	if d.RollbackOf == "" {
-		return false
+		return d.Reverts != ""
 	}
 	of := p.s.Deployment(d.RollbackOf)
 	return of == nil || of.Status != fsm.StatusPreview

@@ -107,7 +107,7 @@ func (p *planner) rollbacks() map[string]bool {
 		for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning} {
 			for d := range p.s.NumberedIn(status) {
 				for _, w := range p.s.WithWorkloads(d) {
-					p.pinned[w.RollbackOf] = true
+					p.pinned[w.RollbackOf], p.pinned[w.Reverts] = true, true
 				}
 			}
 		}

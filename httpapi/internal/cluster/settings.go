@@ -92,7 +92,8 @@ func (s *Handlers) putSettings(c *rest.Call) (fsm.Result, error) {
 	}
 	settings := change.Settings
 	settings.Deadlines, settings.StuckPhases = changePhases(settings.Deadlines, change.Deadlines), changePhases(settings.StuckPhases, change.StuckPhases)
-	if err := cmp.Or(settings.Validate(c.Replica.State().Level()), checkCredentials(c.Replica.State(), cluster.Settings, settings), s.checkRecipients(c, cluster.Settings, settings)); err != nil {
+	if err := cmp.Or(settings.Validate(c.Replica.State().Level()), checkCredentials(c.Replica.State(), cluster.Settings, settings), checkAdminSettings(c, cluster.Settings, settings),
+		s.checkRecipients(c, cluster.Settings, settings)); err != nil {
 		return fsm.Result{}, err
 	}
 	return c.Propose(fsm.SettingsPut{From: cluster.ModifyIndex, Settings: settings}, c.Doc)
@@ -132,6 +133,19 @@ func checkCredentials(state *fsm.State, old, now fsm.Settings) error {
 			return errs.New(errs.Invalid, "%s refers to the credential %q, which does not exist", x.field, x.now).WithField(x.field).WithHint("%s", hint)
 		case c.Kind != x.kind && !(c.Kind.ForDNS() && x.kind.ForDNS()):
 			return errs.New(errs.Invalid, "%s refers to the credential %q, which has the wrong kind (%s)", x.field, x.now, c.Kind).WithField(x.field).WithHint("%s", hint)
+		}
+	}
+	return nil
+}
+
+// checkAdminSettings allows only administrators to change the settings that restrict operators.
+func checkAdminSettings(c *rest.Call, old, now fsm.Settings) error {
+	for _, x := range []struct {
+		name    string
+		changed bool
+	}{{"reveal_variables", old.RevealVariables != now.RevealVariables}, {"default_memory", old.DefaultMemory != now.DefaultMemory}, {"default_cpus", old.DefaultCPUs != now.DefaultCPUs}} {
+		if x.changed && !c.Administers("") {
+			return errs.New(errs.Forbidden, "changing %s requires the %s role on the cluster", x.name, fsm.Admin).WithField(x.name).WithHint("ask an administrator to change this setting")
 		}
 	}
 	return nil

@@ -48,6 +48,7 @@ func (s *Handlers) addCommand(c *rest.Call, in api.AddDatabase) (b fsm.DatabaseA
 	if err != nil {
 		return b, err
 	}
+	d.Spec.Container.DefaultLimits = c.Replica.State().Settings().DefaultLimits()
 	d.Spec.Env, err = c.SealEnv(d.Env)
 	return fsm.DatabaseAdd{ID: fsm.NewID(), Project: c.Param("project"), Create: true, ReuseVolume: in.ReuseVolume, ClusterWide: clusterWide(c),
 		Database: fsm.DatabaseChange{Service: d.Service, Engine: d.Engine, Variable: d.Variable, Image: image, Spec: d.Spec}}, err

@@ -208,6 +208,9 @@ func (s *Handlers) check(c *rest.Call, r *request, field string) error {
 			return err
 		}
 	}
+	if err := checkEnvironment(c, r.Deploy); err != nil {
+		return err
+	}
 	base, err := s.resolve(c, r, field)
 	if err != nil {
 		return err
@@ -232,6 +235,18 @@ func (s *Handlers) check(c *rest.Call, r *request, field string) error {
 	}
 	base.Apply(&r.cmd, c.Replica.State().Level())
 	return nil
+}
+
+// checkEnvironment refuses to replace another environment. A stale state could hide that environment, or show one that has
+// already been replaced.
+func checkEnvironment(c *rest.Call, in api.Deploy) error {
+	if in.Environment == "" && deploy.CheckEnvironment(c.Replica.State(), c.Param("project"), in) == nil {
+		return nil
+	}
+	if err := c.CatchUp(); err != nil {
+		return err
+	}
+	return deploy.CheckEnvironment(c.Replica.State(), c.Param("project"), in)
 }
 
 // checkGit validates a git source and returns it normalized.
@@ -310,15 +325,20 @@ func (s *Handlers) beginUpload(c *rest.Call) (done func(), err error) {
 
 // create commits the deployment and responds with it.
 func (s *Handlers) create(c *rest.Call, r *request) error {
-	r.cmd.ID = fsm.NewID()
-	r.cmd.ClusterWide = c.Replica.State().Has(feature.ClusterWideRights) && c.Rights.Role("").Covers(fsm.Deployer)
 	state := c.Replica.State()
 	warnings := deploy.Warnings(deploy.NewDraft(state, r.Deploy, r.cmd, "", nil).Changes(state))
-	result, err := c.Propose(r.cmd, r.content)
+	result, err := c.Propose(r.command(c), r.content)
 	if err != nil {
 		return err
 	}
 	return s.created(c, result, warnings)
+}
+
+// command returns the request's command with a new ID.
+func (r *request) command(c *rest.Call) fsm.DeploymentCreate {
+	cmd := r.cmd
+	cmd.ID, cmd.ClusterWide = fsm.NewID(), c.Replica.State().Has(feature.ClusterWideRights) && c.Rights.Role("").Covers(fsm.Deployer)
+	return cmd
 }
 
 // created responds with the queued deployment and the warnings of its plan.

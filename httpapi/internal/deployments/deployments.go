@@ -15,6 +15,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
 	"kontiki/internal/reconcile/placement"
+	"kontiki/internal/source"
 )
 
 // Handlers holds the handlers' dependencies, which httpapi.Deps documents.
@@ -27,6 +28,7 @@ type Handlers struct {
 	BranchHead     func(ctx context.Context, project string, g fsm.Git) (string, error)
 	NormalizeImage func(reference string) (string, error)
 	Obtainable     func(context.Context, *fsm.Deployment) error
+	ReadSource     func(ctx context.Context, src fsm.Source, names ...string) (source.Texts, error)
 	MaxUpload      int64
 	MaxUploads     int
 

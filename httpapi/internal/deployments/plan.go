@@ -3,6 +3,7 @@ package deployments
 import (
 	"net/http"
 	"slices"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -40,6 +41,9 @@ func (s *Handlers) PlanDeploy(c *rest.Call, in api.PlanRequest) error {
 	if len(in.Services) > 0 && !state.Has(feature.Services) {
 		return fsm.UpgradePending(fsm.Level(feature.Services), state.Level(), nil).WithHint("compose files require a newer Kontiki version on all nodes: see `kontiki upgrade`")
 	}
+	if err := s.dryRun(c, in.Deploy); err != nil {
+		return err
+	}
 	r.cmd.Spec.Env = deploy.Placeholders(in.Spec.Env)
 	base.Apply(&r.cmd, state.Level())
 	r.cmd.Source.Type = sourceType(in.Deploy)
@@ -58,6 +62,18 @@ func (s *Handlers) PlanDeploy(c *rest.Call, in api.PlanRequest) error {
 		}
 	}
 	return c.Reply(http.StatusOK, plan)
+}
+
+// dryRun returns the error with which Deploy would refuse the request, apart from errors in its archive.
+func (s *Handlers) dryRun(c *rest.Call, in api.Deploy) error {
+	r := &request{Deploy: in, cmd: fsm.DeploymentCreate{Project: c.Param("project")}}
+	if err := s.check(c, r, "spec"); err != nil {
+		return err
+	}
+	if r.cmd.Source.Type == fsm.SourceUpload {
+		r.cmd.Source.Digest = "sha256:" + strings.Repeat("0", 64)
+	}
+	return c.DryRun(r.command(c))
 }
 
 // keepEqualValues replaces each placeholder in next with the live variable if the request sets it to the same value. A value

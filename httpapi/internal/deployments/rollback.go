@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -25,7 +26,7 @@ func (s *Handlers) Rollback(c *rest.Call, in api.Rollback) error {
 	if p := state.Project(b.Project); p != nil {
 		if d, err := state.Redeployment(p, b); err == nil { // ignore an error here: Apply returns the same error
 			b.Missing, b.Because = s.missingImage(c, state, d)
-			warnings = deploy.Warnings(deploy.Redeployment(d).Changes(state))
+			warnings = deploy.Warnings(restoredVariables(c, state, d, deploy.Redeployment(d).Changes(state)))
 		}
 	}
 	result, err := c.Propose(b, c.Doc)
@@ -37,7 +38,7 @@ func (s *Handlers) Rollback(c *rest.Call, in api.Rollback) error {
 
 // rollbackCommand returns the command for a request.
 func (s *Handlers) rollbackCommand(c *rest.Call, in api.Rollback) (b fsm.DeploymentRollback, err error) {
-	b = fsm.DeploymentRollback{ID: fsm.NewID(), Project: c.Param("project"), Variables: in.Variables, ConfirmStateful: in.ConfirmStateful,
+	b = fsm.DeploymentRollback{ID: fsm.NewID(), Project: c.Param("project"), Variables: in.Variables, ConfirmStateful: in.ConfirmStateful, KeepVariables: in.KeepVariables,
 		Reason: "rolled back by " + c.Actor()}
 	if !in.Variables {
 		b.Target, err = s.rollbackTarget(c, b.Project, in.Deployment)
@@ -60,7 +61,11 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 	if err != nil {
 		return err
 	}
-	b, err := s.rollbackCommand(c, api.Rollback{Deployment: c.Query["deployment"], Variables: variables})
+	keep, err := c.Query.Flag("keep_variables")
+	if err != nil {
+		return err
+	}
+	b, err := s.rollbackCommand(c, api.Rollback{Deployment: c.Query["deployment"], Variables: variables, KeepVariables: keep})
 	if err != nil {
 		return err
 	}
@@ -76,7 +81,12 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 	if _, why := s.missingImage(c, state, d); why != "" {
 		return fsm.ImageGone(target, why)
 	}
+	b.ConfirmStateful = len(state.StatefulChanges(d)) > 0 // the plan lists them, so that the user can confirm them
+	if err := c.DryRun(b); err != nil {
+		return err
+	}
 	plan := api.RollbackPlan{Plan: deploy.Redeployment(d).Plan(state, s.Hosts(c.Request.Context())), Target: *state.WithServices(target)}
+	plan.Changes = restoredVariables(c, state, d, plan.Changes)
 	for _, live := range state.StatefulChanges(d) {
 		plan.Stateful = append(plan.Stateful, cmp.Or(live.Service, live.Project))
 	}
@@ -86,6 +96,40 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 	}
 	plan.Target.Spec.Edge.Access.Users = users
 	return c.Reply(http.StatusOK, plan)
+}
+
+// restoredVariables turns the changes of variables in the rollback d into warnings, because an earlier value may be a revoked
+// secret. It drops those whose value stays the same.
+func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, changes []api.PlanChange) (out []api.PlanChange) {
+	p := state.Project(d.Project)
+	live := state.ActiveOf(p)
+	if live == nil || !state.RollsBack(d) {
+		return changes
+	}
+	current := state.CurrentEnv(p, live)
+	same := func(name string, a, b fsm.Sealed) bool {
+		x, errX := c.Unseal("env/"+name, a)
+		y, errY := c.Unseal("env/"+name, b)
+		return errX == nil && errY == nil && x == y
+	}
+	for _, change := range changes {
+		name, restored := change.Name, d.Spec.Env[change.Name]
+		switch {
+		case change.Kind != api.ChangeVariable || change.Action == api.PlanRemove:
+		case same(name, restored, live.Spec.Env[name]):
+			continue
+		case !same(name, restored, current[name]):
+			change.Warning, change.Message = true, "restore the earlier value of variable "+name+"; if it is a revoked secret, roll back with --keep-variables"
+		}
+		out = append(out, change)
+	}
+	for name, restored := range d.Spec.Env {
+		if now, has := live.Spec.Env[name]; has && strings.HasPrefix(name, fsm.PrivateVariable("")) && !same(name, restored, now) {
+			return append(out, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVariable, Warning: true,
+				Message: "restore the earlier content of an env file, config or secret; if it has a revoked secret, deploy the earlier code with the current file instead"})
+		}
+	}
+	return out
 }
 
 // missingImage checks that the images needed by the rollback d are still available. If no node can get one of them, it
@@ -127,7 +171,7 @@ func (s *Handlers) rollbackTarget(c *rest.Call, project, name string) (string, e
 	}
 	for round := range 2 {
 		state := c.Replica.State()
-		if d := deploymentNamed(state, project, name, number); d != nil {
+		if d := state.DeploymentNamed(project, name); d != nil {
 			return d.ID, nil
 		}
 		if round == 0 {
@@ -141,20 +185,4 @@ func (s *Handlers) rollbackTarget(c *rest.Call, project, name string) (string, e
 	}
 	return "", errs.New(errs.NotFound, "project %q has no deployment %s", errs.Clip(project), errs.Clip(name)).WithField("deployment").
 		WithHint("list the project's deployments with: kontiki deployments --project %s", project)
-}
-
-func deploymentNamed(state *fsm.State, project, name string, number uint64) *fsm.Deployment {
-	if number == 0 {
-		if d := state.Deployment(name); d != nil && d.Project == project {
-			return d
-		}
-		return nil
-	}
-	for d := range state.DeploymentsOf(project, number+1) {
-		if d.Number == number {
-			return d
-		}
-		break
-	}
-	return nil
 }

@@ -50,6 +50,9 @@ func deployQuery(c *rest.Call) (api.Deploy, error) {
 	if in.Preview, err = c.Query.Flag("preview"); err != nil {
 		return in, err
 	}
+	if in.ReplaceEnvironment, err = c.Query.Flag("replace_environment"); err != nil {
+		return in, err
+	}
 	if _, ok := c.Query["replicas"]; ok {
 		n, err := parseReplicas(c)
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -27,7 +28,8 @@ func envNames(state *fsm.State, p *fsm.Project) api.EnvNames {
 	}
 	named := func(name, key string) api.EnvName {
 		changed := p.EnvChanged[name]
-		return api.EnvName{Name: name, Key: key, By: changed.By, At: changed.At, Pending: slices.Contains(pending, name)}
+		return api.EnvName{Name: name, Key: key, By: changed.By, At: changed.At, Pending: slices.Contains(pending, name),
+			Unused: key != "" && active != nil && !active.Uses(name)}
 	}
 	out := api.EnvNames{Items: []api.EnvName{}}
 	for _, name := range slices.Sorted(maps.Keys(p.Env)) {
@@ -99,4 +101,31 @@ func (s *Handlers) ChangeEnv(c *rest.Call) error {
 	out := envNames(state, p)
 	out.Warnings = warnings
 	return c.Reply(http.StatusOK, out)
+}
+
+// RevealVariable returns the value of a variable of the project, or else of its live deployment.
+func (s *Handlers) RevealVariable(c *rest.Call) error {
+	if err := c.CatchUp(); err != nil {
+		return err
+	}
+	state, p, err := c.ViewProject()
+	if err != nil {
+		return err
+	}
+	name := c.Param("name")
+	sealed, found := p.Env[name]
+	if live := state.ActiveOf(p); !found && live != nil {
+		sealed, found = live.Spec.Env[name]
+	}
+	if !found || strings.HasPrefix(name, fsm.PrivateVariable("")) { // the name is not audited, because it may be a pasted secret
+		return errs.New(errs.NotFound, "project %q has no such variable", p.Name).WithField("name").WithHint("list the variables: kontiki env list %s", p.Name)
+	}
+	if err := c.RecordReveal(fsm.VariableReveal{Project: p.Name, Name: name}); err != nil {
+		return err
+	}
+	value, err := c.Unseal("env/"+name, sealed)
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, api.Variable{Name: name, Value: value})
 }

@@ -3,6 +3,7 @@
 package projects
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -120,8 +121,12 @@ func (s *Handlers) UpdateProject(c *rest.Call, in api.ProjectUpdate) error {
 			return err
 		}
 	}
+	if err := cmp.Or(normalizeDomains(in.AddDomains), normalizeDomains(in.RemoveDomains)); err != nil {
+		return err
+	}
 	name := c.Param("project")
-	if _, err := c.Propose(fsm.ProjectUpdate{Name: name, Domains: in.Domains, Metadata: in.Metadata}, c.Doc); err != nil {
+	update := fsm.ProjectUpdate{Name: name, Domains: in.Domains, AddDomains: in.AddDomains, RemoveDomains: in.RemoveDomains, Metadata: in.Metadata}
+	if _, err := c.Propose(update, c.Doc); err != nil {
 		return err
 	}
 	return c.CurrentProject(http.StatusOK, name)

@@ -26,9 +26,7 @@ func (c *Call) checkHostClaims(state *fsm.State, body fsm.Body) error {
 	case fsm.DeploymentCreate:
 		project, domains = b.Project, b.Spec.Domains
 	case fsm.ProjectUpdate:
-		if project = b.Name; b.Domains != nil {
-			domains = *b.Domains
-		}
+		project, domains = b.Name, b.DomainsOf(&fsm.Project{})
 	}
 	return state.CheckNewDomains(project, domains, c.Rights.Role("").Covers(fsm.Deployer))
 }

@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -71,4 +72,34 @@ func (c *Call) Submit(body fsm.Body) error {
 		return err
 	}
 	return c.Empty()
+}
+
+// RecordReveal commits the audit record of a response that contains a secret. It ignores the idempotency key, so that every
+// such response has a record.
+func (c *Call) RecordReveal(record fsm.Body) error {
+	if _, err := c.Commit(c.Command(record)); err != nil {
+		return err
+	}
+	if !c.StillAuthorized(c) { // the state now includes every revocation that preceded the request
+		return Unauthorized("the token was revoked or no longer has the required role")
+	}
+	c.Writer.Header().Set("Cache-Control", "no-store")
+	return nil
+}
+
+// DryRun returns the error with which Propose would now reject body, and changes nothing.
+func (c *Call) DryRun(body fsm.Body) error {
+	state, cmd := c.Replica.State(), c.Command(body)
+	if err := cmp.Or(c.Fenced(errs.Fenced), c.checkHostClaims(state, body)); err != nil {
+		return err
+	}
+	if cmd.Needs > state.Level() {
+		return fsm.UpgradePending(cmd.Needs, state.Level(), nil).WithHint("upgrade all nodes first: see `kontiki upgrade`")
+	}
+	for _, result := range state.Fork().Apply(state.Index+1, 0, state.Level().EncodeEntry([][]byte{cmd.Encode()})) {
+		if result.Err != nil {
+			return result.Err
+		}
+	}
+	return nil
 }

@@ -58,6 +58,8 @@ type Options struct {
 	// Partial is true if Variables may be incomplete, because the cluster may have more. Load then skips settings that
 	// depend on an unset variable, so the result can be used only to decide which files to upload.
 	Partial bool
+	// Promoted is set if the source was uploaded to another project. Its env files and secrets are that project's, and are not read.
+	Promoted bool
 	// URL is the project's public URL, without a trailing slash.
 	URL string
 	// Volumes lists the project's existing volumes. A folder that was once converted to a volume remains a volume.
@@ -97,6 +99,8 @@ type App struct {
 	OnlyImages bool `json:"-"`
 	// Incomplete reports that Options.Partial caused settings to be skipped.
 	Incomplete bool
+	// Referenced holds the names of the variables that the files refer to. It is nil if a service gets all variables.
+	Referenced map[string]bool `json:"-"`
 	// Missing lists the variables that are used without a value or a default, sorted by name. It is set even if Load fails.
 	Missing []MissingVariable `json:"-"`
 }
@@ -125,7 +129,7 @@ type Inputs struct {
 // Load reads and converts a Compose application. Errors have the code Invalid, name the file and line, and never contain the
 // value of a variable. The App is returned even with an error, but only its Files, Inputs and Incomplete are then meaningful.
 func Load(tree Tree, o Options) (app *App, err error) {
-	l := &loader{tree: tree, Options: o, app: &App{Generated: map[string]string{}}, origins: origins{}, used: map[string]string{},
+	l := &loader{tree: tree, Options: o, app: &App{Generated: map[string]string{}, Referenced: map[string]bool{}}, origins: origins{}, used: map[string]string{},
 		unset: map[string]origin{}, required: map[string]origin{}}
 	defer func() {
 		if recover() != nil { // compose-go can panic on a type assertion even if the input matches its schema

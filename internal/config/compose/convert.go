@@ -367,6 +367,7 @@ func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[strin
 	switch {
 	case isDefault && !s.hasSecret(name):
 		env := maps.Clone(s.Variables)
+		s.app.Referenced = nil
 		maps.DeleteFunc(env, func(name, _ string) bool { return isPrivate(name) })
 		if len(env) == 0 && bool(file.Required) && !s.Partial {
 			s.warn(at, "%s does not exist, and the project has no variables to use instead; set them with kontiki env set", name)
@@ -390,7 +391,10 @@ func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[strin
 	}
 	env, _ := s.envFile(at, name, variables) // the error is already in the list of problems
 	for key := range env {
-		if value, ok := s.Variables[key]; ok && isDefault {
+		if !isDefault {
+			break
+		}
+		if value, ok := s.projectVariable(key); ok {
 			env[key] = value
 		}
 	}

@@ -70,12 +70,13 @@ func (s Service) Details() []string {
 }
 
 // projectSettings are the single keys of kontiki.yaml that apply to a Compose application. UnusedSettings also accepts whole sections.
-var projectSettings = []string{"domains", "rollback_window", "drain", "response_timeout", "watch", "build.credential", "build.ssh", "build.no_cache",
+var projectSettings = []string{"domains", "rollback_window", "rollback_on_errors", "drain", "response_timeout", "watch", "build.credential", "build.ssh", "build.no_cache",
 	"network.private", "network.shared"}
 
 // UnusedSettings returns a warning if the spec of a Compose application has settings that only apply to a single container.
 func UnusedSettings(spec fsm.Spec) []string {
 	spec.Edge, spec.Compose, spec.Snapshots, spec.Failover = fsm.Edge{}, fsm.ComposeOptions{}, fsm.SnapshotPolicy{}, fsm.FailoverPolicy{}
+	spec.Container.DefaultLimits = fsm.Resources{}
 	keys := slices.DeleteFunc(spec.ChangedKeys(fsm.DefaultSpec()), func(key string) bool { return slices.Contains(projectSettings, key) })
 	if len(keys) == 0 {
 		return nil

@@ -62,8 +62,7 @@ func (l *loader) load() *types.Project {
 	if len(l.Files) > 0 {
 		dir = path.Dir(l.Files[0])
 	}
-	given := func(name string) (string, bool) { value, ok := l.Variables[name]; return value, ok }
-	variables, err := l.withEnvFiles(origin{file: ".env"}, given, nil, dir)
+	variables, err := l.withEnvFiles(origin{file: ".env"}, l.projectVariable, nil, dir)
 	if err != nil {
 		return nil
 	}
@@ -94,6 +93,15 @@ func (l *loader) load() *types.Project {
 		return nil
 	}
 	return l.project(model.model, model.origins)
+}
+
+// projectVariable looks up one of the project's variables, and records the reference.
+func (l *loader) projectVariable(name string) (string, bool) {
+	if l.app.Referenced != nil {
+		l.app.Referenced[name] = true
+	}
+	value, ok := l.Variables[name]
+	return value, ok
 }
 
 // mergeFiles merges compose files in order. from is the position of the key that lists the files, if any. Relative
@@ -444,8 +452,22 @@ func readRegular(tree fs.FS, name string, limit int) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, int64(limit)))
 }
 
-// readSecret returns the content of an env file, config or secret. The CLI sends such files as sealed variables; see FileVariable.
+// readSecret returns the content of an env file or secret.
 func (l *loader) readSecret(at origin, name string) ([]byte, error) {
+	if !l.Promoted {
+		return l.readSealed(at, name)
+	}
+	content, sent := l.Variables[FileVariable(name)]
+	if !sent {
+		l.fail(at, "use variables instead, or deploy a folder with this project's file once, with the file in .dockerignore",
+			"this project has no %s of its own, and that of the promoted project is not used", name)
+		return nil, errReported
+	}
+	return []byte(content), nil
+}
+
+// readSealed returns the content of an env file, config or secret. The CLI sends such files as sealed variables; see FileVariable.
+func (l *loader) readSealed(at origin, name string) ([]byte, error) {
 	if content, ok := l.Variables[SourceFileVariable(name)]; ok {
 		return []byte(content), nil
 	}
@@ -463,7 +485,7 @@ func (l *loader) readSecret(at origin, name string) ([]byte, error) {
 // hasSecret reports whether readSecret would find the file.
 func (l *loader) hasSecret(name string) bool {
 	_, sent := l.Variables[FileVariable(name)]
-	return sent || l.inSource(name)
+	return sent || !l.Promoted && l.inSource(name)
 }
 
 // inSource reports whether the tree has a file, even one that cannot be read.

@@ -176,7 +176,11 @@ func (c *converter) content(kind, name string, object types.FileObjectConfig) st
 		}
 		return value
 	case object.File != "":
-		content, _ := c.readSecret(at, path.Clean(object.File)) // the error is already in the list of problems
+		read := c.readSecret
+		if kind == "configs" {
+			read = c.readSealed
+		}
+		content, _ := read(at, path.Clean(object.File)) // the error is already in the list of problems
 		return string(content)
 	}
 	return object.Content

@@ -30,7 +30,7 @@ func Closed(w http.ResponseWriter, req *http.Request, m *fsm.Maintenance) bool {
 		http.SetCookie(w, &http.Cookie{Name: BypassName, Value: pass, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode,
 			Secure: req.TLS != nil || strings.EqualFold(req.Header.Get("X-Forwarded-Proto"), "https")})
 		w.Header().Set("Referrer-Policy", "no-referrer") // the URL contains the bypass token
-		lead(w, http.StatusSeeOther, withoutBypass(req))
+		lead(w, http.StatusSeeOther, WithoutParameter(req, BypassName))
 		return true
 	}
 	for _, c := range req.CookiesNamed(BypassName) {
@@ -55,11 +55,11 @@ func opens(m *fsm.Maintenance, pass string) bool {
 	return subtle.ConstantTimeCompare(sum[:], m.Pass) == 1
 }
 
-// withoutBypass returns the request's path and query without the bypass token. The rest of the query is unchanged.
-func withoutBypass(req *http.Request) string {
+// WithoutParameter returns the request's path and query without one parameter. The rest of the query is unchanged.
+func WithoutParameter(req *http.Request, parameter string) string {
 	var kept []string
 	for part := range strings.SplitSeq(req.URL.RawQuery, "&") {
-		if name, _, _ := strings.Cut(part, "="); part != "" && name != BypassName {
+		if name, _, _ := strings.Cut(part, "="); part != "" && name != parameter {
 			kept = append(kept, part)
 		}
 	}

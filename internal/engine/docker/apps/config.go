@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strconv"
@@ -58,6 +59,9 @@ func (rn *Runner) wantApp(d *fsm.Deployment, env map[string]string, img image.In
 	}
 	rn.applyOptions(b, d)
 	b.Config.Labels[daemon.LabelConfig], err = b.Digest()
+	// Each line of the log names its source for collectors. This is not part of the digest, so that running containers still match.
+	b.Config.Labels[daemon.LabelService] = cmp.Or(d.Service, d.Project)
+	b.Host.LogConfig.Config["labels"] = strings.Join([]string{daemon.LabelProject, daemon.LabelService, daemon.LabelDeployment, daemon.LabelNode}, ",")
 	if check == nil && spec.Compose != nil { // not part of the digest, so that running containers still match
 		b.Config.Healthcheck = changedTiming(d.Spec.Health)
 	}

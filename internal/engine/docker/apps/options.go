@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"maps"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -33,6 +34,9 @@ func (rn *Runner) applyOptions(b daemon.Blueprint, d *fsm.Deployment) {
 	maps.Copy(b.Config.Labels, c.Labels) // cannot overwrite Kontiki's labels, because containers may not use the prefix "kontiki."
 	b.Host.ExtraHosts, b.Host.GroupAdd, b.Host.Sysctls = c.ExtraHosts, c.GroupAdd, c.Sysctls
 	b.Host.Memory, b.Host.NanoCPUs = c.Limits.Memory, c.Limits.MilliCPU*1_000_000
+	if d.Spec.Container.EffectiveDefaults().MilliCPU > 0 { // the engine rejects more cores than it has, and the default is for nodes of any size
+		b.Host.NanoCPUs = min(b.Host.NanoCPUs, int64(runtime.NumCPU())*1e9)
+	}
 	if c.Limits.Pids != 0 {
 		b.Host.PidsLimit = &c.Limits.Pids
 	}

@@ -16,6 +16,7 @@ const (
 	LabelCluster    = "kontiki.cluster"
 	LabelNode       = "kontiki.node"
 	LabelProject    = "kontiki.project"
+	LabelService    = "kontiki.service" // only for log collectors; the project's name for a single container
 	LabelRole       = "kontiki.role"
 	LabelManaged    = "kontiki.managed"
 	LabelDeployment = "kontiki.deployment" // empty for a site server, which serves all releases of its project

@@ -36,8 +36,8 @@ const (
 	machineWorks  = 10 * time.Minute // timeout of one Run
 )
 
-// boot is the script that mounts a private cgroup v2 tree, regardless of the host's cgroup version, and starts init.
-const boot = `umount -R -l /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgroup && exec /sbin/init`
+// boot is the script that mounts a private cgroup v2 tree, regardless of the host's cgroup version, creates the TUN device, and starts init.
+const boot = `mkdir -p /dev/net; mknod -m 666 /dev/net/tun c 10 200; umount -R -l /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgroup && exec /sbin/init`
 
 // NewMachine starts a machine and waits until systemd has booted. Its root file system comes from scripts/setup debian.
 // It is removed after the test.
@@ -63,7 +63,8 @@ func NewMachine(t testing.TB, name string) *Machine {
 	post(t, m.host, "/containers/create?name="+container, map[string]any{
 		"Image": image, "Hostname": name, "Cmd": []string{"/bin/sh", "-c", boot}, "Env": []string{"container=docker"}, "StopSignal": "SIGRTMIN+3",
 		"HostConfig": map[string]any{"CapAdd": []string{"SYS_ADMIN", "SYS_NICE", "NET_ADMIN", "SYS_PTRACE"}, "CgroupnsMode": "private",
-			"SecurityOpt": []string{"seccomp=unconfined", "apparmor=unconfined"}},
+			"DeviceCgroupRules": []string{"c 10:200 rwm"},
+			"SecurityOpt":       []string{"seccomp=unconfined", "apparmor=unconfined"}},
 	}, &made)
 	m.id = made.ID
 	act(t, m.host, http.MethodPost, "/containers/"+m.id+"/start", "")

@@ -1,0 +1,92 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"maps"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// reuseBuilt reports the image that a promoted or reverted deployment was built as, if a build with spec would have the same
+// inputs. It returns false if the image must be built.
+func (st *step) reuseBuilt(ctx context.Context, archive Blob, spec fsm.Spec, report *fsm.StepReport) (bool, error) {
+	from := st.a.cfg.Replica.State().ImageSource(st.d)
+	if from == nil || from.Source.Image != nil || st.a.cfg.Apps.BuildDifference == nil {
+		return false, nil
+	}
+	build, err := st.expandedBuild(ctx, from)
+	if err != nil {
+		return false, err
+	}
+	why, err := st.a.cfg.Apps.BuildDifference(ctx, archive, st.d.Source.Format, build, spec.Build)
+	if err != nil {
+		return false, fmt.Errorf("failed to compare the build with that of deployment #%d of project %s: %w", from.Number, from.Project, err)
+	}
+	if why != "" {
+		st.log.line("info", "building the same source again, because "+why)
+		return false, nil
+	}
+	return true, st.reuse(ctx, from, report)
+}
+
+// expandedBuild returns the build settings of d, with the values of the arguments that a compose file took from variables.
+func (st *step) expandedBuild(ctx context.Context, d *fsm.Deployment) (fsm.Build, error) {
+	build := d.Spec.Build
+	if d.Service == "" {
+		return build, nil
+	}
+	env, err := st.a.openEnv(ctx, d, st.log)
+	build.Args = maps.Clone(build.Args)
+	for name, value := range build.Args {
+		build.Args[name] = fsm.ExpandPrivate(value, env)
+	}
+	return build, err
+}
+
+// reusePulled is like reuseBuilt for an image from a registry, whose tag may have moved.
+func (st *step) reusePulled(ctx context.Context, report *fsm.StepReport) (bool, error) {
+	s := st.a.cfg.Replica.State()
+	from := s.PinnedImage(st.d)
+	if from != nil {
+		report.Resolved = &fsm.Resolved{ImageDigest: from.Source.Image.Digest}
+		return true, st.reuse(ctx, from, report)
+	}
+	if promoted := s.Deployment(st.d.PromotedFrom); st.d.PromotedFrom != "" && (promoted == nil || promoted.Collected) {
+		return false, errs.New(errs.Conflict, "the promoted deployment has been deleted, so its image is no longer known").WithHint("promote the project again")
+	}
+	return false, nil
+}
+
+// otherImages returns a warning for each service of the promotion d that names another image than the promoted one, as a variable can cause.
+func otherImages(s *fsm.State, d *fsm.Deployment, services []fsm.Service) (warnings []string) {
+	promoted := s.Deployment(d.PromotedFrom)
+	if promoted == nil {
+		return nil
+	}
+	for _, service := range services {
+		from := s.Workload(promoted, service.Name)
+		if service.Image != nil && from != nil && from.Source.Image != nil && from.Source.Image.Reference != service.Image.Reference {
+			warnings = append(warnings, fmt.Sprintf("service %s runs %s, but %s runs %s; if a variable selects the image, set it in this project too",
+				service.Name, service.Image.Reference, from.Project, from.Source.Image.Reference))
+		}
+	}
+	return warnings
+}
+
+// reuse reports the image of from as the step's artifact.
+func (st *step) reuse(ctx context.Context, from *fsm.Deployment, report *fsm.StepReport) (err error) {
+	d := *st.d
+	d.Artifact = from.Artifact
+	if report.Held, err = st.a.ensureImage(ctx, &d, st.log); err != nil {
+		return err
+	}
+	image := *from.Artifact.Image
+	st.log.line("info", fmt.Sprintf("using image %s of deployment #%d of project %s", image.ID, from.Number, from.Project))
+	report.Artifact, report.Metadata = from.Artifact, map[string]string{"kind": "image", "image": image.ID}
+	if from.PhaseMetadata[metadataPrivate] != "" {
+		report.Metadata[metadataPrivate] = "true"
+	}
+	return st.a.claim(ctx, st.d, image)
+}

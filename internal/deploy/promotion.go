@@ -1,0 +1,143 @@
+package deploy
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// PromotionRequest is the value of fsm.Origin.Requested for a promotion, which requests no settings.
+const PromotionRequest = `{"inherited":true,"promoted":true}`
+
+// HasPromotedSource reports whether the source of d came from another project. Its project file may then have been written
+// for the CLI, and refer to variables and env files on a user's machine.
+func HasPromotedSource(d *fsm.Deployment) bool {
+	var r requested
+	return json.Unmarshal(d.Requested, &r) == nil && r.Promoted
+}
+
+// PromotedSource returns the source for the command that promotes from to a project.
+func PromotedSource(s *fsm.State, from *fsm.Deployment, project string) fsm.Source {
+	source := from.Source
+	if source.Git != nil {
+		git := *source.Git
+		source = fsm.Source{Type: fsm.SourceGit, Label: source.Label, Git: &git}
+		if s.CheckSource(project, source) != nil {
+			git.Credential = "" // the repository is not cloned again
+		}
+	}
+	return source
+}
+
+// DockerfileOf returns the path of a build's Dockerfile in its source.
+func DockerfileOf(b fsm.Build) string {
+	return cmp.Or(b.Dockerfile, path.Join(b.Context, "Dockerfile"))
+}
+
+// BuildDifference returns why an image that was built with the settings from cannot stand in for a build of the same source with
+// the settings to, or "" if it can. dockerfile is the content of DockerfileOf(to), or nil if the source has no such file.
+func BuildDifference(from, to fsm.Build, dockerfile []byte) string {
+	text := bytes.ToLower(dockerfile)
+	keys := slices.DeleteFunc(fsm.Spec{Build: from}.ChangedKeys(fsm.Spec{Build: to}), func(key string) bool {
+		return slices.Contains([]string{"build.credential", "build.ssh", "build.no_cache"}, key)
+	})
+	switch {
+	case len(keys) > 0:
+		return "the projects differ in " + strings.Join(keys, ", ")
+	case dockerfile == nil || to.Auto:
+		return "a generated build receives the project's variables and settings"
+	case bytes.Contains(text, []byte("mount")) && bytes.Contains(text, []byte("secret")):
+		return "the Dockerfile can read the project's variables as secrets"
+	}
+	return ""
+}
+
+// Promotion is a deployment of another project, and the draft that releases it.
+type Promotion struct {
+	From *fsm.Deployment
+	Draft
+	FromFile   api.Spec // the project file, resolved for the environment of From
+	Overridden []string // variables whose live value the project file replaces
+	Dockerfile []byte   // as for BuildDifference
+}
+
+// Changes returns what the promotion builds, and warns of what From has but the other project does not get.
+func (p Promotion) Changes(s *fsm.State) []api.PlanChange {
+	changes := []api.PlanChange{{Action: api.PlanAdd, Kind: api.ChangeSetting, Message: p.images()}}
+	warn := func(kind api.ChangeKind, names []string, format string) {
+		if len(names) > 0 {
+			changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: kind, Warning: true,
+				Message: fmt.Sprintf(format, p.From.Project, p.Next.Project, strings.Join(names, ", "))})
+		}
+	}
+	warn(api.ChangeVariable, p.missingVariables(s), "%s has variables that %s does not have: %s")
+	warn(api.ChangeVariable, p.Overridden, "the kontiki.yaml of %s replaces the values that %s has for these variables: %s")
+	warn(api.ChangeSetting, p.missingSettings(), "%s has settings from flags or edits that %s does not get: %s")
+	warn(api.ChangeSetting, p.statefulImages(s), "the images of %s replace those that %s runs on the volumes of these services; back them up if an image may be older: %s")
+	if slices.ContainsFunc(slices.Collect(maps.Keys(p.From.Spec.Env)), func(name string) bool { return strings.HasPrefix(name, fsm.SentFileVariable("")) }) {
+		changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVariable, Warning: true, Message: fmt.Sprintf(
+			"the env files, configs and secrets that were uploaded to %s are not promoted: %s keeps its own, until you deploy a folder to it", p.From.Project, p.Next.Project)})
+	}
+	return changes
+}
+
+// statefulImages returns the live services with exclusive volumes that would get another image from a registry.
+func (p Promotion) statefulImages(s *fsm.State) (names []string) {
+	project := s.Project(p.Next.Project)
+	if project == nil {
+		return nil
+	}
+	for _, live := range s.ActiveWorkloads(project) {
+		from := s.Workload(p.From, live.Service)
+		if live.Attached == "" && live.Spec.Exclusive() && from != nil && from.Source.Image != nil && !from.SameImage(live) {
+			names = append(names, live.DisplayName())
+		}
+	}
+	return slices.Compact(names)
+}
+
+func (p Promotion) images() string {
+	switch from := p.From; {
+	case hasNamedServices(from):
+		return "run the same images, except that a service is built again if its build settings differ or its build can read variables; the services are checked only during the deployment"
+	case !from.IsImage():
+		return "publish the site from the same source"
+	case from.Source.Image != nil:
+		return "run the same image of " + from.Source.Image.Reference
+	}
+	if why := BuildDifference(p.From.Spec.Build, p.Next.Spec.Build, p.Dockerfile); why != "" {
+		return "build the same source again, because " + why
+	}
+	return "run the same image, without a build"
+}
+
+// missingVariables returns the variables of From, including the URLs of its databases, that the draft lacks.
+func (p Promotion) missingVariables(s *fsm.State) []string {
+	env := withoutFiles(p.From.Spec.Env)
+	for _, w := range s.AttachedDatabases(p.Next.Project) {
+		delete(env, w.Variable())
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(env)), func(name string) bool {
+		_, has := p.Next.Spec.Env[name]
+		generated := p.From.VariableUse != nil && strings.HasPrefix(name, "SERVICE_") // the other project gets its own
+		return has || generated
+	})
+}
+
+// missingSettings returns the settings that From has apart from its project file, and that the draft leaves at their defaults.
+func (p Promotion) missingSettings() []string {
+	spec, _ := declared(p.From)
+	custom, own := spec.ChangedKeys(fsm.DefaultSpec()), p.Next.Spec.ChangedKeys(fsm.DefaultSpec())
+	return slices.DeleteFunc(spec.ChangedKeys(p.FromFile.WithDefaults()), func(key string) bool {
+		ofEnvironment := key == "domains" || key == "replicas" || key == "network.private" || strings.HasPrefix(key, "access.")
+		return ofEnvironment || !slices.Contains(custom, key) || slices.Contains(own, key)
+	})
+}
