@@ -14,20 +14,23 @@ import (
 var synonyms = [][]string{
 	{"list", "ls"}, {"remove", "rm", "delete"},
 	{"alert", "alerts"}, {"backup", "backups"}, {"certificate", "certificates"}, {"channel", "channels"}, {"context", "contexts"}, {"credential", "credentials"},
-	{"deployment", "deployments"}, {"log", "logs"}, {"node", "nodes"}, {"peer", "peers"}, {"preview", "previews"}, {"project", "projects"},
+	{"deployment", "deployments"}, {"domain", "domains"}, {"job", "jobs"}, {"log", "logs"}, {"node", "nodes"}, {"peer", "peers"}, {"preview", "previews"}, {"project", "projects"},
 	{"removal", "removals"}, {"repair", "repairs"}, {"secret", "secrets"}, {"setting", "settings"}, {"token", "tokens"}, {"user", "users"},
 	{"volume", "volumes"}, {"webhook", "webhooks"},
 }
 
 // verbs maps a command to the conventional verb for its action, for example "env unset" to "remove". That verb and its
 // synonyms become aliases of the command.
-var verbs = map[string]string{"settings get": "list", "env unset": "remove", "token revoke": "remove"}
+var verbs = map[string]string{"settings get": "list", "env unset": "remove", "token revoke": "remove", "webhook show": "list"}
 
 // listings are the commands that print a list and have no list subcommand. They accept list and ls as a redundant argument.
 var listings = []string{"alerts", "audit", "removals", "repairs", "stuck"}
 
-// projectListings are like listings, but also take a project as an optional argument.
+// projectListings are like listings, but also take a project as an argument.
 var projectListings = []string{"deployments", "previews"}
+
+// projectListing is like projectListings, but requires its project.
+const projectListing = "jobs"
 
 // listedByPlural are the commands that run their list subcommand when they are called by their plural name, such as
 // "backups", without arguments.
@@ -40,12 +43,14 @@ var shorthands = map[string]string{"yes": "y", "project": "p"}
 func addConventions(a *cli.App, parent *cobra.Command) {
 	for _, c := range parent.Commands() {
 		addAliases(c)
+		acceptService(c)
+		acceptDeploymentNumber(a, c)
 		acceptProject(a, c)
 		addShorthands(c)
 		switch path := cli.CommandPath(c); {
 		case slices.Contains(listings, path):
 			acceptListArgument(c)
-		case slices.Contains(projectListings, path):
+		case slices.Contains(projectListings, path), path == projectListing:
 			acceptListBeforeProject(a, c)
 		case slices.Contains(listedByPlural, path):
 			listByPlural(c)
@@ -99,7 +104,7 @@ func startsWithList(args []string) bool {
 	return len(args) > 0 && (args[0] == "list" || args[0] == "ls")
 }
 
-// acceptListBeforeProject lets c accept "list" or "ls" before its optional project argument. If "list" or "ls" is the
+// acceptListBeforeProject lets c accept "list" or "ls" before its project argument. If "list" or "ls" is the
 // only argument and a project with that name exists, it is treated as the project's name.
 func acceptListBeforeProject(a *cli.App, c *cobra.Command) {
 	validate, run := c.Args, c.RunE

@@ -95,7 +95,7 @@ func TestInternalCommandsAreHidden(t *testing.T) {
 func TestOmittedProjectDefaultsToTheProjectFile(t *testing.T) {
 	t.Chdir(t.TempDir())
 	k := &fakeCluster{t: t, logs: []api.LogLine{{Line: "hello"}}}
-	k.run(cli.ExitUsage, "logs", "accepts 1 arg(s)")
+	k.run(cli.ExitUsage, "logs", "arg(s), received 0")
 	// Only the name is read: the rest of the file needs a variable and an env file that do not exist.
 	file := "project: shop\nport: ${PORT}\nenv_file: missing.env\nenvironments:\n  staging:\n    project: shop-staging\n"
 	if err := os.WriteFile("kontiki.yaml", []byte(file), 0o600); err != nil {

@@ -113,7 +113,6 @@ func TestInvalidSources(t *testing.T) {
 		args []string
 		says string
 	}{
-		{"nothing", nil, "expected one source, got 0"},
 		{"two", []string{site, "--image", "nginx"}, "expected one source, got 2"},
 		{"ref without git", []string{site, "--ref", "main"}, "require --git"},
 		{"pull without image", []string{site, "--pull", "always"}, "requires --image"},

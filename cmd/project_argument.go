@@ -16,10 +16,17 @@ func takesProject(c *cobra.Command) bool {
 		c.Parent().Name() == "projects" && strings.HasPrefix(args, "<name>")
 }
 
-// deletes reports whether c deletes something. Such a command requires an explicit project, and never falls back to the
+// replacing are the commands that delete or replace data under another verb. volume restore and volume delete-stale are not among
+// them, because they have taken their project from kontiki.yaml since version 0.3.0.
+var replacing = []string{"volume accept-empty", "volume delete-snapshot", "volume import", "projects restore", "db import", "db restore", "db promote"}
+
+// notInProjects holds, for commands with any number of arguments, a character that those have and a project's name cannot.
+var notInProjects = map[string]string{"env set": "=", "scale": "=", "domains add": "."}
+
+// deletes reports whether c deletes or replaces something. Such a command requires an explicit project, and never falls back to the
 // project in ./kontiki.yaml.
 func deletes(c *cobra.Command) bool {
-	return slices.Contains(synonymsOf(c), "delete") || cli.CommandPath(c) == "volume accept-empty"
+	return slices.Contains(synonymsOf(c), "delete") || slices.Contains(replacing, cli.CommandPath(c))
 }
 
 // acceptProject lets a command whose first argument is a project take it from --project instead. If the argument is required and
@@ -33,8 +40,10 @@ func acceptProject(a *cli.App, c *cobra.Command) {
 	var complete []string // the arguments, including the project
 	c.Args = func(c *cobra.Command, args []string) error {
 		complete = args
-		omitted := len(args) == 0 && validate(c, args) != nil || len(args) > 0 && cli.CommandPath(c) == "env set" && strings.Contains(args[0], "=")
-		omitted = omitted || c.ArgsLenAtDash() == 0 && strings.Contains(c.Use, "[-- ")
+		omitted := validate(c, args) != nil && validate(c, append([]string{"project"}, args...)) == nil ||
+			len(args) > 0 && strings.ContainsAny(args[0], notInProjects[cli.CommandPath(c)]) ||
+			c.ArgsLenAtDash() == 0 && strings.Contains(c.Use, "[-- ") ||
+			len(args) == 0 && takesDeployment(c) && c.Flags().Changed("deployment")
 		switch {
 		case c.Flags().Changed("project"):
 			complete = append([]string{*project}, args...)
@@ -43,7 +52,7 @@ func acceptProject(a *cli.App, c *cobra.Command) {
 			if err != nil {
 				return err
 			}
-			if name != "" {
+			if name != "" && (len(args) == 0 || args[0] != name || c.ArgsLenAtDash() == 0) { // otherwise another argument is missing
 				complete = append([]string{name}, args...)
 			}
 		}

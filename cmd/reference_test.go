@@ -152,13 +152,16 @@ func (p *page) aliases() {
 	rows = append(rows,
 		[]string{"Singular and plural", "Interchangeable for " + quoted(nouns) + "."},
 		[]string{"A plural alone", "Runs `list` for " + quoted(listedByPlural) + "."},
-		[]string{"`list` after a command that lists", "Optional for " + quoted(slices.Concat(listings, projectListings)) + ". A project that is named `list` takes precedence."})
+		[]string{"`list` after a command that lists", "Optional for " + quoted(slices.Concat(listings, projectListings, []string{projectListing})) + ". A project that is named `list` takes precedence."})
 	for _, name := range slices.Sorted(maps.Keys(shorthands)) {
 		rows = append(rows, []string{codeSpan("-" + shorthands[name]), "Short for `--" + name + "`."})
 	}
 	p.table([]string{"Form", "Meaning"}, append(rows, []string{"`--version`", "Prints the version of this program."}))
 	p.text(`A project that is given as the first argument can be given with ´--project´ instead. If a command requires a project
-and none is given, it uses the one in ´./kontiki.yaml´. Commands that delete something never do.`)
+and none is given, it uses the one in ´./kontiki.yaml´. Commands that delete or replace data never do.
+
+A service is written after its project, or as ´--service NAME´. A deployment is written as its ID, as ´shop#12´, as
+´shop --deployment 12´, or as ´12´ in a folder with a ´kontiki.yaml´. A role on some projects is written as ´deployer:shop,blog´.`)
 }
 
 func (p *page) command(c *cobra.Command) {

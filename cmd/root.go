@@ -18,6 +18,7 @@ import (
 	"kontiki/cmd/internal/deploy"
 	"kontiki/cmd/internal/project"
 	"kontiki/cmd/internal/server"
+	"kontiki/cmd/internal/setup"
 	"kontiki/cmd/internal/volume"
 	"kontiki/internal/base/buildinfo"
 )
@@ -71,7 +72,7 @@ func Execute(ctx context.Context, args []string, env cli.Env) int {
 func newRoot(a *cli.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "kontiki",
-		Short: "A self-hosted deployment cluster",
+		Short: "Kontiki deploys sites and applications to your own Linux servers",
 		Long: `Kontiki turns a few Linux machines into one cluster that deploys sites and services and keeps them running.
 
 Send any node a folder, a git repository or a container image. The cluster builds it, runs it and routes traffic to it. The
@@ -99,10 +100,11 @@ nodes form a Raft group: if one fails, the others continue.
 		&cobra.Group{ID: "node", Title: "Running nodes:"})
 	addTo(root, "use", append(deploy.Commands(a), project.Commands(a)...)...)
 	addTo(root, "use", database.Command(a), volume.Command(a))
-	addTo(root, "operate", append(access.Commands(a, server.CreateAdminToken), cluster.Commands(a, server.NewNodeCleanup(a))...)...)
+	addTo(root, "operate", append(access.Commands(a, server.CreateAdminToken), cluster.Commands(a, setup.NewNodeAdd(a), server.NewNodeCleanup(a))...)...)
 	addTo(root, "operate", backup.Command(a, server.VerifyBackup), server.NewUpgrade(a))
-	addTo(root, "node", server.Commands(a)...)
-	root.AddCommand(newVersion(a), newCompletion(), newManual(), cli.NewExitCodes(), newRoles())
+	addTo(root, "node", append(setup.Commands(a), server.Commands(a)...)...)
+	root.AddCommand(newVersion(a), newCompletion(), newManual(), cli.NewExitCodes(), newRoles(),
+		&cobra.Command{Use: allCommands, Short: "All commands, and the flags that they share"})
 	addConventions(a, root)
 	acceptCommonValues(root)
 	root.SetHelpCommandGroupID("")

@@ -59,6 +59,7 @@ func expiryText(expires, now time.Time, life time.Duration) string {
 }
 
 type tokenCreateCmd struct {
+	roles   []string
 	app     *cli.App
 	in      api.TokenCreate
 	expires string
@@ -78,13 +79,13 @@ If you have lost all admin tokens, run this on a node with --data set to the run
 be root or the node's user. The token is stored in the context file only if that file does not exist yet.
 
 For the permissions of each role, see kontiki help roles.`,
-		Example: `  kontiki token create ci --role deployer --project shop --action deploy --expires 90d
+		Example: `  kontiki token create ci --role deployer:shop --action deploy --expires 90d
   kontiki token create prometheus --role viewer --action metrics
   sudo kontiki token create admin-2 --data /var/lib/kontiki`,
 		RunE: func(c *cobra.Command, args []string) error { return t.run(c.Context(), args[0]) },
 	}
 	f := c.Flags()
-	f.StringVar(&t.in.Role, "role", "", "viewer, deployer, operator or admin")
+	f.StringArrayVar(&t.roles, "role", nil, "the `role`: viewer, deployer, operator or admin, optionally for specific projects (deployer:shop,docs)")
 	f.StringSliceVarP(&t.in.Projects, "project", "p", nil, "limit the role to these `projects`, which do not have to exist yet")
 	f.StringSliceVar(&t.in.Actions, "action", nil, "limit the token to these `actions`: deploy, metrics")
 	f.StringVar(&t.expires, "expires", "", "lifetime of the token, such as 90d or 12h")
@@ -96,8 +97,21 @@ For the permissions of each role, see kontiki help roles.`,
 }
 
 func (t *tokenCreateCmd) run(ctx context.Context, name string) error {
+	if len(t.roles) > 0 {
+		t.in.Role = t.roles[len(t.roles)-1]
+	}
 	if t.data != "" {
 		return t.onNode(ctx, t.app, t.data, name)
+	}
+	if len(t.roles) > 1 && strings.Contains(strings.Join(t.roles, ""), ":") {
+		return cli.Usage("give it one role on several projects, such as deployer:shop,docs", "a token has only one role")
+	}
+	if strings.Contains(t.in.Role, ":") {
+		grants, err := (&roleFlags{roles: []string{t.in.Role}, projects: t.in.Projects}).grants()
+		if err != nil {
+			return err
+		}
+		t.in.Role, t.in.Projects = string(grants[0].Role), grants[0].Projects
 	}
 	if t.expires != "" {
 		span, err := api.ParseSpan(t.expires)

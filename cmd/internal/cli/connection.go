@@ -37,7 +37,7 @@ func (a *App) SelectContext(c *cobra.Command) error {
 		}
 	}
 	a.ContextName, _ = a.Contexts().Selected() // the commands that read the context report errors
-	a.createsContext = CommandPath(c) == "context set" || CommandPath(c) == "login" && len(a.Access.Servers) > 0
+	a.createsContext = CommandPath(c) == "context set" || CommandPath(c) == "cluster create" || CommandPath(c) == "login" && len(a.Access.Servers) > 0
 	return nil
 }
 

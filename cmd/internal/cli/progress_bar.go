@@ -45,3 +45,30 @@ func (b *Bar) Clear() {
 		b.drawn = false
 	}
 }
+
+// Board is a block of lines that is redrawn in place on a terminal.
+type Board struct {
+	out   io.Writer
+	drawn int
+}
+
+// NewBoard returns a board on standard error, or nil if that cannot be redrawn.
+func (a *App) NewBoard() *Board {
+	if !a.ErrScreen || a.JSON || a.dumbTerminal() {
+		return nil
+	}
+	return &Board{out: a.Err}
+}
+
+// Draw replaces the board's lines. They must fit the height of the terminal.
+func (b *Board) Draw(lines []string) {
+	var text strings.Builder
+	if b.drawn > 0 {
+		fmt.Fprintf(&text, "\x1b[%dA\r\x1b[J", b.drawn)
+	}
+	for _, line := range lines {
+		text.WriteString(wrapOff + Visible(strings.ReplaceAll(line, "\n", " ")) + wrapOn + "\n")
+	}
+	b.drawn = len(lines)
+	fmt.Fprint(b.out, text.String())
+}

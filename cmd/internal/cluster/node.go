@@ -6,7 +6,7 @@ import (
 	"kontiki/cmd/internal/cli"
 )
 
-func newNode(a *cli.App, cleanup *cobra.Command) *cobra.Command {
-	return cli.Group("node", "List, drain, remove and clean up nodes", nil,
-		cli.SameAs("peers list", newPeerList(a)), cli.SameAs("peers remove", newPeerRemove(a)), newNodeImpact(a), newNodeDrain(a), newNodeUndrain(a), newNodeFailover(a), cleanup)
+func newNode(a *cli.App, onMachines []*cobra.Command) *cobra.Command {
+	return cli.Group("node", "List, add, drain and remove nodes", nil, append(onMachines,
+		cli.SameAs("peers list", newPeerList(a)), cli.SameAs("peers remove", newPeerRemove(a)), newNodeImpact(a), newNodeDrain(a), newNodeUndrain(a), newNodeFailover(a))...)
 }

@@ -18,7 +18,7 @@ type selection struct {
 
 func (s *selection) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&s.options.Database, "database", "", "use the server's database with this `name` (default: the one in the service's variables)")
-	c.Flags().StringVar(&s.target.Deployment, "deployment", "", "use the preview with this deployment `ID` instead of the live deployment")
+	c.Flags().StringVar(&s.target.Deployment, "deployment", "", "use the preview with this `number` or ID instead of the live deployment")
 }
 
 func newShell(a *cli.App) *cobra.Command {

@@ -17,17 +17,18 @@ var instruction = regexp.MustCompile(`^info (\[(?:[^\] ]+ )?\d+/\d+\] .+)$`)
 // In the copying_files phase, they are the steps that build the static file server's image on an engine that does not
 // have it yet. It also prints the warnings of health checks. Printing is best effort: errors are ignored.
 type buildSteps struct {
-	watcher *watcher
-	follow  func(ctx context.Context, line func(api.LogLine) error) error
-	shown   map[string]bool
-	stop    context.CancelFunc // nil until one of those phases begins
-	work    sync.WaitGroup
+	off    bool
+	show   func(l api.LogLine, what string)
+	follow func(ctx context.Context, line func(api.LogLine) error) error
+	shown  map[string]bool
+	stop   context.CancelFunc // nil until one of those phases begins
+	work   sync.WaitGroup
 }
 
 // event must be called with the deployment's events in order.
 func (s *buildSteps) event(ctx context.Context, e api.Event) {
 	switch making := buildsImages(e.Phase); {
-	case s.watcher.app.JSON:
+	case s.off:
 	case making && s.stop == nil:
 		ctx, s.stop = context.WithCancel(ctx)
 		s.work.Go(func() { _ = s.follow(ctx, s.line) }) // errors are ignored: kontiki logs shows the same lines
@@ -48,7 +49,7 @@ func (s *buildSteps) end() {
 
 func (s *buildSteps) line(l api.LogLine) error {
 	if warning, ok := strings.CutPrefix(l.Line, "info warning: "); ok && l.Phase == fsm.PhaseHealthCheck {
-		s.watcher.step(l, strings.TrimSpace(l.Service+" warning: "+warning))
+		s.show(l, strings.TrimSpace(l.Service+" warning: "+warning))
 	}
 	found := instruction.FindStringSubmatch(l.Line)
 	if !buildsImages(l.Phase) || found == nil {
@@ -57,7 +58,7 @@ func (s *buildSteps) line(l api.LogLine) error {
 	name, _, _ := strings.Cut(found[1], ": took ")
 	if name = l.Node + l.Service + strings.TrimSuffix(strings.TrimSuffix(name, ": done before"), " CACHED"); !s.shown[name] {
 		s.shown[name] = true
-		s.watcher.step(l, strings.TrimSpace(l.Service+" "+found[1]))
+		s.show(l, strings.TrimSpace(l.Service+" "+found[1]))
 	}
 	return nil
 }

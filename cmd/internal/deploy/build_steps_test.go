@@ -18,7 +18,7 @@ func TestDeployShowsBuildInstructions(t *testing.T) {
 	var messages bytes.Buffer
 	a := &cli.App{Env: cli.Env{Err: &messages}}
 	told, asked := make(chan struct{}), 0
-	s := &buildSteps{watcher: &watcher{app: a, bar: a.NewBar()}, shown: map[string]bool{}, follow: func(ctx context.Context, line func(api.LogLine) error) error {
+	s := &buildSteps{show: (&watcher{app: a, bar: a.NewBar()}).step, shown: map[string]bool{}, follow: func(ctx context.Context, line func(api.LogLine) error) error {
 		asked++
 		for _, text := range []string{"info started building", "info [build 2/3] RUN make", "info [1/2] FROM a", "info [build 2/3] RUN make: took 2s", "info [2/3] COPY a /: done before", "error [3/3] x"} {
 			if err := line(api.LogLine{Phase: fsm.PhaseBuilding, Node: "n1", Line: text}); err != nil {

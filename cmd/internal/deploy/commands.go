@@ -9,6 +9,6 @@ import (
 
 // Commands returns the package's top-level commands.
 func Commands(a *cli.App) []*cobra.Command {
-	return []*cobra.Command{newDeploy(a), newRollback(a), newCancel(a), newRestart(a), newStop(a), newStart(a), newScale(a),
+	return []*cobra.Command{newDeploy(a), newPromote(a), newOpen(a), newRollback(a), newCancel(a), newRestart(a), newStop(a), newStart(a), newScale(a),
 		newDeployments(a), newPreviews(a), newPR(a), newEnv(a), newConfig(a), newHashPassword(a), newWebhook(a)}
 }

@@ -23,6 +23,7 @@ type deployCmd struct {
 	environment string
 	inherit     string
 	preview     bool
+	replace     bool
 	yes         bool
 	detach      bool
 	dryRun      bool
@@ -31,8 +32,8 @@ type deployCmd struct {
 func newDeploy(a *cli.App) *cobra.Command {
 	d := &deployCmd{app: a}
 	c := &cobra.Command{
-		Use: "deploy [folder | archive] --project <name>", Short: "Deploy a site, a container or a Compose application", Args: cobra.MaximumNArgs(1),
-		Long: `Deploys a folder, an archive (` + source.Formats + `), a git repository (--git) or a container image (--image). It shows a plan, uploads
+		Use: "deploy [folder | archive]", Short: "Deploy a site, a container or a Compose application", Args: cobra.MaximumNArgs(1),
+		Long: `Deploys a folder (by default the current one), an archive (` + source.Formats + `), a git repository (--git) or a container image (--image). It shows a plan, uploads
 the files and reports each phase until the deployment is live. The previous deployment keeps serving until then.
 
 A source with a Dockerfile is built into an image. A source with an index.html, or with build.output set in its kontiki.yaml, is a static
@@ -47,7 +48,9 @@ All other settings are reset to their defaults, unless you pass --inherit live.
 
 On a terminal the command asks for confirmation. If you interrupt it, the deployment continues. Standard output contains only the URL
 (or the deployment ID, with --detach). With --dry-run, it contains the plan instead, and nothing is uploaded or changed.`,
-		Example: `  kontiki deploy ./site --project hello
+		Example: `  kontiki deploy
+  kontiki deploy --environment staging
+  kontiki deploy ./site --project hello
   kontiki deploy site.tar.zst --project hello --replicas 2 --label v1.4 --yes
   kontiki deploy --git https://git.example.org/team/app.git --ref main --project app
   kontiki deploy --image registry.example.org/team/app:v3 --port 8080 --env DATABASE_URL --project app
@@ -59,6 +62,7 @@ On a terminal the command asks for confirmation. If you interrupt it, the deploy
 	addFieldFlags(f, "")
 	f.StringVar(&d.label, "label", "", "custom label for this deployment")
 	f.StringVar(&d.environment, "environment", "", "use this environment's overrides from kontiki.yaml")
+	f.BoolVar(&d.replace, "replace-environment", false, "replace the live deployment even if it is of another environment")
 	f.StringVar(&d.inherit, "inherit", "", "inherit settings from this `deployment` (live, or a number); flags and kontiki.yaml override them")
 	f.BoolVar(&d.preview, "preview", false, "deploy as a preview with its own URL, without changing the live deployment")
 	f.BoolVar(&d.dryRun, "dry-run", false, "print the plan and change nothing")
@@ -70,13 +74,14 @@ On a terminal the command asks for confirmation. If you interrupt it, the deploy
 // request builds the deployment request from the command line. It contacts the cluster only for --inherit and for an
 // ambiguous source.
 func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload.Content, error) {
-	in := api.Deploy{Create: true, Label: d.label, Preview: d.preview, Environment: d.environment, Inherit: d.inherit}
+	in := api.Deploy{Create: true, Label: d.label, Preview: d.preview, Environment: d.environment, Inherit: d.inherit, ReplaceEnvironment: d.replace}
 	p := config.Project{Git: &fsm.Git{}, Image: &fsm.Image{}}
 	if err := applyFieldFlags(c.Flags(), "", &p); err != nil {
 		return in, upload.Content{}, err
 	}
-	emptyProject := c.Flags().Changed("project") && p.Name == "" // usually an unset shell variable
-	if len(args) == 0 && c.Flags().Changed("file") && p.Git.URL+p.Image.Reference == "" {
+	emptyProject := c.Flags().Changed("project") && p.Name == ""    // usually an unset shell variable
+	named := c.Flags().Changed("git") || c.Flags().Changed("image") // if it is empty, only -f selects this folder
+	if len(args) == 0 && (!named || c.Flags().Changed("file") && p.Git.URL+p.Image.Reference == "") {
 		args = []string{"."}
 	}
 	image := *p.Image

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/url"
 	"slices"
@@ -47,28 +46,46 @@ func Follow(ctx context.Context, a *cli.App, c *client.Client, created fsm.Deplo
 
 func followToEnd(ctx context.Context, a *cli.App, c *client.Client, created fsm.Deployment) error {
 	started := time.Now()
-	w := &watcher{app: a, bar: a.NewBar()}
-	steps := &buildSteps{watcher: w, shown: map[string]bool{}, follow: func(ctx context.Context, line func(api.LogLine) error) error {
+	show, end := showProgress(ctx, a, c, created)
+	steps := &buildSteps{off: a.JSON, show: show.step, shown: map[string]bool{}, follow: func(ctx context.Context, line func(api.LogLine) error) error {
 		return c.FollowProjectLogs(ctx, created.Project, client.LogFilter{Deployment: created.ID}, client.LogSink{Line: line})
 	}}
 	err := c.Follow(ctx, created.ID, 0, func(e api.Event) error {
 		steps.event(ctx, e)
-		return w.event(e)
+		return show.event(e)
 	})
 	steps.end()
-	w.flush()
-	w.bar.Clear()
+	end()
 	if err != nil {
 		return err
 	}
-	end, err := c.Deployment(ctx, created.ID)
+	final, err := c.Deployment(ctx, created.ID)
 	if err != nil {
 		return err
 	}
-	if end.Status.InVain() {
-		return failed(ctx, a, c, end)
+	if final.Status.InVain() {
+		return failed(ctx, a, c, final)
 	}
-	return succeeded(ctx, a, c, end, time.Since(started))
+	return succeeded(ctx, a, c, final, time.Since(started))
+}
+
+// progress shows the events and build steps of a deployment.
+type progress interface {
+	event(api.Event) error
+	step(l api.LogLine, what string)
+}
+
+// showProgress returns live lines on a terminal, and otherwise the timeline. Call end after the last event.
+func showProgress(ctx context.Context, a *cli.App, c *client.Client, created fsm.Deployment) (show progress, end func()) {
+	if board := a.NewBoard(); board != nil {
+		lines := &serviceLines{app: a, board: board, d: created, doing: map[string]activity{}}
+		return lines, lines.watch(ctx, c)
+	}
+	w := &watcher{app: a, bar: a.NewBar()}
+	return w, func() {
+		w.flush()
+		w.bar.Clear()
+	}
 }
 
 func failed(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deployment) error {
@@ -80,46 +97,6 @@ func failed(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploymen
 		WriteFailure(a.Err, end.ID, end.Failure, ContainerTail(ctx, c, end))
 	}
 	return &cli.ExitError{Code: cli.ExitDeployment, Err: deploymentError(end, stillServing(ctx, c, end.Project, end.ID))}
-}
-
-// tailLines is the number of log lines shown for a failed container.
-const tailLines = 10
-
-// countedLines is the number of log lines that are searched for repetitions.
-const countedLines = 1000
-
-// ContainerTail returns the last log lines of a failed deployment's containers, with repetitions collapsed. Errors are
-// ignored, because the cause of the failure is reported anyway.
-func ContainerTail(ctx context.Context, c *client.Client, d fsm.Deployment) []string {
-	filter := client.LogFilter{Deployment: d.ID, NoBuild: true}
-	if i := slices.IndexFunc(d.Services, func(s fsm.ServiceStatus) bool { return s.Status == fsm.StatusFailed }); i >= 0 {
-		filter.Deployment = d.Services[i].Deployment
-	} else if !d.IsImage() || len(d.ServiceNames()) > 0 {
-		return nil
-	}
-	var tail []string
-	for {
-		part, err := c.ProjectLogs(ctx, d.Project, filter)
-		if err != nil {
-			break
-		}
-		for _, line := range part.Lines {
-			if !inLogTail(d.Failure, line.Line) {
-				tail = append(tail, line.Node+"  "+line.Line)
-			}
-		}
-		tail = tail[max(0, len(tail)-countedLines):]
-		if filter.Cursor = part.Cursor; !part.More {
-			break
-		}
-	}
-	return cli.CollapsedTail(tail, tailLines)
-}
-
-// inLogTail reports whether line is already in the failure's log tail. After a failed health check, that tail includes
-// the container's output.
-func inLogTail(f *fsm.Failure, line string) bool {
-	return f != nil && slices.ContainsFunc(f.LogTail, func(logged string) bool { return strings.HasSuffix(logged, "| "+line) })
 }
 
 // succeeded prints the result and the URL of the project or preview.
@@ -267,37 +244,6 @@ func SiteURL(host string, peers []api.Peer) string {
 		u.Host = net.JoinHostPort(host, port)
 	}
 	return u.String()
-}
-
-// WriteFailure prints why a deployment failed: the phase, the cause, and the last lines of the step and container logs.
-func WriteFailure(w io.Writer, id string, f *fsm.Failure, container []string) {
-	at := string(f.Phase)
-	if f.Node != "" {
-		at += " on node " + f.Node
-	}
-	message := strings.TrimSuffix(f.Message, " ("+f.Hint+")")
-	fmt.Fprintf(w, "failed in %s: %s\n", at, message)
-	for _, cause := range f.Causes {
-		if !strings.Contains(f.Message, strings.TrimSuffix(cause, "…")) { // skip causes that the message already contains; long ones end in "…"
-			fmt.Fprintf(w, "  because: %s\n", cause)
-		}
-	}
-	if len(f.LogTail) > 0 {
-		fmt.Fprintln(w, "  last log lines:")
-	}
-	for _, line := range cli.Collapse(f.LogTail) {
-		fmt.Fprintf(w, "    | %s\n", line)
-	}
-	if len(container) > 0 {
-		fmt.Fprintln(w, "  last container log lines:")
-	}
-	for _, line := range container {
-		fmt.Fprintf(w, "    | %s\n", line)
-	}
-	if f.Hint != "" {
-		fmt.Fprintf(w, "  hint: %s\n", f.Hint)
-	}
-	fmt.Fprintf(w, "  full log: kontiki logs %s\n", id)
 }
 
 // stillServing describes what a project serves after a failed deployment, or returns "" if that is unknown.

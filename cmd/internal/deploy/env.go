@@ -14,8 +14,8 @@ import (
 )
 
 func newEnv(a *cli.App) *cobra.Command {
-	c := cli.Group("env", "Manage a project's environment variables", nil, newEnvSet(a), newEnvUnset(a), newEnvList(a), newEnvApply(a))
-	c.Long = `Manages the environment variables of a project's containers. Values are stored encrypted and never shown again. Changes apply to future
+	c := cli.Group("env", "Manage a project's environment variables", nil, newEnvSet(a), newEnvUnset(a), newEnvList(a), newEnvApply(a), newEnvReveal(a))
+	c.Long = `Manages the environment variables of a project's containers. Values are stored encrypted, and only kontiki env reveal shows one. Changes apply to future
 deployments, not to running containers; kontiki env apply redeploys the live deployment with the current variables.`
 	return c
 }
@@ -106,6 +106,15 @@ func envChanged(a *cli.App, project string, after api.EnvNames) error {
 	if a.JSON {
 		return a.PrintJSON(after)
 	}
+	var unused []string
+	for _, v := range after.Items {
+		if v.Unused {
+			unused = append(unused, v.Name)
+		}
+	}
+	if len(unused) > 0 {
+		a.Warn("no service uses " + cli.FirstNames(unused) + `; to pass a variable on, list it under a service's "environment" in the compose file`)
+	}
 	next := "kontiki deploy … --project " + project
 	if after.Pending() {
 		next = "kontiki env apply " + project
@@ -161,6 +170,9 @@ func newEnvList(a *cli.App) *cobra.Command {
 				}
 				if slices.Contains(env.Deployment, v) {
 					notes = append(notes, "set by the live deployment")
+				}
+				if v.Unused {
+					notes = append(notes, "not used by any service")
 				}
 				if v.Pending {
 					notes = append(notes, "not deployed yet")

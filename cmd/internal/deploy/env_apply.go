@@ -14,6 +14,7 @@ import (
 )
 
 type envApplyCmd struct {
+	dryRun bool
 	app    *cli.App
 	yes    bool
 	detach bool
@@ -35,6 +36,7 @@ Standard output contains only the URL (or the deployment ID, with --detach).`,
 		RunE:    a.WithClient(e.run),
 	}
 	cli.AddYesFlag(c, &e.yes)
+	c.Flags().BoolVar(&e.dryRun, "dry-run", false, "print the plan and change nothing")
 	c.Flags().BoolVar(&e.detach, "detach", false, "do not wait for the deployment")
 	return c
 }
@@ -42,6 +44,12 @@ Standard output contains only the URL (or the deployment ID, with --detach).`,
 func (e *envApplyCmd) run(ctx context.Context, c *client.Client, args []string) error {
 	project := args[0]
 	switch plan, err := c.ApplyEnvPlan(ctx, project); {
+	case e.dryRun && err != nil:
+		return err
+	case e.dryRun && e.app.JSON:
+		return e.app.PrintJSON(map[string]api.Plan{"plan": plan.Plan})
+	case e.dryRun:
+		return printPlan(e.app, renderRollback(plan), true)
 	case err == nil:
 		e.app.Say("%s", strings.TrimSuffix(renderRollback(plan), "\n"))
 		removes := slices.ContainsFunc(plan.Changes, func(change api.PlanChange) bool { return change.Action == api.PlanRemove })

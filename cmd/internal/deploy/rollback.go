@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -20,6 +21,8 @@ type rollbackCmd struct {
 	yes      bool
 	detach   bool
 	stateful bool
+	keep     bool
+	dryRun   bool
 }
 
 func newRollback(a *cli.App) *cobra.Command {
@@ -31,6 +34,9 @@ func newRollback(a *cli.App) *cobra.Command {
 For a project, it rolls back to the previously live deployment, or to the one given with --to. You can also specify a deployment ID, including that of a
 preview. As an exception, a preview with Compose or Procfile services is deployed again from its source.
 
+The earlier deployment gets the variables that it had, and the plan warns of each value that it restores. With --keep-variables it gets the
+current ones; Compose and Procfile services are then declared again from their source, without running migrations.
+
 The current deployment stays live until the rollback completes, and you can roll back to it later. Standard output contains only the URL
 (or the deployment ID, with --detach).`,
 		Example: "  kontiki rollback hello\n  kontiki rollback hello --to 12",
@@ -39,6 +45,8 @@ The current deployment stays live until the rollback completes, and you can roll
 	c.Flags().Uint64Var(&r.to, "to", 0, "number of the deployment to roll back to")
 	cli.AddYesFlag(c, &r.yes)
 	c.Flags().BoolVar(&r.stateful, "confirm-stateful", false, "allow changing the image of services that have data, such as databases")
+	c.Flags().BoolVar(&r.keep, "keep-variables", false, "use the current variables instead of those of the earlier deployment")
+	c.Flags().BoolVar(&r.dryRun, "dry-run", false, "print the plan and change nothing")
 	c.Flags().BoolVar(&r.detach, "detach", false, "do not wait for the deployment")
 	return c
 }
@@ -51,10 +59,17 @@ func (r *rollbackCmd) run(ctx context.Context, c *client.Client, args []string) 
 	if err := r.showPlan(plan); err != nil {
 		return err
 	}
+	if r.dryRun && len(plan.Stateful) > 0 && !r.stateful {
+		return errs.New(errs.Conflict, "the rollback would change the image of %s, and the older image may not be able to read the current data", strings.Join(plan.Stateful, ", ")).
+			WithHint("back up the data, then add --confirm-stateful")
+	}
+	if r.dryRun {
+		return nil
+	}
 	if err := r.app.ConfirmOnTerminal(r.yes, fmt.Sprintf("Roll back project %s?", plan.Project)); err != nil {
 		return err
 	}
-	created, err := c.RollbackWith(ctx, plan.Project, api.Rollback{Deployment: plan.Target.ID, ConfirmStateful: r.stateful})
+	created, err := c.RollbackWith(ctx, plan.Project, api.Rollback{Deployment: plan.Target.ID, ConfirmStateful: r.stateful, KeepVariables: r.keep})
 	if err != nil {
 		return err
 	}
@@ -71,7 +86,7 @@ func (r *rollbackCmd) plan(ctx context.Context, c *client.Client, name string) (
 		if r.to != 0 {
 			number = strconv.FormatUint(r.to, 10)
 		}
-		return c.RollbackPlan(ctx, name, number)
+		return c.RollbackPlanWith(ctx, name, api.Rollback{Deployment: number, KeepVariables: r.keep})
 	}
 	if r.to != 0 {
 		return api.RollbackPlan{}, cli.Usage("specify a project name instead of the deployment ID, or omit --to", "--to cannot be combined with a deployment ID")
@@ -80,13 +95,12 @@ func (r *rollbackCmd) plan(ctx context.Context, c *client.Client, name string) (
 	if err != nil {
 		return api.RollbackPlan{}, err
 	}
-	return c.RollbackPlan(ctx, d.Project, d.ID)
+	return c.RollbackPlanWith(ctx, d.Project, api.Rollback{Deployment: d.ID, KeepVariables: r.keep})
 }
 
 func (r *rollbackCmd) showPlan(plan api.RollbackPlan) error {
-	if r.app.JSON && !r.detach { // as in deploy: with --detach, the deployment is the only JSON document
+	if r.app.JSON && (r.dryRun || !r.detach) { // as in deploy: with --detach, the deployment is the only JSON document
 		return r.app.PrintJSON(map[string]any{"plan": plan.Plan, "target": plan.Target.ID})
 	}
-	r.app.Say("%s", strings.TrimSuffix(renderRollback(plan), "\n"))
-	return nil
+	return printPlan(r.app, renderRollback(plan), r.dryRun)
 }

@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/config"
 )
@@ -76,6 +77,7 @@ func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
 	if err != nil {
 		return err
 	}
+	w.warnOfEnvironment(command.Context(), c, project)
 	created, err := c.SetHook(command.Context(), project, w.in)
 	if err != nil {
 		return err
@@ -86,15 +88,26 @@ func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
 	url := "https://<a node, or the load balancer>" + created.Path +
 		"\n    git servers do not trust a node's certificate. Set api_domain, or disable certificate verification on the git server; see kontiki webhook set --help"
 	if settings.APIDomain != "" {
-		url = hookURL(created.Path, settings)
+		url = apiURL(created.Path, settings)
 	}
 	w.app.Say("add this webhook to the git server, for push and pull request events, with the content type application/json:\n  URL: %s\n  secret, shown only once:", url)
 	_, err = fmt.Fprintln(w.app.Out, created.Secret)
 	return err
 }
 
-// hookURL returns the URL of a webhook on the cluster's API domain.
-func hookURL(path string, settings fsm.Settings) string {
+// warnOfEnvironment warns if pushes would replace another environment. Errors are left to the request that follows.
+func (w *webhookSetCmd) warnOfEnvironment(ctx context.Context, c *client.Client, project string) {
+	if w.in.Environment == "" {
+		return
+	}
+	_, err := c.PlanDeploy(ctx, project, api.PlanRequest{Deploy: api.Deploy{Environment: w.in.Environment}})
+	if err != nil && errs.CodeOf(err) == errs.Conflict && errs.From(err).Field == "environment" {
+		w.app.Warn(fmt.Sprintf("project %s runs another environment, which the next push replaces with %s; to run both, set this webhook on another project", project, w.in.Environment))
+	}
+}
+
+// apiURL returns the URL of a path on the cluster's API domain.
+func apiURL(path string, settings fsm.Settings) string {
 	return SecureURL(settings.APIDomain, settings).JoinPath(path).String()
 }
 
@@ -115,7 +128,7 @@ func newWebhookShow(a *cli.App) *cobra.Command {
 			}
 			rows := [][]string{{"path", h.Path}}
 			if settings, err := c.Settings(ctx); err == nil && settings.APIDomain != "" {
-				rows = append(rows, []string{"URL", hookURL(h.Path, settings)})
+				rows = append(rows, []string{"URL", apiURL(h.Path, settings)})
 			}
 			if h.StatusCredential != "" {
 				rows = append(rows, []string{"status credential", h.StatusCredential}, []string{"status error", cli.OrDash(h.StatusError)})

@@ -9,6 +9,6 @@ import (
 
 // Commands returns the package's top-level commands.
 func Commands(a *cli.App) []*cobra.Command {
-	return []*cobra.Command{newProjects(a), newStatus(a), newPS(a), newLogs(a), newExec(a), newRun(a), newPortForward(a),
+	return []*cobra.Command{newProjects(a), newDomains(a), newStatus(a), newPS(a), newLogs(a), newExec(a), newRun(a), newPortForward(a),
 		newCp(a), newMaintenance(a), newJobs(a)}
 }

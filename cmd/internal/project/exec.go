@@ -81,7 +81,7 @@ func (e *execCmd) cobra(name, short, long, example string) *cobra.Command {
 func addTargetFlags(c *cobra.Command, t *api.ExecTarget) {
 	c.Flags().IntVar(&t.Replica, "replica", 0, "use the service's replica with this `number`, starting at 1 (default: the first healthy one)")
 	c.Flags().StringVar(&t.Node, "node", "", "use a replica on this `node`")
-	c.Flags().StringVar(&t.Deployment, "deployment", "", "use the preview with this deployment `ID` instead of the live deployment")
+	c.Flags().StringVar(&t.Deployment, "deployment", "", "use the preview with this `number` or ID instead of the live deployment")
 }
 
 func (e *execCmd) run(parent context.Context) error {

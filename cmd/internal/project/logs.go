@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 
@@ -23,6 +24,9 @@ type logsCmd struct {
 	follow  bool
 	since   string
 	noBuild bool
+	build   bool
+	grep    string
+	pattern *regexp.Regexp // nil without --grep
 	service string
 	tail    string
 	keep    int            // number of existing lines to print; negative if there is no limit or they have been printed
@@ -41,20 +45,26 @@ type logKey struct {
 func newLogs(a *cli.App) *cobra.Command {
 	l := &logsCmd{app: a, keep: -1, shown: map[logKey]int{}}
 	c := &cobra.Command{
-		Use: "logs <project | deployment>", Short: "Show container and deployment logs from all nodes", Args: cobra.ExactArgs(1),
+		Use: "logs <project | deployment> [service]", Short: "Show container and deployment logs from all nodes", Args: cobra.RangeArgs(1, 2),
 		Long: `Shows a project's container and deployment logs from all nodes, merged by time. Specify a deployment to see only its logs. Secret values are
-masked. On a terminal, control characters other than colors are replaced with visible symbols.
+masked. On a terminal, control characters other than colors are replaced with visible symbols, and a project with containers shows only their
+output, unless you pass --build.
 
 --follow streams new lines, and switches to another node if the connection is lost. For a project, it runs until interrupted. For a deployment,
 it runs until the deployment has finished and all its containers have stopped.`,
-		Example: "  kontiki logs app --since 10m --follow",
-		RunE:    func(c *cobra.Command, args []string) error { return l.run(c.Context(), args[0]) },
+		Example: "  kontiki logs app --since 10m --follow\n  kontiki logs shop web --grep 'status=5[0-9]+'\n  kontiki logs shop#12",
+		RunE: func(c *cobra.Command, args []string) error {
+			l.service = cmp.Or(args[1:]...)
+			return l.run(c.Context(), args[0])
+		},
 	}
 	c.Flags().BoolVarP(&l.follow, "follow", "f", false, "stream new lines as they are written")
 	c.Flags().StringVar(&l.since, "since", "", "show lines since this time: relative (10m) or a timestamp (2006-01-02T15:04:05Z)")
 	c.Flags().StringVarP(&l.tail, "tail", "n", "all", "`number` of lines to show from the end of the logs")
-	c.Flags().StringVar(&l.service, "service", "", "show only the logs of this service")
+	c.Flags().StringVar(&l.grep, "grep", "", "show only the lines that match this regular `expression`; (?i) ignores case")
+	c.Flags().BoolVar(&l.build, "build", false, "include the output of deployment steps, also on a terminal")
 	c.Flags().BoolVar(&l.noBuild, "no-build", false, "omit the output of deployment steps, such as the build")
+	c.MarkFlagsMutuallyExclusive("build", "no-build")
 	return c
 }
 
@@ -68,11 +78,17 @@ func (l *logsCmd) run(ctx context.Context, name string) error {
 			return cli.Usage("specify a number of lines, or \"all\"", "invalid --tail %q", l.tail)
 		}
 	}
+	if l.grep != "" {
+		if l.pattern, err = regexp.Compile(l.grep); err != nil {
+			return cli.Usage("escape special characters with a backslash", "invalid --grep: %w", err)
+		}
+	}
 	c, err := l.app.Client()
 	if err != nil {
 		return err
 	}
 	if !fsm.ValidID(name) {
+		l.noBuild = l.noBuild || l.app.Screen && !l.app.JSON && !l.build && runsContainers(ctx, c, name)
 		return l.project(ctx, c, name, client.LogFilter{Service: l.service, Since: l.since, NoBuild: l.noBuild})
 	}
 	d, err := c.Deployment(ctx, name)
@@ -83,6 +99,16 @@ func (l *logsCmd) run(ctx context.Context, name string) error {
 		return l.project(ctx, c, d.Project, client.LogFilter{Deployment: d.ID, Service: l.service, Since: l.since, NoBuild: l.noBuild})
 	}
 	return l.steps(ctx, c, d.ID, since)
+}
+
+// runsContainers reports whether a project's live deployment has containers. Errors are left to the request for its logs.
+func runsContainers(ctx context.Context, c *client.Client, project string) bool {
+	p, err := c.Project(ctx, project)
+	if err != nil || p.Active == "" {
+		return false
+	}
+	d, err := c.Deployment(ctx, p.Active)
+	return err == nil && d.HasContainers() && !d.OnlyDatabases()
 }
 
 // project shows a project's logs.
@@ -183,6 +209,9 @@ func (l *logsCmd) flush() error {
 }
 
 func (l *logsCmd) printLine(line api.LogLine) error {
+	if l.pattern != nil && !l.pattern.MatchString(line.Line) {
+		return nil
+	}
 	if l.keep >= 0 {
 		l.held = append(l.held, line)
 		l.held = l.held[max(0, len(l.held)-l.keep):]

@@ -2,6 +2,7 @@ package project
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,7 +19,7 @@ type projectDomainsCmd struct {
 func newProjectDomains(a *cli.App) *cobra.Command {
 	p := &projectDomainsCmd{app: a}
 	c := &cobra.Command{
-		Use: "domains <name> [<host>…]", Short: "Show or replace the domains of a project", Args: cobra.MinimumNArgs(1),
+		Use: "domains <name> [<host>…]", Short: "Show or replace the domains of a project", Args: cobra.MinimumNArgs(1), Hidden: true,
 		Long: `Shows the domains of a project, or replaces them with the given hosts. Rollbacks do not change them. A deployment adds the domains in its
 configuration. It removes only domains that were in the previous deployment's configuration.`,
 		Example: `  kontiki projects domains shop
@@ -47,6 +48,11 @@ func (p *projectDomainsCmd) run(ctx context.Context, name string, hosts []string
 		changed, err := c.UpdateProject(ctx, name, api.ProjectUpdate{Domains: &hosts})
 		if err != nil {
 			return err
+		}
+		for _, old := range domains {
+			if !slices.Contains(changed.Domains, old) {
+				p.app.Warn("removed the domain " + old + "; to add a domain and keep the others, use kontiki domains add")
+			}
 		}
 		domains = changed.Domains
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/cmd/internal/cli"
+	"kontiki/fsm"
 	"kontiki/internal/base/input"
 	"kontiki/internal/config/contexts"
 	"kontiki/node"
@@ -21,6 +22,7 @@ type initCmd struct {
 	baseDomain string
 	noContext  bool
 	isolate    bool
+	protect    bool
 }
 
 func newInit(a *cli.App) *cobra.Command {
@@ -43,6 +45,7 @@ host. It advertises the address of the network interface that has the default ro
 	i.node = addNodeFlags(a, c)
 	c.Flags().StringVar(&i.baseDomain, "base-domain", "", "base domain; projects are served as <project>.<base domain> (default kontiki.localhost)")
 	c.Flags().BoolVar(&i.isolate, "isolate-projects", true, "give each single-container project its own network instead of the shared Docker bridge")
+	c.Flags().BoolVar(&i.protect, "protect-old-deployments", false, "open old deployments only through expiring links; recommended")
 	c.Flags().BoolVar(&i.noContext, "no-context", false, "do not write the context file")
 	return c
 }
@@ -68,7 +71,10 @@ func (i *initCmd) run(ctx context.Context) error {
 		return err
 	}
 	owner := i.node.Owner()
-	created, err := node.Init(ctx, node.InitOptions{Config: cfg, NodeID: i.node.Text("node"), BaseDomain: input.Domain(i.baseDomain), IsolateProjects: i.isolate})
+	created, err := node.Init(ctx, node.InitOptions{Config: cfg, NodeID: i.node.Text("node"), BaseDomain: input.Domain(i.baseDomain),
+		Configure: func(s *fsm.Settings) {
+			s.IsolateProjects, s.ProtectOldDeployments, s.RevealVariables = i.isolate, i.protect, true
+		}})
 	if err != nil {
 		return cli.ConfigError(err)
 	}
@@ -127,6 +133,9 @@ func (i *initCmd) print(out initResult) error {
 	}
 	if len(out.stored()) == 0 {
 		i.app.Say("\nto use this cluster: kontiki context set --server %s --ca %s --token-file -", out.Server, out.Fingerprint)
+	}
+	if !i.protect {
+		i.app.Say("\nVisitors can guess the addresses of old deployments. Recommended: kontiki settings set protect_old_deployments=true")
 	}
 	i.app.Say("\n  next: %s", i.node.StartCommand())
 	return nil

@@ -18,6 +18,7 @@ import (
 	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/internal/base/disk"
 	"kontiki/internal/base/loopback"
 	"kontiki/internal/config/contexts"
@@ -116,7 +117,8 @@ func (s *serverCmd) prepareDev(ctx context.Context, cfg *node.Config) (out Info,
 	if err := devAddresses(cfg, id); err != nil {
 		return out, err
 	}
-	created, err := node.Init(ctx, node.InitOptions{Config: *cfg, NodeID: cmp.Or(s.node.Text("node"), "dev"), IsolateProjects: true})
+	created, err := node.Init(ctx, node.InitOptions{Config: *cfg, NodeID: cmp.Or(s.node.Text("node"), "dev"),
+		Configure: func(s *fsm.Settings) { s.IsolateProjects, s.RevealVariables = true, true }})
 	if err != nil {
 		return out, err
 	}

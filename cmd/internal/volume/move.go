@@ -31,18 +31,20 @@ type volumeMoveCmd struct {
 func newVolumeMove(a *cli.App) *cobra.Command {
 	v := &volumeMoveCmd{app: a}
 	c := &cobra.Command{
-		Use: "move <project>", Short: "Move a project's volumes and their services to another node", Args: cobra.ExactArgs(1),
+		Use: "move <project> [service]", Short: "Move a project's volumes and their services to another node", Args: cobra.RangeArgs(1, 2),
 		Long: `Copies the volumes while their services run, stops the services, copies the remaining changes, and starts the services on the
 other node. Services that share a volume move together. No write is lost. If the move fails, the services run on the old node again.
 
 The old node keeps its data as a stale volume until you run kontiki volume delete-stale. If you interrupt the command, the move
 continues.`,
-		Example: "  kontiki volume move db --to n2\n  kontiki volume move shop --service postgres --to n2\n  kontiki volume move db --cancel",
-		RunE:    func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0]) },
+		Example: "  kontiki volume move db --to n2\n  kontiki volume move shop postgres --to n2\n  kontiki volume move db --cancel",
+		RunE: func(c *cobra.Command, args []string) error {
+			v.request.Service = cmp.Or(args[1:]...)
+			return v.run(c.Context(), args[0])
+		},
 	}
 	c.Flags().StringVar(&v.request.To, "to", "", "the `node` to move to (default: the suitable node with the lowest load)")
 	c.Flags().StringVar(&v.request.From, "from", "", "move only the volumes on this `node`")
-	c.Flags().StringVar(&v.request.Service, "service", "", "move only the volumes of the service with this `name`")
 	c.Flags().Var((*nameFlag)(&v.request.Volume), "volume", "move only the volume with this `name`")
 	cli.AddYesFlag(c, &v.yes)
 	c.Flags().BoolVar(&v.detach, "detach", false, "do not wait for the move to finish")

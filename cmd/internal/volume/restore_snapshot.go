@@ -3,7 +3,9 @@ package volume
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -70,6 +72,9 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 	}
 	started, err := c.RestoreSnapshot(ctx, project, s.Number, api.RestoreSnapshot{Volume: v.selector.Name, To: v.to, Into: v.into, Preview: v.preview, Confirm: target})
 	if err != nil {
+		if create && errs.Status(errs.CodeOf(err)) < http.StatusInternalServerError { // refused, so the new project is still empty
+			err = errors.Join(err, c.DeleteProject(ctx, target))
+		}
 		return err
 	}
 	if err = FollowRestore(ctx, v.app, c, target, started.Restore); err == nil && create {
