@@ -20,7 +20,7 @@ type asset struct {
 
 var kinds = map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
 
-// assets holds the static files by name. style.css bundles all stylesheets: the shared one first, then the others by
+// assets holds the static files by name. style.css bundles our stylesheets: the shared one first, then the others by
 // name.
 var assets = sync.OnceValue(readAssets)
 
@@ -29,6 +29,7 @@ func readAssets() map[string]asset {
 	if err != nil {
 		panic(err) // cannot fail: the pattern is a constant
 	}
+	files = append(files, "web/xterm/xterm.js", "web/xterm/xterm-addon-fit.js", "web/xterm/xterm.css")
 	const first = "web/style.css"
 	content := map[string][]byte{}
 	for _, f := range append([]string{first}, slices.DeleteFunc(files, func(f string) bool { return f == first || kinds[path.Ext(f)] == "" })...) {
@@ -37,7 +38,7 @@ func readAssets() map[string]asset {
 			panic(err) // cannot fail: the files are embedded
 		}
 		name := path.Base(f)
-		if path.Ext(name) == ".css" {
+		if path.Ext(name) == ".css" && path.Dir(f) == "web" {
 			name = path.Base(first)
 		}
 		content[name] = append(content[name], part...)

@@ -37,14 +37,15 @@ func (v *request) certificates() (map[string]api.Certificate, error) {
 	return out, nil
 }
 
-// hosts returns a project's hosts, the default host first.
+// hosts returns a project's hosts, its custom domains first. The first one always has a URL.
 func (v *request) hosts(p fsm.Project, certificates map[string]api.Certificate) []hostRow {
-	names := []string{p.Name + "." + v.layout.settings.BaseDomain}
-	names = append(names, p.Domains...)
+	own := p.Name + "." + v.layout.settings.BaseDomain
+	names := append(slices.DeleteFunc(slices.Clone(p.Domains), fsm.IsWildcard), own)
+	names = append(names, slices.DeleteFunc(slices.Clone(p.Domains), func(name string) bool { return !fsm.IsWildcard(name) })...)
 	out := make([]hostRow, len(names))
 	for i, name := range names {
 		c, known := certificates[name]
-		if wildcard, ok := certificates["*."+v.layout.settings.BaseDomain]; !known && ok && i == 0 {
+		if wildcard, ok := certificates["*."+v.layout.settings.BaseDomain]; !known && ok && name == own {
 			c = wildcard
 		}
 		out[i] = v.host(name, c)

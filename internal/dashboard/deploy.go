@@ -30,6 +30,7 @@ type deployForm struct {
 	Replicas, HealthPath           string
 	ComposeFiles, Profiles, Route  string // ComposeFiles and Profiles each hold a list
 	Preview, Submodules, LFS       bool
+	ReplaceEnvironment             bool
 	// Inherit is the deployment whose settings are kept, as in api.Deploy; "" to start from the defaults.
 	Inherit string
 	Name    string // name of the folder or archive, if the page's script sent it
@@ -44,7 +45,8 @@ func deployFormOf(q url.Values) deployForm {
 	f := deployForm{Project: text("project"), From: text("from"), Git: text("git"), Ref: text("ref"), Image: text("image"), Port: text("port"), Pull: text("pull"),
 		Credential: text("credential"), Label: text("label"), Environment: text("environment"), Replicas: text("replicas"), HealthPath: text("health-path"),
 		Preview: q.Get("preview") != "", Submodules: q.Get("submodules") != "", LFS: q.Get("lfs") != "", Name: text("name"),
-		ComposeFiles: text("compose"), Profiles: text("profile"), Route: text("route"), Content: strings.ReplaceAll(q.Get("content"), "\r\n", "\n")}
+		ReplaceEnvironment: q.Get("replace-environment") != "",
+		ComposeFiles:       text("compose"), Profiles: text("profile"), Route: text("route"), Content: strings.ReplaceAll(q.Get("content"), "\r\n", "\n")}
 	if q.Get("reset") == "" {
 		f.Inherit = cmp.Or(text("inherit"), api.InheritLive)
 	}
@@ -70,7 +72,7 @@ func (f deployForm) Fields() []field {
 		all = append(all, field{"compose", f.ComposeFiles}, field{"profile", f.Profiles}, field{"route", f.Route})
 	}
 	all = append(all, field{"label", f.Label}, field{"environment", f.Environment}, field{"replicas", f.Replicas}, field{"health-path", f.HealthPath}, field{"preview", flag[f.Preview]},
-		field{"inherit", f.Inherit}, field{"reset", flag[f.Inherit == ""]})
+		field{"replace-environment", flag[f.ReplaceEnvironment]}, field{"inherit", f.Inherit}, field{"reset", flag[f.Inherit == ""]})
 	var out []field
 	for _, one := range all {
 		if one.Value != "" {
@@ -98,7 +100,7 @@ func (f deployForm) Command() string {
 	for _, one := range f.Fields() {
 		switch one.Name {
 		case "from", "name", "reset":
-		case "preview", "submodules", "lfs":
+		case "preview", "submodules", "lfs", "replace-environment":
 			args = append(args, "--"+one.Name)
 		case "compose", "profile":
 			flag := map[string]string{"compose": "-f ", "profile": "--profile "}[one.Name]
@@ -124,7 +126,7 @@ func shellQuote(word string) string {
 
 // request converts the form to an API request. Checks that need the cluster state are left to the API.
 func (f deployForm) request() (api.Deploy, error) {
-	in := api.Deploy{Create: true, Label: f.Label, Preview: f.Preview, Environment: f.Environment, Inherit: f.Inherit}
+	in := api.Deploy{Create: true, Label: f.Label, Preview: f.Preview, Environment: f.Environment, ReplaceEnvironment: f.ReplaceEnvironment, Inherit: f.Inherit}
 	if f.Project == "" {
 		return in, errs.New(errs.Invalid, "a project is required").WithField("project").WithHint("select a project, or enter a name for a new one")
 	}
@@ -196,6 +198,7 @@ type deployPage struct {
 // deployment.
 func deploy(v *request) (view, error) {
 	q := v.URL.Query()
+	q.Del("content") // a link must not be able to suggest what to deploy
 	p := deployPage{Form: deployFormOf(q)}
 	found, err := all(v.Context(), v.api.Projects)
 	if err != nil {

@@ -129,6 +129,11 @@ func TestDeployFormEscapesInput(t *testing.T) {
 	res, body := c.get(t, "/deploy?"+q.Encode())
 	check(t, "the form", http.StatusOK, res, body)
 	res, body = c.get(t, "/deploy/plan?"+q.Encode())
+	check(t, "the refusal of the environment", http.StatusBadRequest, res, body)
+	q.Del("environment")
+	q.Set("git", "https://git.example.org/"+strings.ReplaceAll(hostile, " ", "")) // the plan refuses what a deployment would
+	q.Set("ref", strings.ReplaceAll(hostile, " ", ""))
+	res, body = c.get(t, "/deploy/plan?"+q.Encode())
 	check(t, "the plan", http.StatusOK, res, body)
 }
 

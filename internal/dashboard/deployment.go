@@ -25,6 +25,7 @@ type deploymentPage struct {
 	RedeployURL string // URL that redeploys from the same source
 	Command     string // the equivalent CLI command
 	Host        string // the deployment's own URL, while it is retained
+	Protected   bool   // Host opens only through an expiring link
 	deploymentLog
 }
 
@@ -70,6 +71,7 @@ func deployment(v *request) (view, error) {
 	}
 	form := redeployForm(p.Deployment)
 	p.RedeployURL, p.Command, p.Host = form.URL("/deploy"), form.Command(), v.deploymentURL(p.Deployment)
+	p.Protected = v.layout.settings.ProtectOldDeployments && p.Status == fsm.StatusSuperseded
 	if err := v.readLog(&p); err != nil {
 		return view{}, err
 	}
@@ -172,6 +174,21 @@ func summarizePhase(d fsm.Deployment, phase fsm.Phase, now fsm.Time) phaseStep {
 
 func cancelDeploy(v *request) (string, error) {
 	return "/deployments/" + url.PathEscape(v.PathValue("id")), errOf(v.api.Cancel(v.Context(), v.PathValue("id")))
+}
+
+// RecommendsLinks reports whether old deployments are public, and the user can change that.
+func (f *layout) RecommendsLinks() bool {
+	return !f.settings.ProtectOldDeployments && f.Lacks("PATCH /api/cluster/settings", "") == ""
+}
+
+func createLink(v *request) (secret, error) {
+	f, err := v.loadLayout()
+	if err != nil {
+		return secret{}, err
+	}
+	link, err := v.api.CreateLink(v.Context(), v.PathValue("id"), 0)
+	return secret{What: "Link to this deployment", Value: siteURL(link.Host, nil, f.settings, f.health.Nodes) + "?" + link.Query, Opens: true, Until: link.ExpiresAt,
+		Advice: "Anyone who has the link can use the deployment.", Back: "/deployments/" + url.PathEscape(v.PathValue("id"))}, err
 }
 
 // deploymentURL returns the deployment's own URL, or "" if it is not served there.

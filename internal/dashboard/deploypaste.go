@@ -32,6 +32,23 @@ func checkPasted(content string) error {
 	return nil
 }
 
+// editPasted shows the deploy form with the project's compose file.
+func editPasted(v *request) (string, error) {
+	file, err := v.api.RevealComposeFile(v.Context(), v.project())
+	if err != nil {
+		return "", err
+	}
+	v.result = new(pasteView(v.project(), file.Content))
+	return "", nil
+}
+
+// pasteForm is the same page without the file, which only a POST request reveals.
+func pasteForm(v *request) (view, error) { return pasteView(v.project(), ""), nil }
+
+func pasteView(project, content string) view {
+	return view{name: "deploy", title: "Deploy " + project, data: deployPage{Form: deployForm{Project: project, From: fromCompose, Inherit: api.InheritLive, Content: content}}}
+}
+
 // packPasted returns a function that writes an archive with the pasted file.
 func packPasted(content string) func(io.Writer) error {
 	return func(w io.Writer) error {

@@ -2,12 +2,12 @@ package dashboard
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/internal/base/input"
+	"kontiki/internal/plantext"
 )
 
 // changeDomains adds the entered domains and removes the selected ones. Domains added since the page was loaded are
@@ -63,29 +63,10 @@ func projectDomains(v *request) (view, error) {
 	p, refresh := domainsPage{Project: v.project()}, time.Minute
 	for _, check := range checks {
 		row := domainRow{DNSCheck: check, Host: v.host(check.Domain, certificates[check.Domain])}
-		row.State, row.Label, row.Advice = describeDNS(check)
+		row.State, row.Label, row.Advice = plantext.DNS(check)
 		if p.Domains = append(p.Domains, row); check.Status != api.DNSValid {
 			refresh = 5 * time.Second
 		}
 	}
 	return view{name: "domains", title: "Domains of " + p.Project, data: p, events: projectEvents(p.Project), refresh: refresh}, nil
-}
-
-// describeDNS returns the CSS class and the label of a check's status, and what to do about it.
-func describeDNS(c api.DNSCheck) (state, label, advice string) {
-	found, records := strings.Join(c.Found, ", "), "this record"
-	if len(c.Records) > 1 {
-		records = "these records"
-	}
-	switch c.Status {
-	case api.DNSValid:
-		return "valid", "DNS configured", "The domain resolves to " + found + "."
-	case api.DNSMissing:
-		return "pending", "Waiting for DNS", "No record was found. Create " + records + " at your DNS provider:"
-	case api.DNSMismatch:
-		return "warning", "Points elsewhere", "The domain resolves to " + found + ". Unless that is your proxy or CDN, replace its records with " + records + ":"
-	case api.DNSPartial:
-		return "warning", "Conflicting records", "The domain resolves to " + found + ", but only some of these addresses belong to the cluster. Keep only " + records + ":"
-	}
-	return "unknown", "DNS lookup failed", "The DNS server did not respond. The domain requires " + records + ":"
 }

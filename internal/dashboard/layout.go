@@ -76,7 +76,7 @@ func (f *layout) fill(v *request, page view) {
 	}
 }
 
-// templates holds the page templates by name, each wrapped in the layout.
+// templates holds the page templates by name, each wrapped in the layout. The files NAME.PART.html hold the parts of NAME.html.
 var templates = sync.OnceValue(parse)
 
 func parse() map[string]*template.Template {
@@ -87,8 +87,8 @@ func parse() map[string]*template.Template {
 	out := map[string]*template.Template{}
 	for _, f := range files {
 		name, page := strings.CutSuffix(f.Name(), ".html")
-		if page && name != "layout" {
-			out[name] = template.Must(template.New("layout.html").Funcs(templateFuncs).ParseFS(web, "web/layout.html", "web/"+f.Name()))
+		if page && name != "layout" && !strings.Contains(name, ".") {
+			out[name] = template.Must(template.New("layout.html").Funcs(templateFuncs).ParseFS(web, "web/layout.html", "web/"+name+".*html"))
 		}
 	}
 	return out

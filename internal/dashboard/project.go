@@ -17,31 +17,39 @@ import (
 // projectPage shows a project and its deployments.
 type projectPage struct {
 	projectRow
-	Services      []liveService
-	Traffic       *trafficSection // nil without a live deployment
-	Network       *networkSection // nil for a static site
-	Jobs          []jobRow
-	Rights        []hostRight
-	Deployments   []fsm.Deployment
-	History       *api.History
-	Older         string // URL of older deployments; "" for none
-	Newest        string // URL of the first page; "" on the first page
-	CanRollBack   bool   // there is a deployment to roll back to
-	Rollback      *rollback
-	EnvPlan       *rollback // the plan for redeploying with the changed variables; nil if no change is pending
-	Env           api.EnvNames
-	Hook          *hookPart
-	PullRequests  []pullRequestRow
-	PreviewOf     string // the parent project, if this is the preview of pull request PreviewNumber
-	PreviewNumber int
-	Pass          string // maintenance bypass link, shown only once
-	VolumePaths   []string
-	CommonProblem hostRow // why several hosts have no certificate
+	Tab            string // the tab that is shown unless the URL's fragment selects another
+	Map            projectMap
+	Services       []liveService
+	Traffic        *trafficSection // nil without a live deployment
+	Network        *networkSection // nil for a static site
+	Jobs           []jobRow
+	Rights         []hostRight
+	Deployments    []fsm.Deployment
+	History        *api.History
+	Older          string // URL of older deployments; "" for none
+	Newest         string // URL of the first page; "" on the first page
+	CanRollBack    bool   // there is a deployment to roll back to
+	Rollback       *rollback
+	EnvPlan        *rollback // the plan for redeploying with the changed variables; nil if no change is pending
+	Env            api.EnvNames
+	Hook           *hookPart
+	PullRequests   []pullRequestRow
+	PreviewOf      string // the parent project, if this is the preview of pull request PreviewNumber
+	PreviewNumber  int
+	CanEditCompose bool
+	Pass           string // maintenance bypass link, shown only once
+	VolumePaths    []string
+	CommonProblem  hostRow // why several hosts have no certificate
 
 	Databases   api.Databases
 	Replication []replicationBox
 	VolumeList  api.Volumes
 	Alerts      []api.Alert // see api.DataAlerts
+}
+
+// HasServices reports whether the live deployment has named services.
+func (p *projectPage) HasServices() bool {
+	return p.Active != nil && (len(p.Active.ServiceNames()) > 0 || p.Active.HasAttached())
 }
 
 func (v *request) project() string { return v.PathValue("project") }
@@ -79,7 +87,7 @@ func readProject(v *request) (*projectPage, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &projectPage{projectRow: projectRow{Project: found.Project, State: stateOf(found.Project)}}
+	p := &projectPage{Tab: "overview", projectRow: projectRow{Project: found.Project, State: stateOf(found.Project)}}
 	p.Alerts = api.DataAlerts(v.layout.health.Alerts, found.Name)
 	awaitTraffic := v.loadTraffic()
 	if err := v.readLive(p); err != nil {
@@ -116,6 +124,7 @@ func readProject(v *request) (*projectPage, error) {
 		return nil, err
 	}
 	p.projectRow = rows[0]
+	p.Map = v.mapOf(p)
 	p.CommonProblem = extractCommonReason(p.Hosts)
 	if traffic, err := awaitTraffic(); p.Active != nil {
 		p.Traffic = trafficSectionOf(traffic, err, p.Deployments)
@@ -134,6 +143,7 @@ func (v *request) readLive(p *projectPage) error {
 		return err
 	}
 	p.Active = &live
+	p.CanEditCompose = v.layout.RevealsVariables() && live.Source.Type == fsm.SourceUpload && len(live.ServiceNames()) > 0 && live.Source.Size <= maxPastedSize
 	p.Serving = replicaStatusOf(*p.Active, v.layout.health.Nodes)
 	p.State = p.Serving.confirm(p.State)
 	services, err := v.readServices(*p.Active)
@@ -156,7 +166,7 @@ func (v *request) readLive(p *projectPage) error {
 func (v *request) readDeployments(p *projectPage) error {
 	cursor := v.URL.Query().Get("cursor")
 	if cursor != "" {
-		p.Newest = projectURL(v)
+		p.Newest, p.Tab = projectURL(v)+"#tab-deployments", "deployments"
 	}
 	deployments, err := v.api.Deployments(v.Context(), client.Filter{Project: v.project(), List: client.List{Limit: 20, Cursor: cursor}})
 	if err != nil {
@@ -180,7 +190,7 @@ func (v *request) readDeployments(p *projectPage) error {
 		}
 	}
 	if back := v.URL.Query().Get("back"); back != "" {
-		p.Rollback = v.planRollback(back)
+		p.Rollback, p.Tab = v.planRollback(back), "deployments"
 	}
 	return nil
 }
@@ -226,6 +236,13 @@ func (s *server) projectActions() {
 	s.handleForm("POST /projects/{project}/rollback", rollBack)
 	s.handleForm("POST /projects/{project}/domains", changeDomains)
 	s.handleForm("POST /projects/{project}/env", changeEnv)
+	s.handleSecretForm("POST /projects/{project}/env/reveal", revealVariable)
+	s.handleForm("POST /projects/{project}/compose-file", editPasted)
+	s.pages.HandleFunc("GET /projects/{project}/compose-file", s.page(pasteForm))
+	s.pages.HandleFunc("GET /projects/{project}/promote", s.page(planPromotion))
+	s.handleForm("POST /projects/{project}/promote", promote)
+	s.pages.HandleFunc("GET /projects/{project}/terminal", allowInlineStyles(s.page(terminal)))
+	s.pages.HandleFunc("GET "+assetPrefix+"terminal/{project}", s.terminalSocket)
 	s.handleForm("POST /projects/{project}/hook", setHook)
 	s.handleForm("POST /projects/{project}/hook/remove", removeHook)
 	s.handleForm("POST /projects/{project}/pull-requests/{number}/approve", deployPullRequest((*client.Client).ApprovePullRequest))

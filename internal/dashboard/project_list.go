@@ -33,16 +33,17 @@ type hostRow struct {
 
 // overview is the home page.
 type overview struct {
-	Rows   []projectRow
-	Counts map[string]int // number of projects that match each filter
-	Total  int
-	Search string
-	Show   string
-	Pager  pager
-	Stats  *api.Stats // nil for users limited to some projects
-	Nodes  []api.Peer
-	Ready  int
-	Leader string
+	Rows      []projectRow
+	Counts    map[string]int // number of projects that match each filter
+	Total     int
+	Attention int // number of projects that need attention, whatever the search
+	Search    string
+	Show      string
+	Pager     pager
+	Stats     *api.Stats // nil for users limited to some projects
+	Nodes     []api.Peer
+	Ready     int
+	Leader    string
 	// Replicas is the total across all projects.
 	Replicas api.ReplicaCount
 	// UnreplicatedVolumes lists the volumes that would be lost with their node, and UnreplicatedProjects the first few of
@@ -70,6 +71,9 @@ func projects(v *request) (view, error) {
 	}
 	o.Total = len(rows)
 	for _, p := range rows {
+		if p.in("attention") {
+			o.Attention++
+		}
 		o.Replicas.Serving += p.Serving.Serving
 		o.Replicas.Unknown += p.Serving.Unknown
 		o.Replicas.Wanted += p.Serving.Wanted

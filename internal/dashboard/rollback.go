@@ -9,9 +9,11 @@ import (
 
 // rollback is the plan for a rollback.
 type rollback struct {
-	Number  string // requested deployment; "" for the previous one
-	Plan    api.RollbackPlan
-	Refused *errs.Error // why the rollback is not possible
+	Number        string // requested deployment; "" for the previous one
+	Plan          api.RollbackPlan
+	Live          bool // the live deployment is redeployed with the current variables
+	KeepVariables bool
+	Refused       *errs.Error // why the rollback is not possible
 }
 
 // Lines returns the plan in the same form as the CLI prints it.
@@ -23,15 +25,22 @@ func (r *rollback) Rebuilds() bool {
 	return len(r.Plan.Target.ServiceNames()) > 0 && (r.Plan.Target.Preview || r.Plan.Target.Status == fsm.StatusActive)
 }
 
-// previousDeployment is the rollback target that lets the cluster select the previous deployment.
-const previousDeployment = "before"
+// Rollback targets other than a number.
+const (
+	previousDeployment = "before" // the cluster selects the previous deployment
+	liveDeployment     = "live"
+)
 
 func (v *request) planRollback(to string) *rollback {
-	if to == previousDeployment {
+	switch to {
+	case liveDeployment:
+		return v.planEnvApply()
+	case previousDeployment:
 		to = ""
 	}
-	plan, err := v.api.RollbackPlan(v.Context(), v.project(), to)
-	out := &rollback{Number: to, Plan: plan}
+	keep := v.URL.Query().Get("keep_variables") != ""
+	plan, err := v.api.RollbackPlanWith(v.Context(), v.project(), api.Rollback{Deployment: to, KeepVariables: keep})
+	out := &rollback{Number: to, Plan: plan, KeepVariables: keep}
 	if err != nil {
 		out.Refused = errs.From(err)
 		return out
@@ -44,16 +53,16 @@ func (v *request) planRollback(to string) *rollback {
 func (v *request) planEnvApply() *rollback {
 	plan, err := v.api.ApplyEnvPlan(v.Context(), v.project())
 	if err != nil {
-		return &rollback{Refused: errs.From(err)}
+		return &rollback{Live: true, Refused: errs.From(err)}
 	}
-	return &rollback{Plan: plan}
+	return &rollback{Live: true, Plan: plan}
 }
 
 // rollBack rolls back to a deployment or, if the variables field is set, redeploys the live one with the current
 // variables.
 func rollBack(v *request) (string, error) {
 	in := api.Rollback{Deployment: v.PostForm.Get("deployment"), Variables: v.PostForm.Get("variables") != "",
-		ConfirmStateful: v.PostForm.Get("confirm_stateful") != ""}
+		ConfirmStateful: v.PostForm.Get("confirm_stateful") != "", KeepVariables: v.PostForm.Get("keep_variables") != ""}
 	made, err := v.api.RollbackWith(v.Context(), v.project(), in)
 	if err != nil {
 		return "", err

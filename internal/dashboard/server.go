@@ -15,6 +15,8 @@ import (
 // assetPrefix is the path prefix of the dashboard's assets and event streams.
 const assetPrefix = "/page/"
 
+const contentSecurityPolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+
 // server serves the dashboard in front of the API.
 type server struct {
 	api    http.Handler
@@ -61,6 +63,7 @@ func New(backend http.Handler) http.Handler {
 	s.pages.HandleFunc("POST /deploy/plan", s.page(planDeploy)) // changes nothing, but uses POST to send the folder listing
 	s.upload("POST /deploy", startDeploy)
 	s.handleForm("POST /deployments/{id}/cancel", cancelDeploy)
+	s.handleSecretForm("POST /deployments/{id}/link", createLink)
 	s.projectActions()
 	s.settingsActions()
 	s.nodeActions()
@@ -89,7 +92,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h := w.Header()
-	h.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")

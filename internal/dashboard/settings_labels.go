@@ -25,13 +25,17 @@ var groupIntros = map[string]string{
 
 // settingTexts holds the presentation of settings by name.
 var settingTexts = map[string]settingText{
-	"base_domain":      {label: "Base domain", example: "apps.example.org"},
-	"api_domain":       {label: "Dashboard and API domain", example: "kontiki.example.org"},
-	"public_addresses": {label: "Public addresses", example: "203.0.113.10, 203.0.113.11"},
-	"https_port":       {label: "HTTPS port", example: "443", advanced: true},
-	"network_pool":     {label: "Network address pool", advanced: true},
-	"isolate_projects": {label: "Isolate new projects", help: "Gives each new single-container project its own network. Projects on the shared Docker bridge stay there."},
-	"resolver":         {label: "DNS resolver", advanced: true},
+	"base_domain":             {label: "Base domain", example: "apps.example.org"},
+	"api_domain":              {label: "Dashboard and API domain", example: "kontiki.example.org"},
+	"public_addresses":        {label: "Public addresses", example: "203.0.113.10, 203.0.113.11"},
+	"https_port":              {label: "HTTPS port", example: "443", advanced: true},
+	"network_pool":            {label: "Network address pool", advanced: true},
+	"isolate_projects":        {label: "Isolate new projects", help: "Gives each new single-container project its own network. Projects on the shared Docker bridge stay there."},
+	"protect_old_deployments": {label: "Protect old deployments", help: "Recommended. Otherwise any visitor can guess an old deployment's address, and start its code with its variables."},
+	"default_memory":          {label: "Default memory limit", help: "For services that set no limit, from their next deployment.", example: "1GiB"},
+	"default_cpus":            {label: "Default CPU limit", help: "For services that set no limit, from their next deployment.", example: "0.5"},
+	"reveal_variables":        {label: "Allow revealing variables", help: "Operators can read the value of a variable. Each request is recorded in the audit log."},
+	"resolver":                {label: "DNS resolver", advanced: true},
 
 	"acme_email":      {label: "Contact email", example: "admin@example.org"},
 	"dns_credential":  {label: "DNS credential", help: "Name of a Cloudflare, Route 53 or RFC 2136 credential. Required for wildcard certificates."},

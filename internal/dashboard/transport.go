@@ -106,7 +106,7 @@ type response struct {
 }
 
 func (w *response) streams() bool {
-	return w.download != nil && (w.status == http.StatusOK || w.relayErrors)
+	return w.download != nil && (w.status == http.StatusOK || w.status == http.StatusSwitchingProtocols || w.relayErrors)
 }
 
 func (w *response) Header() http.Header { return w.header }
@@ -125,7 +125,7 @@ func (w *response) Write(b []byte) (int, error) {
 	return w.body.Write(b)
 }
 
-// Unwrap lets the API extend the write deadline of a download.
+// Unwrap lets the API extend the write deadline of a download, and take over the connection for a WebSocket.
 func (w *response) Unwrap() http.ResponseWriter { return w.download }
 
 // all fetches every page of a list.

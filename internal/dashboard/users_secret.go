@@ -12,6 +12,8 @@ type secret struct {
 	What, Value, Advice string
 	Until               fsm.Time // 0 if it never expires
 	Back                string
+	Stored              bool // it can be shown again
+	Opens               bool // Value is a URL
 }
 
 // handleSecretForm registers a form whose response contains a secret. With JavaScript, the secret replaces the form.

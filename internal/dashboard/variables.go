@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"fmt"
 	"strings"
 
 	"kontiki/api"
@@ -25,6 +26,15 @@ func changeEnv(v *request) (string, error) {
 		return projectURL(v), nil
 	}
 	return "", v.redisplay(func(p *projectPage) { p.Env.Warnings = now.Warnings })
+}
+
+// RevealsVariables reports whether the cluster lets operators read variables.
+func (f *layout) RevealsVariables() bool { return f.settings.RevealVariables }
+
+func revealVariable(v *request) (secret, error) {
+	found, err := v.api.RevealVariable(v.Context(), v.project(), v.PostForm.Get("name"))
+	back := fmt.Sprintf("%s?at=%d#env", projectURL(v), v.now.Unix()) // a browser would not load the same URL again
+	return secret{What: found.Name, Value: found.Value, Stored: true, Advice: "The audit log records that you revealed it.", Back: back}, err
 }
 
 // redisplay responds with the project page. It first calls change, which adds the values that are shown only once.

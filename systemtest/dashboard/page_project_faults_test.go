@@ -52,14 +52,10 @@ func paste(p *harness.Browser, field, text string) {
 
 // A user goes from an empty cluster to a scaled Compose application with a domain, and operates it, in the browser alone.
 func TestSystemDashboardOperatesAComposeApplication(t *testing.T) {
-	t.Parallel()
-	if !harness.InNamespace(t) {
+	if !harness.WithOwnEngine(t) {
 		return
 	}
-	engine := new(dockertest.Namespace).StartEngine(t, "").Host
-	if err := os.Setenv("DOCKER_HOST", engine); err != nil { // t.Setenv rejects parallel tests, but this process runs no other test
-		t.Fatal(err)
-	}
+	engine := os.Getenv("DOCKER_HOST")
 	registry := dockertest.NewRegistry(t)
 	registry.Push(t, "team/app", "1", dockertest.Image{Ports: []string{"8080/tcp"}})
 	dns, err := testca.ServeDNS()
@@ -73,6 +69,7 @@ func TestSystemDashboardOperatesAComposeApplication(t *testing.T) {
 	// settled waits for the project page to show a live deployment. Until then, its buttons may be replaced.
 	settled := func(number int, text string) {
 		t.Helper()
+		p.Press("Services")
 		p.AwaitCondition("see "+text, fmt.Sprintf("(text => text.includes('#%d is live') && text.includes(%s))(document.body.innerText) && !document.querySelector('.in-progress')", number, harness.Quoted(text)))
 	}
 
@@ -95,6 +92,7 @@ func TestSystemDashboardOperatesAComposeApplication(t *testing.T) {
 	p.Press("Apply changes")
 	settled(2, "4 of 4 replicas serving")
 
+	p.Press("Overview")
 	p.Fill("Domain", domain)
 	p.Press("Add domain")
 	p.AwaitText("Waiting for DNS")
@@ -125,6 +123,7 @@ func TestSystemDashboardOperatesAComposeApplication(t *testing.T) {
 	p.Press("shop")
 	p.AwaitCondition("see the charts", "document.querySelector('.graph path.client-errors')?.getAttribute('d') && document.querySelector('.graph .marker').textContent === '#2'")
 
+	p.Press("Services")
 	p.Press("Settings of web")
 	paste(p, "Memory", "64MiB")
 	p.Press("Review changes")

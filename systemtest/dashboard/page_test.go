@@ -53,7 +53,7 @@ func TestSystemDashboardFollowsDeploymentAcrossFailover(t *testing.T) {
 	p := harness.NewBrowser(t, harness.Balance(t, c).API.APIAddr)
 	p.SignIn(c.Token)
 	p.Press("shop")
-	p.AwaitText("Deployments")
+	p.Press("Deployments")
 
 	d := c.DeploySource(t, "shop", api.Deploy{Git: &fsm.Git{URL: url, Ref: "main"}})
 	p.AwaitText("pulling source")
@@ -67,6 +67,7 @@ func TestSystemDashboardFollowsDeploymentAcrossFailover(t *testing.T) {
 		t.Errorf("the page says that it is active, and it is %s", got.Status)
 	}
 	p.Press("shop")
+	p.Press("Deployments")
 	p.AwaitCondition("see the new version serve", "document.querySelector('#deployments tbody tr')?.innerText.includes('active')")
 }
 
@@ -202,6 +203,7 @@ func TestDashboardUploadAndRollback(t *testing.T) {
 	serves("dropped")
 
 	p.Press("shop")
+	p.Press("Deployments")
 	p.Press("Roll back to #1")
 	p.AwaitText("Roll back to #1?")
 	p.AwaitText("Nothing is pulled or built. #2 stays live until the rollback completes.")
@@ -254,6 +256,7 @@ func TestSystemDashboardViewerIsReadOnly(t *testing.T) {
 	p.Fill("Password", password+"\r")
 	p.Fill("Authentication code", recoveryCode+"\r")
 	p.Press("shop")
+	p.Press("Deployments")
 	p.Press("Roll back to #1")
 	p.AwaitText("Roll back to #1?")
 

@@ -48,6 +48,7 @@ func TestScreenshotsOfServices(t *testing.T) {
 	goesLive()
 
 	p.Open("/projects/counter")
+	p.Press("Variables")
 	p.Press("Edit variables")
 	p.Fill("One variable per line, or paste a .env file", "GREETING=Ahoy")
 	p.Press("Save")
@@ -56,6 +57,7 @@ func TestScreenshotsOfServices(t *testing.T) {
 	goesLive()
 	p.AwaitText("unchanged")
 	p.Open("/projects/counter")
+	p.Press("Services")
 	p.AwaitText("unchanged since #1")
 	p.AwaitCondition("see that the page is live", "document.querySelector('#live [data-word]').textContent === 'live'")
 	takeScreenshot(p, "services")

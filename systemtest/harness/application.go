@@ -49,6 +49,11 @@ func ImportImage(t *testing.T, engine, name string, tags ...string) {
 	}
 	var first bytes.Buffer // an archive without a trailer, which root continues
 	w := tar.NewWriter(&first)
+	for _, dir := range []string{"usr/local/", "usr/local/bin/"} { // some engines create missing parents with mode 0600
+		if err := w.WriteHeader(&tar.Header{Name: dir, Typeflag: tar.TypeDir, Mode: 0o755}); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for program, file := range scripts {
 		script, err := os.ReadFile("../testdata/images/" + file)
 		script = append([]byte("#!/bin/sh\n"), script...)

@@ -24,6 +24,20 @@ func InNamespace(t *testing.T) bool {
 	return dockertest.InNamespace(t, "KONTIKI_BINARY="+path)
 }
 
+// WithOwnEngine is InNamespace for a parallel test whose default engine is a private one. A project network changes its engine's firewall.
+func WithOwnEngine(t *testing.T) bool {
+	t.Helper()
+	t.Parallel()
+	if !InNamespace(t) {
+		return false
+	}
+	// t.Setenv rejects parallel tests, but this process runs no other test.
+	if err := os.Setenv("DOCKER_HOST", new(dockertest.Namespace).StartEngine(t, "").Host); err != nil {
+		t.Fatal(err)
+	}
+	return true
+}
+
 // placeOn runs the node on a host of a test that is InNamespace. Nodes on one host use different ports.
 func (c *Cluster) placeOn(n *Node, h *dockertest.Namespace) {
 	base := 7400

@@ -37,6 +37,34 @@ addEventListener('keydown', e => {
   if (step && rows.length) rows[Math.min(rows.length - 1, Math.max(0, rows.indexOf(document.activeElement) + step))].focus()
 })
 
+// A page with tabs contains all of them, and shows the one that holds the target of the URL's fragment.
+const tabs = document.getElementById('tabs'), firstTab = document.querySelector('.tab.current')
+const showTab = () => {
+  const target = document.getElementById(location.hash.slice(1)), tab = target?.closest('.tab') || firstTab
+  document.querySelectorAll('.tab').forEach(t => t.classList.toggle('current', t === tab))
+  for (const a of tabs.children) a.hash === '#' + tab.id ? a.setAttribute('aria-current', 'page') : a.removeAttribute('aria-current')
+  if (target && target !== tab) target.scrollIntoView({ block: 'nearest' })
+}
+if (tabs) {
+  tabs.onclick = e => {
+    if (!e.target.hash || e.ctrlKey || e.metaKey) return
+    e.preventDefault() // the browser would scroll to the tab
+    history.pushState(null, '', e.target.hash)
+    showTab()
+  }
+  addEventListener('popstate', showTab)
+  showTab()
+}
+
+// go loads a page. If it is the current one, it stays on the same tab.
+const go = (url, form) => {
+  const tab = form.closest('.tab')
+  if (!tab || new URL(url).pathname !== location.pathname) return location.assign(url)
+  form.reset() // some browsers would fill it in again
+  history.replaceState(null, '', url + '#' + tab.id)
+  location.reload()
+}
+
 // A filter applies as soon as it changes.
 addEventListener('change', e => { if (e.target.matches('[data-apply]')) e.target.form.requestSubmit() })
 
@@ -253,7 +281,7 @@ document.addEventListener('submit', async e => {
       decorate(now)
       part.replaceWith(now)
       now.querySelector('[aria-invalid],.shown')?.focus()
-    } else if (r.ok) location.assign(r.url)
+    } else if (r.ok) go(r.url, form)
     else {
       if (r.status < 500 && form.elements.once) form.elements.once.value += '+' // rejected: the next attempt needs a new idempotency key
       const problem = doc.getElementById('problem'), next = problem?.querySelector('.next')
