@@ -10,11 +10,10 @@ import (
 	"kontiki/systemtest/harness"
 )
 
-// The Getting Started commands for real machines create a three-node cluster and restore its backup on a fourth
-// machine.
-func TestGettingStartedOnMachines(t *testing.T) {
+// The commands for a setup by hand create a three-node cluster and restore its backup on a fourth machine.
+func TestSetupByHand(t *testing.T) {
 	t.Parallel()
-	const page, userFile = "../../docs/GETTING-STARTED.md", "/home/admin/"
+	const page, userFile = "../../docs/operations/install.md", "/home/admin/"
 	first := machineOf(t, "n1")
 	here := func(commands string) string { return asAdmin(strings.ReplaceAll(commands, "10.0.0.1", first.Address)) }
 	every := harness.PageBlocks(t, page, "every")

@@ -44,7 +44,7 @@ var operations = []operation{
 	}},
 	{"cancel", 3, (*user).cancelAny},
 	{"rollback", 2, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
-		return u.submit(fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", ConfirmStateful: u.rng.IntN(3) > 0})
+		return u.submit(fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", ConfirmStateful: u.rng.IntN(3) > 0, KeepVariables: u.step%3 == 1})
 	}},
 	{"edit a service", 3, (*user).edit},
 	{"variables", 3, (*user).setVariable},

@@ -91,18 +91,18 @@ func simulate(t *testing.T, seed uint64) (p played) {
 // Running a seed again reproduces the same run.
 func TestASeedReplaysItsRun(t *testing.T) {
 	testtier.Slow(t)
-	first := replay(t, "TestSimulation/seeds/1")
+	first := replay(t, "TestSimulation/seeds/1", 1)
 	if other := runInChild(t, "TestSimulation/seeds/2", 2); slices.Equal(other.schedule(), first.schedule()) {
 		t.Error("another seed has the same schedule")
 	}
 	if defaultSeeds >= 40 { // this one uses real files, and takes too long with the race detector
-		replay(t, "TestSimulationOfApplications/seeds/1")
+		replay(t, "TestSimulationOfApplications/seeds/2", 2) // seed 1 has too few faults to compare
 	}
 }
 
-// replay runs seed 1 of a simulation twice, and compares the runs.
-func replay(t *testing.T, name string) played {
-	first, again := runInChild(t, name, 1), runInChild(t, name, 1)
+// replay runs a seed of a simulation twice, and compares the runs.
+func replay(t *testing.T, name string, seed uint64) played {
+	first, again := runInChild(t, name, seed), runInChild(t, name, seed)
 	one, two := first.Story, again.Story
 	if !first.exact || !again.exact {
 		one, two = first.schedule(), again.schedule()

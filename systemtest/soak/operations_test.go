@@ -204,7 +204,7 @@ func deployBroken(r *run, a *application) {
 	})
 	for a.live.fail != "" {
 		if targets := r.rollbackTargets(a); len(targets) > 0 {
-			r.rollBackTo(a, targets[len(targets)-1])
+			r.rollBackTo(a, targets[len(targets)-1], false)
 			continue
 		}
 		c = r.newCode(a)
@@ -304,16 +304,19 @@ func (r *run) rollbackTargets(a *application) (numbers []uint64) {
 
 func rollBack(r *run, a *application) {
 	if targets := r.rollbackTargets(a); r.possible(len(targets) > 0) {
-		r.rollBackTo(a, pick(r, targets))
+		r.rollBackTo(a, pick(r, targets), false)
 	}
 }
 
 // rollBackTo rolls back, which keeps the numbers of replicas, the failover setting and the added database.
-func (r *run) rollBackTo(a *application, number uint64) {
+func (r *run) rollBackTo(a *application, number uint64, keepVariables bool) {
 	c := a.deployments[number]
+	if keepVariables {
+		c.greeting = a.variable
+	}
 	c.web, c.workers, c.failover, c.database = a.live.web, a.live.workers, a.live.failover, a.live.database
 	r.gather(a, c)
-	if r.change(a, c, "rollback %s --to %d --confirm-stateful --yes", a.name, number) {
+	if r.change(a, c, "rollback %s --to %d --keep-variables=%t --confirm-stateful --yes", a.name, number, keepVariables) {
 		r.remember(a)
 	}
 }

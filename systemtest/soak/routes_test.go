@@ -14,7 +14,8 @@ import (
 var exempt = map[string][]string{
 	"changes nothing": {
 		"POST /api/projects/:project/plan", "POST /api/projects/:project/services/plan", "POST /api/projects/:project/databases/plan",
-		"POST /api/channels/:name/test", "POST /api/mirror/verify",
+		"POST /api/channels/:name/test", "POST /api/mirror/verify", "POST /api/projects/:project/promotions/plan",
+		"POST /api/projects/:project/env/:name/reveal", "POST /api/projects/:project/compose-file/reveal",
 	},
 	"changes only who may use the API": {
 		"POST /api/tokens", "DELETE /api/tokens/:id", "POST /api/sessions/token", "DELETE /api/sessions",
@@ -27,7 +28,7 @@ var exempt = map[string][]string{
 	},
 	"changes only how the ingress responds, or a project's description": {
 		"PUT /api/certificates/:name", "DELETE /api/certificates/:name", "PUT /api/projects/:project/maintenance", "DELETE /api/projects/:project/maintenance",
-		"POST /api/projects", "PATCH /api/projects/:project",
+		"POST /api/projects", "PATCH /api/projects/:project", "POST /api/deployments/:id/links",
 	},
 	"the soak test keeps the default settings, which have no mirror, S3 storage, backup schedule, credentials or host rights": {
 		"PATCH /api/cluster/settings", "POST /api/mirror/rebuild", "POST /api/mirror/forget", "POST /api/snapshots/import",
@@ -70,7 +71,7 @@ func routeOf(method, path string) string {
 // reasons returns, for each route that the soak test accounts for, the operations that generate it and the reasons to exempt it.
 func reasons() (generated, exempted map[string][]string) {
 	generated, exempted = map[string][]string{}, map[string][]string{}
-	for _, op := range slices.Concat(operations, databaseOperations) {
+	for _, op := range slices.Concat(operations, databaseOperations, releaseOperations) {
 		for _, route := range op.routes {
 			generated[route] = append(generated[route], op.name)
 		}

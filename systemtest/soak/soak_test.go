@@ -165,6 +165,9 @@ func (r *run) pickOperation(a *application) operation {
 	if a.name == bank {
 		all = slices.Concat(all, databaseOperations)
 	}
+	if r.steps == 0 {
+		all = slices.Concat(all, releaseOperations)
+	}
 	for _, op := range all {
 		if slices.Contains(r.favored, op.name) {
 			op.weight = 200

@@ -27,9 +27,9 @@ var (
 func (n *queriedNode) commands(t *testing.T) []string {
 	t.Helper()
 	lines := n.help(t)
-	for _, hidden := range []string{"serve", "volume-data"} { // not listed in the help, and missing in some released versions
-		if n.Command(t, hidden, "--help").Run() == nil {
-			lines = append(lines, n.help(t, hidden)...)
+	for _, hidden := range [][]string{{"serve"}, {"volume-data"}, {"projects", "domains"}} { // not listed in the help, and missing in some released versions
+		if n.Command(t, append(hidden, "--help")...).Run() == nil {
+			lines = append(lines, n.help(t, hidden...)...)
 		}
 	}
 	for line := range strings.Lines(string(n.Run(t, "help", "exit-codes"))) {
@@ -75,7 +75,11 @@ func (n *queriedNode) help(t *testing.T, path ...string) []string {
 			lines = append(lines, strings.Replace(line, " "+head[1]+" ", " ", 1))
 		}
 	}
-	for line := range strings.SplitSeq(string(n.Run(t, append(path, "--help")...)), "\n") {
+	args := append(path, "--help")
+	if len(path) == 0 && n.Binary == "" { // this version's --help is only an overview
+		args = []string{"help", "commands"}
+	}
+	for line := range strings.SplitSeq(string(n.Run(t, args...)), "\n") {
 		if line != "" && line[0] != ' ' {
 			flagDone()
 			section, described = line, described || line == "Usage:"

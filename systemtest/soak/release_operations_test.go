@@ -1,0 +1,27 @@
+package soak
+
+// releaseOperations run only in a soak test without a number of steps, so that the seed of TestSystemSoak keeps its steps.
+var releaseOperations = []operation{
+	{name: "promote", weight: 5, applies: func(a *application) bool { return running(a) && a.name == wiki }, run: promote,
+		routes: []string{"POST" + projectRoute + "/promotions"}},
+	{name: "roll back and keep the variables", weight: 4, applies: redeployed, run: rollBackCode, routes: []string{rollbackRoute}},
+}
+
+// promote releases new code through a staging project, and deletes that project. Without APP, the model ignores staging's processes.
+func promote(r *run, a *application) {
+	c, staging := r.newCode(a), a.name+"-staging"
+	if r.possible(r.succeeded(r.kontiki("deploy %s --project %s --env APP= --yes", r.writeSource(a, c), staging))) {
+		r.gather(a, c)
+		if r.change(a, c, "promote %s %s --yes", staging, a.name) {
+			r.remember(a)
+		}
+	}
+	r.recover()
+	r.repeat(func() bool { return !r.exists(&application{name: staging}) }, "projects delete %s --yes", staging)
+}
+
+func rollBackCode(r *run, a *application) {
+	if targets := r.rollbackTargets(a); r.possible(len(targets) > 0) {
+		r.rollBackTo(a, pick(r, targets), true)
+	}
+}
