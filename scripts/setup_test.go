@@ -413,7 +413,7 @@ echo files >"$file"; exit "$(cat "$BIN/fails")"`)
 			t.Fatal(err)
 		}
 		out, said, ok := m.setup(t, "debian")
-		if ok != (fails == "0") || ok && out != "export KONTIKI_DEBIAN='"+m.state+"/debian-bookworm.tar'\n" {
+		if ok != (fails == "0") || ok && out != "export KONTIKI_DEBIAN='"+m.state+"/debian-bookworm-sshd.tar'\n" {
 			t.Fatalf("it succeeds: %v, prints %s and says %s", ok, out, said)
 		}
 	}
