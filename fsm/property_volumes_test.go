@@ -134,6 +134,15 @@ func (w *world) databaseCommand() Body {
 		DatabaseShell(access), DatabaseDump(access), DatabaseImport(access)})
 }
 
+// disclosure returns a command that opens an old deployment, or records that a secret was read.
+func (w *world) disclosure() Body {
+	link := DeploymentLink{Hash: make([]byte, 32), TTL: minLinkTTL}
+	if d := pick(w, "workload", w.f.State().WorkloadsOf("blog")); d != nil {
+		link.ID = d.ID
+	}
+	return oneOf(w, []Body{link, VariableReveal{Project: "blog", Name: "KEY"}, SourceReveal{Project: "blog"}})
+}
+
 // oneOf chooses evenly, whereas rapid.SampledFrom prefers the first elements.
 func oneOf[T any](w *world, all []T) T {
 	return all[rand.New(rand.NewPCG(rapid.Uint64().Draw(w.T, "choice"), uint64(w.n))).IntN(len(all))]
@@ -200,9 +209,11 @@ func keepTrackOfData(t *testing.T, rt *rapid.T, sent map[Kind]bool) {
 	m.reassign("blog", "n1", "n2", 0, "data") // leaves a stale volume
 	m.placeAll("n2")
 	w := &world{T: rt, f: m.f, serial: serial{1000}, created: 1}
-	for i := range 220 {
+	for i := range 226 {
 		before, b := m.state(), w.volumeData()
-		if i%11 == 10 {
+		if i >= 220 {
+			b = w.disclosure()
+		} else if i%11 == 10 {
 			b = w.databaseCommand()
 		}
 		r := m.send(w.stamp(b))[0]
