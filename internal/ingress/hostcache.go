@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -29,7 +30,7 @@ type hostEntry struct {
 	limits fsm.EdgeLimits
 	// protected is the old deployment that the host names, if it opens only through a link.
 	protected *fsm.Deployment
-	// responses is set for the hosts of a live deployment, except in maintenance mode.
+	// responses is set for the hosts of a live deployment, except in maintenance mode or while a service that they lead to is stopped.
 	responses *errorrate.Counter
 	// passthrough is set if the host's service terminates TLS itself.
 	passthrough bool
@@ -132,7 +133,7 @@ func (g *Ingress) lookup(s *fsm.State, host string) *hostEntry {
 	}
 	p.rules = g.rules.of(s, d, active)
 	switch named := namedDeployment(s, p.name); {
-	case named == nil && p.closed == nil && g.cfg.Responses != nil:
+	case named == nil && p.closed == nil && p.hasReplicas() && g.cfg.Responses != nil:
 		p.responses = g.cfg.Responses.Of(s, active)
 	case named != nil && named.Status == fsm.StatusSuperseded && settings.ProtectOldDeployments:
 		p.protected = named
@@ -143,6 +144,11 @@ func (g *Ingress) lookup(s *fsm.State, host string) *hostEntry {
 		p.services = append(p.services, &service)
 	}
 	return p
+}
+
+// hasReplicas reports whether every destination of the route has a replica.
+func (r Route) hasReplicas() bool {
+	return len(r.Instances) > 0 || len(r.Services) > 0 && !slices.ContainsFunc(r.Services, func(s ServiceRoute) bool { return !s.To.hasReplicas() })
 }
 
 // certified returns the latest expiry of a host's certificates, or 0 if it has none.

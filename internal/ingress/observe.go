@@ -70,7 +70,7 @@ func (g *Ingress) observe(w *recorder, r *http.Request, to *hostEntry, client st
 		w.started(http.StatusOK)
 	}
 	w.started(statusClientClosed)
-	if to.responses != nil && len(to.Instances) > 0 && w.status != statusClientClosed { // a stopped service has no instances
+	if to.responses != nil && w.status != statusClientClosed {
 		to.responses.Add(w.status)
 	}
 	if g.cfg.Observe != nil {

@@ -242,3 +242,45 @@ func TestAHighErrorRateRollsBack(t *testing.T) {
 		t.Errorf("a deployment with a migration was rolled back: %+v, %v", p.Project, err)
 	}
 }
+
+func TestAHighErrorRateRollsBackServices(t *testing.T) {
+	if !harness.WithOwnEngine(t) {
+		return
+	}
+	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine})
+	image := harness.AppImage(t, "one")
+	d := newDeveloper(t, c, map[string]string{"kontiki.yaml": "project: shop\nrollback_window: 10m\nrollback_on_errors: true\n"})
+	deploy := func(upstream, more string) {
+		t.Helper()
+		d.edit(map[string]string{"compose.yaml": fmt.Sprintf("services:\n  web:\n    image: %s\n    ports: ['8080']\n    environment: {UPSTREAMS: '%s'}\n", image, upstream) +
+			"    healthcheck: {test: [CMD, /app, check], interval: 1s}\n" + more})
+		d.run("deploy -y")
+	}
+	visit := func() (err error) {
+		for range 120 {
+			_, err = harness.Get(c.Nodes[0], harness.Host("shop"), "/")
+		}
+		return err
+	}
+	deploy("", "")
+	if err := visit(); err != nil {
+		t.Fatal(err)
+	}
+	deploy("127.0.0.1:1", "")
+	harness.Await(t, "the rollback", harness.BrowserTimeout, visit)
+	if err := visit(); err != nil {
+		t.Fatalf("after the rollback: %v", err)
+	}
+	d.run("status shop#3 --json", "failed with a 5xx status")
+
+	deploy("127.0.0.1:1", "    depends_on: {migrate: {condition: service_completed_successfully}}\n  migrate: {image: "+image+", command: check}\n")
+	harness.Await(t, "the alert", 3*harness.BrowserTimeout, func() error {
+		if visit() == nil {
+			t.Fatal("a deployment with a migration was rolled back")
+		}
+		if out := d.run("status shop"); !strings.Contains(out, "ran a migration") {
+			return fmt.Errorf("the status is\n%s", out)
+		}
+		return nil
+	})
+}
