@@ -43,7 +43,7 @@ type Variable struct {
 	Value string `json:"value"`
 }
 
-// EnvChange is the body of PATCH /api/projects/{project}/env. Values are never returned.
+// EnvChange is the body of PATCH /api/projects/{project}/env. The response contains no values.
 type EnvChange struct {
 	Set   map[string]string `json:"set,omitempty"`
 	Unset []string          `json:"unset,omitempty"`

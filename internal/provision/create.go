@@ -14,7 +14,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Access is what a client needs to use a cluster, besides its addresses.
+// Access holds an admin token and the fingerprint of the cluster CA.
 type Access struct {
 	Token       string `json:"token"`
 	Fingerprint string `json:"fingerprint"`

@@ -24,7 +24,7 @@ type promoteCmd struct {
 func newPromote(a *cli.App) *cobra.Command {
 	p := &promoteCmd{app: a}
 	c := &cobra.Command{
-		Use: "promote <from> <to>", Short: "Release in one project what another one runs", Args: cobra.ExactArgs(2),
+		Use: "promote <from> <to>", Short: "Deploy one project's live deployment to another project", Args: cobra.ExactArgs(2),
 		Long: `Deploys the source that one project runs, such as staging, to another project. The target keeps its variables, domains, volumes and
 settings; the source's kontiki.yaml is applied again for the target's environment, and the target's migrations run.
 
