@@ -83,6 +83,7 @@ func newCluster(cfg Config) *Cluster {
 	c.stopRaft = sync.OnceValue(func() raft.Future { return c.raft.Shutdown() })
 	c.queue.wake = make(chan struct{}, 1)
 	c.peerClosed = make(chan struct{}, 1)
+	c.voteGuard.wake = make(chan struct{})
 	c.view.init()
 	c.store = &guard{fail: c.fail, synced: cfg.Synced, stall: &stallWatch{after: cfg.Timing.Stall, ended: c.stepDown}}
 	return c
@@ -159,7 +160,9 @@ func (c *Cluster) Stats() Stats {
 		Queued: c.queue.len(), DiskStalled: c.store.stall.stalled.Load(),
 	}
 	s.WriteTypical, s.WriteLongest = c.store.writes.quantiles()
-	if metas, err := c.store.snapshots.List(); err == nil && len(metas) > 0 {
+	if w := c.store.highWater; w != nil { // readiness checks call Stats, so it does not read the disk
+		s.SnapshotIndex = w.snapshotIndex.Load()
+	} else if metas, err := c.store.snapshots.List(); err == nil && len(metas) > 0 {
 		s.SnapshotIndex = metas[0].Index
 	}
 	return s

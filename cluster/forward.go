@@ -154,5 +154,8 @@ func (c *Cluster) queryPeer(ctx context.Context, to Member, path string, out any
 	return peer.Client{HTTP: c.cfg.Network.Client()}.Do(ctx, PeerURL(to.ID, to.Addr, ""), peer.Call{Path: path}, out)
 }
 
-// retryIn is the delay before retrying an unreachable leader.
-const retryIn = 50 * time.Millisecond
+// retryIn is the delay before retrying an unreachable leader. For reads it doubles up to maxRetryIn. A new leader ends the delay.
+const (
+	retryIn    = 50 * time.Millisecond
+	maxRetryIn = 400 * time.Millisecond
+)

@@ -18,6 +18,7 @@ const (
 // once. Raft's own heartbeats still suffice while its main loop waits for the disk.
 func (c *Cluster) runHeartbeats() {
 	for c.life.ctx.Err() == nil {
+		c.applySuffrage()
 		if c.IsLeader() {
 			c.applyRoleTimeouts(true)
 			c.sendHeartbeats()
@@ -34,6 +35,7 @@ func (c *Cluster) sendHeartbeats() {
 		every = DefaultHeartbeat / heartbeatsPerTimeout
 	}
 	for c.IsLeader() && c.life.ctx.Err() == nil {
+		c.applySuffrage()
 		pause := followerCheckInterval
 		if len(c.configuration().Servers) > 1 {
 			c.raft.VerifyLeader() // called only to trigger the heartbeats

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -23,6 +24,8 @@ type highWater struct {
 	mu   sync.Mutex
 	file *os.File
 	seen seen
+	// snapshotIndex is a copy of seen.snapshot, which can be read while a write hangs.
+	snapshotIndex atomic.Uint64
 }
 
 // seen holds the highest log index, snapshot index, term and vote term that were stored.
@@ -61,6 +64,7 @@ func readHighWater(dir string) (w *highWater, existed bool, err error) {
 			*field = binary.BigEndian.Uint64(data[8*i:])
 		}
 	}
+	w.snapshotIndex.Store(w.seen.snapshot)
 	return w, existed, nil
 }
 
@@ -74,6 +78,7 @@ func (w *highWater) update(change func(*seen)) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change(&w.seen)
+	w.snapshotIndex.Store(w.seen.snapshot)
 	data := make([]byte, 0, highWaterSize)
 	for _, field := range w.seen.fields() {
 		data = binary.BigEndian.AppendUint64(data, *field)

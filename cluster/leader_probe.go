@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"syscall"
 	"time"
 
@@ -63,7 +64,7 @@ func (c *Cluster) runLeaderProbe() {
 			return
 		}
 		leader, _, changed := c.view.current()
-		if c.tierState.step.Load() == 0 || leader.ID == "" || leader.ID == c.cfg.NodeID {
+		if c.tierState.step.Load() == 0 || leader.ID == "" || leader.ID == c.cfg.NodeID || !slices.Contains(c.Voters(), c.cfg.NodeID) {
 			continue
 		}
 		c.pause(c.life.ctx, changed, exitedTiming.Heartbeat+rand.N(exitedTiming.Heartbeat)) // jitter avoids split votes

@@ -49,6 +49,7 @@ type heartbeat struct {
 	term   uint64
 	sent   time.Time
 	failed bool
+	paced  bool // it was delayed, so the member may have been reachable long after the previous one
 }
 
 // recordHeartbeat records the result of a heartbeat. For a failure it keeps the send time of the last successful
@@ -61,7 +62,7 @@ func (v *view) recordHeartbeat(h heartbeat) {
 	switch {
 	case known && h.term < last.term:
 		return
-	case known && h.term == last.term && h.failed:
+	case known && h.term == last.term && h.failed && (last.failed || !h.paced):
 		h.sent = last.sent
 	}
 	v.heartbeats[h.to] = h

@@ -70,11 +70,13 @@ func (a *heartbeatAcks) quorum(servers []raft.Server, leader raft.ServerID, term
 // confirmLeadership returns nil once a quorum of voters has accepted this node as the leader of the term after the call began.
 //
 // Raft's VerifyLeader is used only to trigger the heartbeats. Its result is not enough: it counts non-voters, and responses to
-// heartbeats that were sent before the call.
-func (c *Cluster) confirmLeadership(ctx context.Context, term uint64) error {
+// heartbeats that were sent before the call. A lazy caller waits for the regular ones, unless custom timeouts make them rare.
+func (c *Cluster) confirmLeadership(ctx context.Context, term uint64, lazy bool) error {
 	began := c.transport.acks.next()
-	if err := c.await(ctx, c.raft.VerifyLeader()); err != nil {
-		return err
+	if !lazy || !c.cfg.Timing.tiered() {
+		if err := c.await(ctx, c.raft.VerifyLeader()); err != nil {
+			return err
+		}
 	}
 	for {
 		confirmed, acked := c.transport.acks.quorum(c.configuration().Servers, raft.ServerID(c.cfg.NodeID), term, began)

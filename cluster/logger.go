@@ -13,11 +13,14 @@ import (
 // errors, so each level is lowered by one.
 func raftLogger(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
-	l.RegisterSink(slogSink{log})
+	l.RegisterSink(slogSink{log, new(logLimit)})
 	return l
 }
 
-type slogSink struct{ log *slog.Logger }
+type slogSink struct {
+	log   *slog.Logger
+	limit *logLimit
+}
 
 // Accept implements hclog.SinkAdapter.
 func (s slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
@@ -31,7 +34,11 @@ func (s slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	if !s.log.Enabled(context.Background(), to) {
 		return
 	}
-	attrs := []any{"event", msg}
+	omitted, ok := s.limit.allow(msg)
+	if !ok {
+		return
+	}
+	attrs := append([]any{"event", msg}, omitted...)
 	for i := 0; i+1 < len(args); i += 2 {
 		value := args[i+1]
 		if f, ok := value.(hclog.Format); ok && len(f) > 0 {

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 )
@@ -24,4 +26,20 @@ func TestRaftLogsUseSlog(t *testing.T) {
 	if strings.Contains(out.String(), "follower state") {
 		t.Error("what Raft finds interesting is for debugging")
 	}
+}
+
+func TestRepeatedRaftLogsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		l := raftLogger(slog.New(slog.NewTextHandler(&out, nil)))
+		for range logBurst + 7 {
+			l.Error("failed to heartbeat to")
+		}
+		l.Error("another message")
+		time.Sleep(logWindow)
+		l.Error("failed to heartbeat to")
+		if got := out.String(); strings.Count(got, "\n") != logBurst+2 || !strings.HasSuffix(got, "omitted=7\n") {
+			t.Errorf("the log is:\n%s", got)
+		}
+	})
 }

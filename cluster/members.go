@@ -10,12 +10,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/internal/base/fault"
 )
 
 const (
 	// maxVoters is the maximum number of voters. Each write waits for a majority of them.
-	maxVoters = 5
+	maxVoters = fsm.MaxVoters
 	// caughtUp is how many entries a node may be behind and still become a voter.
 	caughtUp = 100
 )
@@ -54,7 +55,7 @@ func (c *Cluster) ManageMembers(ctx context.Context, desired func() []DesiredMem
 }
 
 // idle waits for at most Timing.Try, and returns early if the callback news reports a relevant state change. It ignores
-// other changes because most of them do not affect the membership, and each pass sends a request to every non-voter.
+// other changes because most of them do not affect the membership, and a pass may send requests to other nodes.
 func (c *Cluster) idle(ctx context.Context, changed func() <-chan struct{}, news func() bool) {
 	timer := time.NewTimer(c.cfg.Timing.Try)
 	defer timer.Stop()
@@ -108,7 +109,7 @@ func (s step) String() string { return string(s.kind) + " " + s.member.ID + " " 
 // nextStep returns the next membership change. It is a pure function. It prefers changes that make the group safer: it
 // adds voters before it removes any.
 func nextStep(s survey) step {
-	for _, choose := range []func(survey) (step, bool){addStep, promoteStep, replaceStep, leaveStep, removeStep, pendingDemotionStep} {
+	for _, choose := range []func(survey) (step, bool){promoteStep, addStep, replaceStep, leaveStep, removeStep, pendingDemotionStep} {
 		if st, ok := choose(s); ok {
 			return st
 		}
@@ -244,33 +245,29 @@ func (c *Cluster) survey(ctx context.Context, desired []DesiredMember) survey {
 		self: c.cfg.NodeID, members: c.Members(), desired: desired,
 		silent: c.failureDurations(), lost: c.cfg.Timing.Lost, behind: map[string]uint64{},
 	}
-	for _, d := range desired {
-		i := slices.IndexFunc(s.members, func(m Member) bool { return m.ID == d.ID })
-		if d.ID == s.self || i >= 0 && s.members[i].Voter {
-			continue
-		}
-		if behind, ok := c.dialBack(ctx, d); ok {
-			s.behind[d.ID] = behind
+	// An unreachable node must not become a member, because adding it could cost a single-node cluster its quorum.
+	for id, status := range c.Statuses(ctx, s.candidates()) {
+		if status != nil {
+			s.behind[id] = max(c.cfg.Machine.Applied(), status.Applied) - status.Applied
 		}
 	}
 	return s
 }
 
-// dialBack contacts a node at its advertised address and returns how far it lags. An unreachable node must not become a
-// member, because adding it could cost a single-node cluster its quorum.
-func (c *Cluster) dialBack(ctx context.Context, d DesiredMember) (behind uint64, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Try)
-	defer cancel()
-	var status Status
-	err := c.queryPeer(ctx, Member{ID: d.ID, Addr: d.Addr}, pathStatus, &status)
-	if err != nil || status.NodeID != d.ID || status.ClusterID != c.cfg.ClusterID {
-		c.log.Debug("node is unreachable at its advertised address", "member", d.ID, "addr", d.Addr, "err", err)
-		return 0, false
+// candidates returns the nodes whose lag matters: those that are not members yet and, if a vote is or may become free, the
+// reachable non-voters.
+func (s survey) candidates() (out []Member) {
+	voters, votes := s.voters(), map[string]bool{}
+	for _, m := range s.members {
+		votes[m.ID] = m.Voter
 	}
-	if mine := c.cfg.Machine.Applied(); mine > status.Applied {
-		behind = mine - status.Applied
+	vacancy := len(voters) < maxVoters || slices.ContainsFunc(voters, func(m Member) bool { return s.silent[m.ID] >= s.lost })
+	for _, d := range s.desired {
+		if voter, member := votes[d.ID]; d.ID != s.self && (!member || !voter && vacancy && s.silent[d.ID] == 0) {
+			out = append(out, Member{ID: d.ID, Addr: d.Addr})
+		}
 	}
-	return behind, true
+	return out
 }
 
 // take performs a membership change and waits until it is committed. It then commits a barrier entry, because Raft
@@ -284,6 +281,7 @@ func (c *Cluster) take(ctx context.Context, s step) error {
 	}
 	var f raft.Future
 	id, addr := raft.ServerID(s.member.ID), serverAddress(s.member.ID, s.member.Addr)
+	defer c.unpace(ctx, id)()
 	switch s.kind {
 	case stepTransfer:
 		return c.TransferLeadership(ctx)

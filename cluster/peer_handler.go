@@ -124,7 +124,7 @@ func (c *Cluster) serveReadIndex(r *http.Request) (out readIndex, err error) {
 	if err := c.leading(); err != nil {
 		return out, err
 	}
-	if out.Index, err = c.leaderIndex(r.Context()); err != nil {
+	if out.Index, err = c.leaderIndex(r.Context(), r.URL.Query().Has("lazy")); err != nil {
 		err = errs.New(errs.NotLeader, "failed to get the Raft read index: %w", err)
 	}
 	return out, err

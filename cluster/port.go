@@ -62,6 +62,7 @@ type Port struct {
 	http     *acceptQueue
 	client   *peerClient
 	exact    *peerClient
+	refusals logLimit
 	done     sync.WaitGroup
 	ctx      context.Context
 	cancel   context.CancelFunc
@@ -177,7 +178,9 @@ func (p *Port) handshake(raw net.Conn) {
 	ctx, cancel := context.WithTimeout(p.ctx, handshakeTime)
 	defer cancel()
 	if err := conn.HandshakeContext(ctx); err != nil {
-		p.cfg.Logger.Info("refused a connection", "remote", raw.RemoteAddr().String(), "err", err)
+		if omitted, ok := p.refusals.allow("handshake"); ok {
+			p.cfg.Logger.With(omitted...).Info("refused a connection", "remote", raw.RemoteAddr().String(), "err", err)
+		}
 		p.drop(conn)
 		return
 	}
@@ -185,7 +188,9 @@ func (p *Port) handshake(raw net.Conn) {
 	peer := pki.NodeID(state)
 	accepted := state.NegotiatedProtocol == protoHTTP && p.cfg.AcceptHTTP != nil && p.cfg.AcceptHTTP(peer)
 	if err := p.cfg.Authorize(peer); err != nil && !accepted {
-		p.cfg.Logger.Info("refused a connection from another node", "peer", peer, "err", err)
+		if omitted, ok := p.refusals.allow("node"); ok {
+			p.cfg.Logger.With(omitted...).Info("refused a connection from another node", "peer", peer, "err", err)
+		}
 		if state.NegotiatedProtocol == protoHTTP {
 			p.explain(conn, err)
 		}

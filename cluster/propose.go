@@ -120,7 +120,9 @@ func (c *Cluster) dispatch() {
 			if left <= 0 {
 				c.failQueued()
 			}
-			held = time.After(max(left, c.cfg.Timing.Heartbeat))
+			if left > 0 || leader.ID != "" || c.queue.len() > 0 {
+				held = time.After(max(left, c.cfg.Timing.Heartbeat))
+			}
 		}
 		select {
 		case <-c.queue.wake:

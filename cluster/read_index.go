@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kontiki/errs"
+	"kontiki/internal/base/backoff"
 )
 
 // reads records the last term in which this node, as leader, committed its barrier.
@@ -18,19 +19,28 @@ type reads struct {
 
 // ReadIndex returns an index that covers every write acknowledged anywhere in the cluster before the call. A reader
 // that waits for that index (StateMachine.Wait) sees all of those writes. It returns the same errors as Propose.
-func (c *Cluster) ReadIndex(ctx context.Context) (uint64, error) {
-	for {
+func (c *Cluster) ReadIndex(ctx context.Context) (uint64, error) { return c.readIndex(ctx, false) }
+
+// LazyReadIndex is like ReadIndex, but the leader waits for its next regular heartbeats instead of sending extra ones. It
+// is for periodic checks, which would otherwise multiply the heartbeats by the number of nodes.
+func (c *Cluster) LazyReadIndex(ctx context.Context) (uint64, error) { return c.readIndex(ctx, true) }
+
+func (c *Cluster) readIndex(ctx context.Context, lazy bool) (uint64, error) {
+	for failures := 1; ; failures++ {
 		leader, since, changed := c.view.current()
-		index, err := uint64(0), error(nil)
+		index, err, delay := uint64(0), error(nil), backoff.Exponential(retryIn, failures, maxRetryIn)
 		switch {
 		case c.IsLeader():
-			index, err = c.leaderIndex(ctx)
+			index, err = c.leaderIndex(ctx, lazy)
 		case leader.ID != "" && leader.ID != c.cfg.NodeID:
-			index, err = c.requestReadIndex(ctx, leader, changed)
+			index, err = c.requestReadIndex(ctx, leader, changed, lazy)
 		case time.Since(since) >= c.timing().Hold:
 			return 0, c.noLeader()
 		default:
 			err = notLeader(c.cfg.NodeID, "")
+			if leader.ID == "" { // nothing to retry before the leader changes
+				delay = c.timing().Hold - time.Since(since)
+			}
 		}
 		switch {
 		case err == nil:
@@ -40,7 +50,7 @@ func (c *Cluster) ReadIndex(ctx context.Context) (uint64, error) {
 		case ctx.Err() != nil:
 			return 0, errs.New(errs.Unavailable, "timed out waiting for a leader to confirm the read: %w", err).WithHint("try again")
 		}
-		c.pause(ctx, changed, retryIn)
+		c.pause(ctx, changed, delay)
 	}
 }
 
@@ -48,13 +58,13 @@ func (c *Cluster) ReadIndex(ctx context.Context) (uint64, error) {
 // barriers and elections use indexes that the state machine never sees. Every acknowledged write is applied here:
 // writes of this term before they were acknowledged, and writes of earlier terms by the barrier. A quorum of voters
 // then confirms that no newer leader can have acknowledged a write.
-func (c *Cluster) leaderIndex(ctx context.Context) (uint64, error) {
+func (c *Cluster) leaderIndex(ctx context.Context, lazy bool) (uint64, error) {
 	term := c.raft.CurrentTerm()
 	if err := c.barrier(ctx, term); err != nil {
 		return 0, err
 	}
 	index := c.cfg.Machine.Applied()
-	if err := c.confirmLeadership(ctx, term); err != nil {
+	if err := c.confirmLeadership(ctx, term, lazy); err != nil {
 		return 0, wrap("confirm leadership", err)
 	}
 	return index, nil
@@ -81,10 +91,14 @@ func (c *Cluster) barrier(ctx context.Context, term uint64) error {
 }
 
 // requestReadIndex implements ReadIndex on a follower.
-func (c *Cluster) requestReadIndex(ctx context.Context, leader Member, changed <-chan struct{}) (uint64, error) {
+func (c *Cluster) requestReadIndex(ctx context.Context, leader Member, changed <-chan struct{}, lazy bool) (uint64, error) {
 	try, cancel := tryUntil(ctx, changed, c.cfg.Timing.Try)
 	defer cancel()
 	var answer readIndex
-	err := c.queryPeer(try, leader, pathReadIndex, &answer)
+	path := pathReadIndex
+	if lazy {
+		path += "?lazy=1"
+	}
+	err := c.queryPeer(try, leader, path, &answer)
 	return answer.Index, err
 }

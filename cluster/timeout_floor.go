@@ -21,6 +21,9 @@ const (
 func (c *Cluster) awaitLeader() {
 	leader, since, changed := c.view.current()
 	for late := 0; leader.ID == "" && c.life.ctx.Err() == nil && !c.IsLeader(); leader, since, changed = c.view.current() {
+		if c.applySuffrage(); c.isSpare() { // it starts no election, so it needs no floor
+			break
+		}
 		due := time.Now().Add(lagCheckInterval)
 		c.pause(c.life.ctx, changed, lagCheckInterval)
 		if time.Since(due) > c.timing().Lease/3 {

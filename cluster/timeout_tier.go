@@ -66,6 +66,7 @@ type tierState struct {
 	committed int
 	floor     int // minimum tier that this node chose while it had no leader; see timeout_floor.go
 	leading   bool
+	spare     bool // this node is a non-voter that receives fewer heartbeats (non_voters.go)
 	// leaderExited is set during the election after the leader's process has exited (leader_probe.go).
 	leaderExited bool
 }
@@ -138,6 +139,9 @@ func (c *Cluster) applyTiming() {
 			t.Lease = t.Heartbeat
 		}
 		t = t.leading()
+	} else if c.tierState.spare {
+		t.Heartbeat = max(t.Heartbeat, nonVoterTimeout)
+		t.Election = max(t.Election, t.Heartbeat)
 	} else if c.tierState.leaderExited {
 		t = exitedTiming
 	}

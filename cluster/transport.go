@@ -30,6 +30,7 @@ type transport struct {
 	commitNotifier *commitNotifier
 	delays         delays
 	acks           heartbeatAcks
+	pacer          *pacer
 
 	voteGuard *voteGuard // restricts this node's voting; nil means no restriction
 }
@@ -72,7 +73,7 @@ var (
 
 func newTransport(t *raft.NetworkTransport, stall *stallWatch, votes *voteGuard, ended <-chan struct{}) *transport {
 	return &transport{NetworkTransport: t, stall: stall, onHeartbeat: func(heartbeat) {}, ended: ended, relay: newRelay(t.Consumer(), votes),
-		voteGuard: votes, commitNotifier: newCommitNotifier()}
+		voteGuard: votes, commitNotifier: newCommitNotifier(), pacer: newPacer(ended)}
 }
 
 // Consumer implements raft.Transport.
@@ -98,9 +99,11 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		err := t.offer(id, target, args, resp)
 		if err == nil && resp.Success {
 			t.commitNotifier.recordAccepted(id, target, args)
+			t.pacer.afterEntries(id, args.Term, len(args.Entries))
 		}
 		return err
 	}
+	paced := t.pacer.beforeHeartbeat(id, args.Term)
 	sent, number := time.Now(), t.acks.next()
 	err := errStalled
 	if !t.stall.stalled.Load() {
@@ -112,7 +115,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 			t.acks.record(id, heartbeatAck{term: args.Term, number: number})
 		}
 	}
-	t.onHeartbeat(heartbeat{to: string(id), term: args.Term, sent: sent, failed: err != nil})
+	t.pacer.record(id, args.Term, err == nil)
+	t.onHeartbeat(heartbeat{to: string(id), term: args.Term, sent: sent, failed: err != nil, paced: paced})
 	return err
 }
 
@@ -121,6 +125,9 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 func (t *transport) offer(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	closed := false
 	for began := time.Now(); ; {
+		if err := t.pacer.beforeEntries(id, args.Term); err != nil {
+			return err
+		}
 		if t.stall.stalled.Load() {
 			return errStalled
 		}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -44,6 +45,15 @@ type voteGuard struct {
 	voted        uint64
 	waits        []string // members that have not responded yet, while a quorum of responses is required
 	peerProgress peerProgress
+	wanted       atomic.Bool   // another node has asked this one to vote or to lead
+	wake         chan struct{} // closed when wanted is set; may be nil
+}
+
+// want records that another node has asked this one to vote or to lead.
+func (b *voteGuard) want() {
+	if !b.wanted.Swap(true) && b.wake != nil {
+		close(b.wake)
+	}
 }
 
 var errNoVote = errors.New("this node cannot stand for election until it has caught up")
@@ -99,6 +109,7 @@ func (b *voteGuard) intercept(rpc raft.RPC) bool {
 	case *raft.InstallSnapshotRequest:
 		b.peerProgress.observe(string(r.ID), nodeProgress{Last: logPos{r.LastLogTerm, r.LastLogIndex}})
 	case *raft.RequestVoteRequest:
+		b.want()
 		last := logPos{r.LastLogTerm, r.LastLogIndex}
 		b.peerProgress.observe(string(r.ID), nodeProgress{Last: last, Voted: r.Term})
 		if !b.mayVote(r.Term, last) {
@@ -106,6 +117,7 @@ func (b *voteGuard) intercept(rpc raft.RPC) bool {
 			return true
 		}
 	case *raft.RequestPreVoteRequest:
+		b.want()
 		last := logPos{r.LastLogTerm, r.LastLogIndex}
 		b.peerProgress.observe(string(r.ID), nodeProgress{Last: last})
 		if !b.mayVote(r.Term, last) {
@@ -115,6 +127,7 @@ func (b *voteGuard) intercept(rpc raft.RPC) bool {
 			return true
 		}
 	case *raft.TimeoutNowRequest:
+		b.want()
 		if !b.mayCampaign(math.MaxUint64) {
 			rpc.Respond(&raft.TimeoutNowResponse{RPCHeader: r.RPCHeader}, errNoVote)
 			return true

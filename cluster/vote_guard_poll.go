@@ -32,6 +32,9 @@ func (c *Cluster) runVoteGuard() {
 		}
 	}()
 	p := poll{cluster: c, replies: make(chan pollReply), strict: c.store.files.mayBeStale(), queried: map[string]bool{}, responded: map[string]bool{}, silent: map[string]bool{}}
+	if !p.strict {
+		c.awaitVoteNeeded(ctx)
+	}
 	p.query()
 	var limit <-chan time.Time // no timeout if the log was moved
 	if p.strict {
@@ -71,6 +74,28 @@ func (c *Cluster) runVoteGuard() {
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// awaitVoteNeeded returns at once on a voter. On a non-voter of a large group it returns when the node is promoted or asked for
+// its vote, so that a restart of all nodes does not flood the voters with requests. Meanwhile it asks only the leader, which may be
+// the one node that knows that this node's data is from before its promotion.
+func (c *Cluster) awaitVoteNeeded(ctx context.Context) {
+	for answered := false; ctx.Err() == nil && c.isSpare() && !c.voteGuard.wanted.Load(); {
+		leader, _, changed := c.view.current()
+		if !answered && leader.ID != "" {
+			said, err := c.requestProgress(ctx, leader)
+			if answered = err == nil; answered {
+				c.compareProgress(said, false)
+			}
+		}
+		select {
+		case <-changed:
+		case <-c.voteGuard.wake:
+		case <-time.After(saveInterval):
+		case <-ctx.Done():
+		}
+		c.checkCaughtUp()
 	}
 }
 
@@ -140,18 +165,21 @@ func (c *Cluster) loadVoteGuard() {
 	}
 }
 
-// pollTargets returns the members to ask and how many must respond. Normally that is all other members. If the log was
-// moved, enough other voters to form a quorum must respond.
+// pollTargets returns the members to ask and how many must respond. Normally those are the voters, and a few non-voters,
+// which have seen this node's log if it led. If the log was moved, enough other voters to form a quorum must respond.
 func (c *Cluster) pollTargets() (others []Member, needed int) {
 	if c.store.files.trusted() {
 		return nil, 0
 	}
 	strict, voters := c.store.files.mayBeStale(), 0
+	nonVoters := 0
 	for _, m := range c.Members() {
 		if m.Voter {
 			voters++
+		} else {
+			nonVoters++
 		}
-		if m.ID != c.cfg.NodeID && (m.Voter || !strict) {
+		if m.ID != c.cfg.NodeID && (m.Voter || !strict && nonVoters <= maxVoters) {
 			others = append(others, m)
 		}
 	}

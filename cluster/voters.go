@@ -1,6 +1,10 @@
 package cluster
 
-import "time"
+import (
+	"context"
+	"slices"
+	"time"
+)
 
 // LeaderID returns the ID of the leader that this node knows, or "".
 func (c *Cluster) LeaderID() string {
@@ -31,4 +35,25 @@ func (c *Cluster) Silence() map[string]time.Duration {
 		out[m.ID] = health[m.ID]
 	}
 	return out
+}
+
+// FindLeader returns the ID of another node that leads and can write, or "". It asks likely, which may be empty, then the Contacts,
+// and then the leaders that those name.
+func (c *Cluster) FindLeader(ctx context.Context, likely string) string {
+	asked, named := map[string]bool{c.cfg.NodeID: true}, map[string]bool{likely: true}
+	for _, contacts := range [][]Member{nil, c.Contacts(), nil} {
+		for _, m := range contacts {
+			named[m.ID] = true
+		}
+		for id, s := range c.Statuses(ctx, slices.DeleteFunc(c.Members(), func(m Member) bool { return asked[m.ID] || !named[m.ID] })) {
+			if asked[id] = true; s == nil {
+				continue
+			}
+			if s.Leader == id && !s.Stalled {
+				return id
+			}
+			named[s.Leader] = true
+		}
+	}
+	return ""
 }

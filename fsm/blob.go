@@ -10,6 +10,12 @@ type Blob struct {
 	Indexes
 }
 
+// MaxVoters is the largest number of nodes that vote. It also bounds the copies of a blob; see Copies.
+const MaxVoters = 5
+
+// Copies returns how many nodes of a cluster must hold a blob. Content then survives as many failures as the quorum does.
+func Copies(nodes int) int { return Majority(min(nodes, MaxVoters)) }
+
 // Majority returns how many of n nodes must hold a blob before it counts as stored: more than half, or all if n is less
 // than 3.
 func Majority(n int) int {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"math/bits"
 	"time"
 
 	"kontiki/fsm"
@@ -14,7 +15,7 @@ import (
 // state. A rejection is fatal, because it means that the cluster does not recognise this node.
 func (n *Node) register(ctx context.Context, fatal context.CancelCauseFunc) {
 	cmd := fsm.NewCommand(n.registration(), fsm.NodeActor(n.ID()))
-	for ctx.Err() == nil {
+	for try := uint(1); ctx.Err() == nil; try++ {
 		r, err := n.cluster.Propose(ctx, cmd)
 		if r.Err != nil {
 			fatal(r.Err) // a rejection by the state machine is final
@@ -24,9 +25,11 @@ func (n *Node) register(ctx context.Context, fatal context.CancelCauseFunc) {
 			n.recordStarted(fatal)
 			return
 		}
-		if err := n.announcer.CheckRemoved(ctx); err != nil {
-			fatal(err)
-			return
+		if bits.OnesCount(try) == 1 { // ever more rarely: the announcer also learns of a removal
+			if err := n.announcer.CheckRemoved(ctx); err != nil {
+				fatal(err)
+				return
+			}
 		}
 		_ = backoff.For(ctx, time.Second) // the loop checks ctx
 	}

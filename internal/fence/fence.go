@@ -13,6 +13,7 @@ package fence
 import (
 	"context"
 	"log/slog"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"sync"
@@ -200,19 +201,29 @@ func (s *Service) receiveRecord(r *http.Request, in recordRequest) (peer.None, e
 // Run pushes the record to members that do not have it, until ctx is done.
 func (s *Service) Run(ctx context.Context) {
 	for range loop.AfterEvery(ctx, pushInterval) {
-		s.push(ctx)
+		if s.record.Load().equal(record{}) {
+			continue
+		}
+		// Every node does this after its start, so in a large cluster it takes its time.
+		nodes := slices.Collect(s.cfg.State().Nodes())
+		rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+		s.pushTo(ctx, nodes[:min(len(nodes), fsm.MaxVoters)])
 	}
 }
 
 // push sends the record to the members that have not acknowledged it, and returns the sorted members whose
 // acknowledgement is still missing.
 func (s *Service) push(ctx context.Context) (pending []string) {
+	return s.pushTo(ctx, slices.Collect(s.cfg.State().Nodes()))
+}
+
+func (s *Service) pushTo(ctx context.Context, nodes []*fsm.Node) (pending []string) {
 	r := s.record.Load()
 	if r.equal(record{}) {
 		return nil
 	}
 	var wg sync.WaitGroup
-	for n := range s.cfg.State().Nodes() {
+	for _, n := range nodes {
 		s.mu.Lock()
 		current := s.pushed[n.ID] == r
 		s.mu.Unlock()

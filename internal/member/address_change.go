@@ -15,6 +15,7 @@ import (
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/loop"
 	"kontiki/internal/peer"
@@ -62,7 +63,7 @@ func (a *Announcer) Serve(mux *http.ServeMux) {
 
 // addressesOf returns a node's candidate addresses: those in the state and in Raft's configuration, which may be stale,
 // and those that were announced.
-func (a *Announcer) addressesOf(node string) (addrs []string) {
+func (a *Announcer) addressesOf(node string, members []cluster.Member) (addrs []string) {
 	add := func(addr string) {
 		if addr != "" && !slices.Contains(addrs, addr) {
 			addrs = append(addrs, addr)
@@ -71,7 +72,7 @@ func (a *Announcer) addressesOf(node string) (addrs []string) {
 	if known := a.Replica.State().Node(node); known != nil {
 		add(known.ClusterAddr)
 	}
-	for _, m := range a.Raft.Members() {
+	for _, m := range members {
 		if m.ID == node {
 			add(m.Addr)
 		}
@@ -88,6 +89,20 @@ func (a *Announcer) addressCommitted() bool {
 	return known != nil && known.ClusterAddr == a.Port.Addr()
 }
 
+// moved reports whether the cluster may know this node at another address.
+func (a *Announcer) moved() bool {
+	known := a.Replica.State().Node(a.Node)
+	return a.PreviousAddr != a.Port.Addr() && !a.addressCommitted() || known != nil && known.ClusterAddr != a.Port.Addr()
+}
+
+// maxAnnounceDelay is the longest time between two announcements.
+const maxAnnounceDelay = 15 * time.Second
+
+// others returns the members other than this node, and other than those that a recovery has separated from it.
+func (a *Announcer) others(members []cluster.Member) []cluster.Member {
+	return slices.DeleteFunc(members, func(m cluster.Member) bool { return m.ID == a.Node || a.SplitFrom(m.ID) })
+}
+
 // Run announces this node's address for as long as the node has moved or has no leader. It returns nil when ctx is
 // cancelled, and an error if another process runs as the same node or if the node was removed. A removed node may never
 // receive the entry that removes it, and would otherwise see only that there is no leader.
@@ -99,11 +114,23 @@ func (a *Announcer) Run(ctx context.Context) error {
 			a.Logger.Warn("cannot announce the address of this node to its peers", "addr", a.Port.Addr(), "error", err)
 		}
 	}
+	rounds, next := 0, time.Time{}
 	for range loop.AfterEvery(ctx, time.Second) {
 		leader, _, _ := a.Raft.Leader()
 		if leader != "" && a.addressCommitted() {
+			rounds, next = 0, time.Time{}
 			warn(a.saveAll())
 			continue
+		}
+		// In a large cluster the nodes back off, and let most elections finish first: their handshakes could starve the voters.
+		if large := len(a.Raft.Members()) > fsm.MaxVoters; large && (leader == "" || !a.moved()) {
+			if time.Now().Before(next) {
+				continue
+			}
+			rounds++
+			if next = time.Now().Add(backoff.Jitter(backoff.Exponential(4*time.Second, rounds, maxAnnounceDelay))); rounds == 1 && !a.moved() {
+				continue
+			}
 		}
 		err := a.checkDuplicate(ctx)
 		reached := false
@@ -138,7 +165,10 @@ func (a *Announcer) Announce(ctx context.Context) (reached bool, err error) {
 		addrs map[string][]string
 		err   error
 	}
-	members := slices.DeleteFunc(a.Raft.Members(), func(m cluster.Member) bool { return m.ID == a.Node || a.SplitFrom(m.ID) })
+	members := a.others(a.Raft.Contacts())
+	if a.moved() { // any member may have become the leader, which must learn the new address
+		members = a.others(a.Raft.Members())
+	}
 	responses := make([]response, len(members))
 	self := announcement{Addr: a.Port.Addr(), Process: a.Raft.Status().Process}
 	var wg sync.WaitGroup
@@ -194,8 +224,9 @@ func rejectsCertificate(err error) bool {
 
 // learn records the peer addresses that another node returned.
 func (a *Announcer) learn(byNode map[string][]string) {
+	members := a.Raft.Members()
 	for id, addrs := range byNode {
-		known := a.addressesOf(id)
+		known := a.addressesOf(id, members)
 		for _, addr := range addrs {
 			if id != a.Node && !slices.Contains(known, addr) {
 				a.Book.add(id, addr)
@@ -211,7 +242,8 @@ func (a *Announcer) handleAnnouncement(r *http.Request, in announcement) (map[st
 	if host, _, err := net.SplitHostPort(in.Addr); err != nil || host == "" || len(in.Addr) > 300 {
 		return nil, errs.New(errs.Invalid, "%q is not a valid node address", errs.Clip(in.Addr)).WithField("addr")
 	}
-	known := a.addressesOf(id)
+	members := a.Raft.Members()
+	known := a.addressesOf(id, members)
 	found := a.probe(r.Context(), id, append(slices.Clone(known), in.Addr))
 	for addr, process := range found {
 		if process != in.Process {
@@ -227,8 +259,8 @@ func (a *Announcer) handleAnnouncement(r *http.Request, in announcement) (map[st
 		a.Book.add(id, in.Addr)
 	}
 	out := map[string][]string{}
-	for _, m := range a.Raft.Members() {
-		out[m.ID] = a.addressesOf(m.ID)
+	for _, m := range members {
+		out[m.ID] = a.addressesOf(m.ID, members)
 	}
 	out[a.Node] = []string{a.Port.Addr()}
 	return out, nil
@@ -240,7 +272,7 @@ func (a *Announcer) probe(ctx context.Context, id string, addrs []string) map[st
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	exact := peer.Client{HTTP: a.Port.Exact()}
-	for _, addr := range addrs {
+	for _, addr := range slices.Compact(slices.Sorted(slices.Values(addrs))) {
 		wg.Go(func() {
 			var s cluster.Status
 			err := exact.Do(ctx, peer.URL(id, addr), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, &s)
@@ -258,7 +290,7 @@ func (a *Announcer) probe(ctx context.Context, id string, addrs []string) map[st
 
 // checkDuplicate returns errs.IdentityMismatch if another process responds as this node at one of its other known addresses.
 func (a *Announcer) checkDuplicate(ctx context.Context) error {
-	addrs := append(a.addressesOf(a.Node), a.PreviousAddr)
+	addrs := append(a.addressesOf(a.Node, a.Raft.Members()), a.PreviousAddr)
 	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return addr == a.Port.Addr() })
 	found := a.probe(ctx, a.Node, addrs)
 	for _, addr := range slices.Sorted(maps.Keys(found)) {
@@ -271,7 +303,7 @@ func (a *Announcer) checkDuplicate(ctx context.Context) error {
 
 // commitAddress commits this node's current address.
 func (a *Announcer) commitAddress(ctx context.Context) error {
-	if a.addressCommitted() {
+	if a.addressCommitted() || a.Replica.State().Node(a.Node) == nil { // a new node has yet to receive its own record
 		return nil
 	}
 	if err := fault.Point("node.move.before"); err != nil {
@@ -289,13 +321,10 @@ func (a *Announcer) commitAddress(ctx context.Context) error {
 	return fault.Point("node.move.after")
 }
 
-// CheckRemoved asks the known members whether this node was removed. No leader contacts a removed node, and its own log
+// CheckRemoved asks other members whether this node was removed. No leader contacts a removed node, and its own log
 // may end before its removal.
 func (a *Announcer) CheckRemoved(ctx context.Context) error {
-	for _, m := range a.Raft.Members() {
-		if m.ID == a.Node || a.SplitFrom(m.ID) {
-			continue
-		}
+	for _, m := range a.others(a.Raft.Contacts()) {
 		err := a.Client.Do(ctx, peer.URL(m.ID, m.Addr), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, nil)
 		if errs.CodeOf(err) == errs.RemovedPeer {
 			return err

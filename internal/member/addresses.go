@@ -22,6 +22,7 @@ type AddressBook struct {
 	node, path string
 	state      func() *fsm.State
 	saved      map[string]string // last content of the file; used only by Announcer.Run
+	savedAt    uint64            // log index of the state that the file is known to match
 
 	mu sync.Mutex
 	at map[string][]string // addresses by node ID, newest first
@@ -74,13 +75,17 @@ func (b *AddressBook) all() map[string][]string {
 
 // save writes the other nodes' addresses in the state to peersFile. The state must be current.
 func (b *AddressBook) save() error {
-	now := map[string]string{}
-	for other := range b.state().Nodes() {
+	s, now := b.state(), map[string]string{}
+	if s.Index == b.savedAt {
+		return nil
+	}
+	for other := range s.Nodes() {
 		if other.ID != b.node {
 			now[other.ID] = other.ClusterAddr
 		}
 	}
 	if maps.Equal(now, b.saved) {
+		b.savedAt = s.Index
 		return nil
 	}
 	text, err := json.MarshalIndent(now, "", "  ")
@@ -90,7 +95,7 @@ func (b *AddressBook) save() error {
 	if err != nil {
 		return fmt.Errorf("failed to save the peer addresses: %w", err)
 	}
-	b.saved = now
+	b.saved, b.savedAt = now, s.Index
 	return nil
 }
 

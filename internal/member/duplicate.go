@@ -10,6 +10,7 @@ import (
 
 	"kontiki/cluster"
 	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/internal/peer"
 	"kontiki/pki"
 )
@@ -39,32 +40,44 @@ const startupDialTimeout = time.Second
 
 // CheckDuplicateAtPeers checks, before Raft starts, that the other nodes cannot reach another process that runs as this
 // node. A copy of the data may have been started at another address since this node last ran. Each peer probes the
-// addresses that it knows, and responds with errs.IdentityMismatch if it finds such a process. Slow peers are skipped,
-// because the check is repeated while the node runs.
+// addresses that it knows, and responds with errs.IdentityMismatch if it finds such a process. In a large cluster, two responses
+// suffice. Slow peers are skipped, because the check is repeated while the node runs.
 func (b *AddressBook) CheckDuplicateAtPeers(ctx context.Context, ownAddr string, keys *pki.Bundle) error {
 	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 	defer cancel()
 	client := cluster.Visitor(keys, startupDialTimeout)
 	defer client.CloseIdleConnections()
 	self := announcement{Addr: ownAddr, Process: rand.Text()} // a random ID that matches no real process
-	responses := make(chan error)
-	sent := 0
-	for id, addrs := range b.all() {
-		if id == b.node {
-			continue
-		}
+	var waiting []string
+	for id, addrs := range b.all() { // in random order
 		for _, addr := range addrs {
-			sent++
+			if id != b.node {
+				waiting = append(waiting, peer.URL(id, addr))
+			}
+		}
+	}
+	responses, pending := make(chan error), 0
+	ask := func(count int) {
+		for ; count > 0 && len(waiting) > 0 && ctx.Err() == nil; count-- {
+			url := waiting[0]
+			waiting, pending = waiting[1:], pending+1
 			go func() {
-				responses <- peer.Client{HTTP: client}.Do(ctx, peer.URL(id, addr), peer.Call{Method: http.MethodPost, Path: pathAnnounce, In: self}, nil)
+				responses <- peer.Client{HTTP: client}.Do(ctx, url, peer.Call{Method: http.MethodPost, Path: pathAnnounce, In: self}, nil)
 			}()
 		}
 	}
+	first := len(waiting)
+	if len(b.all()) > fsm.MaxVoters {
+		first = 2
+	}
 	var duplicate error
-	for range sent {
-		if err := <-responses; errs.CodeOf(err) == errs.IdentityMismatch {
+	for ask(first); pending > 0; pending-- {
+		switch err := <-responses; {
+		case errs.CodeOf(err) == errs.IdentityMismatch:
 			duplicate = err
 			cancel()
+		case noResponse(err):
+			ask(1)
 		}
 	}
 	return duplicate

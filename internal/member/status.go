@@ -18,6 +18,7 @@ type Raft interface {
 	Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	Leader() (id, addr string, term uint64)
 	Members() []cluster.Member
+	Contacts() []cluster.Member
 	Status() cluster.Status
 	CheckRemoval(id string) error
 }
@@ -58,8 +59,10 @@ func (g *Group) StatusWithin(ctx context.Context, timeout time.Duration) api.Clu
 	defer cancel()
 	statuses := make([]*cluster.Status, len(out.Peers))
 	var wg sync.WaitGroup
+	members := g.Raft.Members()
 	for i := range out.Peers {
-		wg.Go(func() { statuses[i] = g.fetchStatus(ctx, &out.Peers[i], leader) })
+		out.Peers[i].Role = roleOf(out.Peers[i].ID, leader, members)
+		wg.Go(func() { statuses[i] = g.fetchStatus(ctx, &out.Peers[i]) })
 	}
 	wg.Wait()
 	out.Upgrade = upgradeProgress(s.Level(), out.Peers, statuses, g.Steady)
@@ -74,8 +77,7 @@ func (g *Group) StatusWithin(ctx context.Context, timeout time.Duration) api.Clu
 }
 
 // fetchStatus requests a node's status, copies it into p and returns it. It returns nil if the node is unreachable.
-func (g *Group) fetchStatus(ctx context.Context, p *api.Peer, leader string) *cluster.Status {
-	p.Role = g.roleOf(p.ID, leader)
+func (g *Group) fetchStatus(ctx context.Context, p *api.Peer) *cluster.Status {
 	var st cluster.Status
 	if p.ID == g.Node {
 		st, p.Reachable = g.Raft.Status(), true
@@ -90,8 +92,7 @@ func (g *Group) fetchStatus(ctx context.Context, p *api.Peer, leader string) *cl
 	return &st
 }
 
-func (g *Group) roleOf(id, leader string) string {
-	members := g.Raft.Members()
+func roleOf(id, leader string, members []cluster.Member) string {
 	i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.ID == id })
 	switch {
 	case id == leader:

@@ -73,7 +73,7 @@ func (s *Sealer) need(ctx context.Context, id string) error {
 	return fault.Point("secret.key.fetch.after")
 }
 
-// fetchFromPeers requests a key from all other nodes concurrently and returns the first valid response.
+// fetchFromPeers requests a key from the other nodes, a few at a time, and returns the first valid response.
 func (s *Sealer) fetchFromPeers(ctx context.Context, id string) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -82,9 +82,11 @@ func (s *Sealer) fetchFromPeers(ctx context.Context, id string) ([]byte, error) 
 		err error
 	}
 	others := s.others()
-	answers := make(chan answer, len(others))
+	answers, slots := make(chan answer, len(others)), make(chan struct{}, fsm.MaxVoters)
 	for _, n := range others {
 		go func() {
+			slots <- struct{}{} // after the first valid response, the remaining requests fail at once
+			defer func() { <-slots }()
 			var body keyBody
 			err := s.cfg.CallPeer(ctx, n.ID, peer.Call{Path: "/keys/" + id, Within: fetchKeyTimeout}, &body)
 			if err == nil && IDOf(body.Key) != id {

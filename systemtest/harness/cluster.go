@@ -249,7 +249,7 @@ func (c *Cluster) AwaitState(t testing.TB, n *Node, state fsm.NodeState) {
 	})
 }
 
-// AwaitMembers waits until every node is a voter and is ready.
+// AwaitMembers waits until every node is ready, and as many as possible are voters.
 func (c *Cluster) AwaitMembers(t testing.TB) {
 	t.Helper()
 	all := c.Client(t)
@@ -266,8 +266,12 @@ func SettledPeers(s api.ClusterStatus, want int) error {
 	if s.Leader == "" || len(s.Peers) != want {
 		return fmt.Errorf("leader %q, %d peers", s.Leader, len(s.Peers))
 	}
+	learners := max(0, want-fsm.MaxVoters)
 	for _, p := range s.Peers {
-		if p.State != fsm.NodeReady || !p.Reachable || p.Role != api.RoleLeader && p.Role != api.RoleFollower {
+		if p.Role != api.RoleLeader && p.Role != api.RoleFollower {
+			learners--
+		}
+		if p.State != fsm.NodeReady || !p.Reachable || learners < 0 {
 			return fmt.Errorf("node %s is %s and %s, reachable: %v", p.ID, p.Role, p.State, p.Reachable)
 		}
 	}

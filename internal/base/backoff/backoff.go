@@ -3,6 +3,7 @@ package backoff
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 )
 
@@ -11,6 +12,9 @@ import (
 func Exponential(first time.Duration, try int, limit time.Duration) time.Duration {
 	return min(min(first, limit)<<min(max(try, 1)-1, 16), limit)
 }
+
+// Jitter returns a random delay between half of d and d, so that many callers do not retry at the same moment.
+func Jitter(d time.Duration) time.Duration { return d - rand.N(d/2+1) }
 
 // For sleeps for d. If ctx is done first, it returns the context's error.
 func For(ctx context.Context, d time.Duration) error {

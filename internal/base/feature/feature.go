@@ -75,5 +75,7 @@ const (
 	ManyVariables      Feature = 9 // more than 256 variables, and commands over 256 KiB
 	DrainedNodes       Feature = 9 // a drain fails the moves to the node, and resumes if volumes are used there again
 	Databases          Feature = 9 // attached databases, and PostgreSQL is not started on the data of another major version
+	SlowHeartbeats     Feature = 9 // non-voters receive one heartbeat per second
+	SmallSubnets       Feature = 9 // nodes beyond the 47th get part of another node's subnet
 	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project
 )

@@ -2,9 +2,11 @@ package readiness
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/loop"
 )
 
@@ -13,6 +15,8 @@ const (
 	// log up to that index.
 	pollInterval = time.Second
 	maxLag       = 3 * time.Second
+	// maxSearchDelay is the longest time between a non-voter's searches for a leader.
+	maxSearchDelay = 8 * time.Second
 )
 
 // lagState tracks the node's replication lag. The node's own log cannot show the lag: the node may still hear from the
@@ -21,6 +25,11 @@ type lagState struct {
 	commitIndex atomic.Uint64             // commit index last reported by the leader
 	behind      atomic.Pointer[time.Time] // when the node was last up to date; nil if it is not lagging
 	leader      atomic.Pointer[time.Time] // when a working leader was last seen; nil if never
+
+	// Only TrackLag uses the following fields.
+	found      string // the leader that the last search found
+	searches   int    // consecutive searches that found none
+	nextSearch time.Time
 }
 
 // hasLeader reports whether a working leader was seen recently, in which case other nodes may be ahead of this one.
@@ -72,20 +81,25 @@ func (t *Tracker) leaderCommitIndex(ctx context.Context) (uint64, error) {
 	}
 	try, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	index, err := t.Raft.ReadIndex(try)
+	index, err := t.Raft.LazyReadIndex(try)
 	if err == nil || t.anotherLeads(ctx) {
 		t.lag.leader.Store(new(time.Now()))
+		t.lag.searches, t.lag.nextSearch = 0, time.Time{}
 	}
 	return index, err
 }
 
+// anotherLeads searches for a leader. Non-voters back off while they find none, so that their requests do not delay the election.
 func (t *Tracker) anotherLeads(ctx context.Context) bool {
-	for id, s := range t.Raft.Statuses(ctx, t.Raft.Members()) {
-		if id != t.Node && s != nil && s.Leader == id && !s.Stalled {
-			return true
-		}
+	if time.Now().Before(t.lag.nextSearch) {
+		return false
 	}
-	return false
+	t.lag.found = t.Raft.FindLeader(ctx, t.lag.found)
+	if t.lag.found == "" && !slices.Contains(t.Raft.Voters(), t.Node) {
+		t.lag.searches++
+		t.lag.nextSearch = time.Now().Add(backoff.Jitter(backoff.Exponential(2*pollInterval, t.lag.searches, maxSearchDelay)))
+	}
+	return t.lag.found != ""
 }
 
 // reaches reports whether the entry at index is applied within pollInterval.

@@ -23,8 +23,9 @@ type Raft interface {
 	Stats() cluster.Stats
 	ReadIndex(ctx context.Context) (uint64, error)
 	ReplayLocal(ctx context.Context) error
-	Members() []cluster.Member
-	Statuses(ctx context.Context, members []cluster.Member) map[string]*cluster.Status
+	LazyReadIndex(ctx context.Context) (uint64, error)
+	FindLeader(ctx context.Context, likely string) string
+	Voters() []string
 }
 
 // Config holds the dependencies of a Tracker. All fields are required.
@@ -72,8 +73,8 @@ func (t *Tracker) CatchUp(ctx context.Context) error {
 
 // CatchUpAtStart retries CatchUp until it succeeds or ctx is cancelled. On success it calls done and then closes CaughtUp.
 func (t *Tracker) CatchUpAtStart(ctx context.Context, done func()) {
-	for t.CatchUp(ctx) != nil {
-		if backoff.For(ctx, 20*time.Millisecond) != nil {
+	for try := 1; t.CatchUp(ctx) != nil; try++ {
+		if backoff.For(ctx, backoff.Exponential(20*time.Millisecond, try, startPoll)) != nil {
 			return
 		}
 	}
@@ -91,6 +92,8 @@ const (
 	// state. replayAfter is how long it waits before it replays its local log to rebuild that state.
 	leaderlessWait = 10 * time.Second
 	replayAfter    = time.Second
+	// startPoll is how often a starting node checks for a leader.
+	startPoll = replayAfter / 4
 )
 
 // Ready returns nil if the node knows a leader and has caught up, and otherwise the reason why it should not receive
@@ -176,7 +179,7 @@ func (t *Tracker) AwaitState(ctx context.Context) bool {
 	start := time.Now()
 	confirmed.Store(&start)
 	wg.Go(func() { pollCommitIndex(polling, t.Raft.ReadIndex, &confirmed) })
-	tick := time.NewTicker(50 * time.Millisecond)
+	tick := time.NewTicker(startPoll)
 	defer tick.Stop()
 	replayed, applied, moved := false, t.Replica.Applied(), start
 	for {
@@ -217,6 +220,6 @@ func pollCommitIndex(ctx context.Context, confirm func(context.Context) (uint64,
 		if _, err := confirm(ctx); err == nil {
 			confirmed.Store(new(time.Now()))
 		}
-		_ = backoff.For(ctx, replayAfter/4) // the loop checks ctx
+		_ = backoff.For(ctx, startPoll) // the loop checks ctx
 	}
 }
