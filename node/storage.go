@@ -24,7 +24,7 @@ func (n *Node) openStorage() error {
 	if err != nil {
 		return fmt.Errorf("failed to open the blob store: %w", err)
 	}
-	n.blobs = &replicate.Store{Node: n.ID(), Local: store, State: n.fsm.State, Voters: n.voters, Client: n.port.Client(),
+	n.blobs = &replicate.Store{Node: n.ID(), Local: store, State: n.fsm.State, Voters: n.cluster.Voters, Leader: n.cluster.LeaderID, Client: n.port.Client(),
 		ProposeAll: n.cluster.ProposeAll, Logger: n.cfg.Logger}
 	syncer, err := blob.NewSyncer(n.cfg.DataDir)
 	if err != nil {

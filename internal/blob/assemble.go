@@ -16,6 +16,7 @@ import (
 	"kontiki/errs"
 	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/hashcache"
 	"kontiki/internal/blob/chunk"
 )
 
@@ -88,7 +89,7 @@ func (a *assembly) add(c chunk.Chunk) ([]byte, error) {
 	present := a.linked[c.Sum] || os.Link(pooled, path) == nil
 	a.linked[c.Sum] = true
 	if c.Data == nil {
-		if stored := a.read(path); present && len(stored) == c.Size && sha256.Sum256(stored) == c.Sum {
+		if stored := a.read(path); present && len(stored) == c.Size && hashcache.Sum256(stored) == c.Sum {
 			return stored, nil
 		}
 		return nil, missingChunk(c.Sum)

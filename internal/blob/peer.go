@@ -3,6 +3,7 @@ package blob
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"net/http"
@@ -24,11 +25,12 @@ const blobPath = "/blobs/"
 //	push   POST ?form=missing with its chunks returns the missing ones; PUT ?form=delta stores a delta
 //
 // If the blob is not chunked, or the node runs an earlier Kontiki version, GET ?form=chunks returns the content
-// instead.
+// instead. A fetch ends with POST ?form=stored, which lets the next node fetch; see turns.
 const (
 	formChunks  = "chunks"
 	formMissing = "missing"
 	formDelta   = "delta"
+	formStored  = "stored"
 
 	typeChunks = "application/vnd.kontiki.chunks"
 )
@@ -37,9 +39,12 @@ func pathOf(digest, form string) string { return blobPath + digest + "?form=" + 
 
 // Handler serves /blobs/<digest> to other nodes. The caller must authenticate the requests. A PUT responds once the
 // content is verified and durable.
-func Handler(store *Store) http.Handler { return &handler{store} }
+func Handler(store *Store) http.Handler { return &handler{store, newTurns()} }
 
-type handler struct{ store *Store }
+type handler struct {
+	store *Store
+	turns *turns
+}
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	digest, ok := strings.CutPrefix(r.URL.Path, blobPath)
@@ -50,6 +55,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch form := r.URL.Query().Get("form"); {
 	case r.Method == http.MethodPost && (form == formMissing || form == formDelta):
 		h.post(w, r, digest, form)
+	case r.Method == http.MethodPost && form == formStored:
+		h.turns.end(r.URL.Query().Get("turn"))
 	case r.Method == http.MethodHead: // a node is about to use the blob, so protect it from garbage collection
 		if err := h.store.touch(digest); err != nil {
 			peer.Refuse(w, err)
@@ -82,6 +89,9 @@ func (h *handler) get(w http.ResponseWriter, r *http.Request, digest string) {
 		_, _ = w.Write(chunked.sums().Encode()) // the client detects an incomplete response
 		return
 	}
+	if info, err := f.Stat(); err == nil && info.Size() >= chunk.Threshold && r.Method == http.MethodGet {
+		defer h.turns.await(r.Context(), "")()
+	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("ETag", `"`+digest+`"`)
 	http.ServeContent(w, r, "", time.Time{}, f)
@@ -109,6 +119,7 @@ func (h *handler) post(w http.ResponseWriter, r *http.Request, digest, form stri
 		peer.Refuse(w, errs.New(errs.Conflict, "blob %s is not stored in chunks", digest))
 		return
 	}
+	defer h.turns.await(r.Context(), r.URL.Query().Get("turn"))()
 	if chunked.writeDelta(w, set) != nil {
 		panic(http.ErrAbortHandler) // the status may have been sent
 	}
@@ -182,7 +193,11 @@ func (s *Store) fetch(ctx context.Context, client *http.Client, baseURL, digest 
 	if err != nil {
 		return Ref{}, err
 	}
-	delta, err := postSet(ctx, client, baseURL, pathOf(digest, formDelta), s.missing(set))
+	turn := "&turn=" + rand.Text()
+	defer func() { // if this request fails, as it does with an earlier version, the turn expires
+		_ = peer.Client{HTTP: client}.Do(context.WithoutCancel(ctx), baseURL, peer.Call{Method: http.MethodPost, Path: pathOf(digest, formStored) + turn, Within: peer.Timeout}, nil)
+	}()
+	delta, err := postSet(ctx, client, baseURL, pathOf(digest, formDelta)+turn, s.missing(set))
 	if err != nil {
 		return Ref{}, err
 	}

@@ -31,6 +31,7 @@ import (
 	"kontiki/errs"
 	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/hashcache"
 	"kontiki/internal/blob/chunk"
 )
 
@@ -178,6 +179,7 @@ func (s *Store) putContent(ctx context.Context, r io.Reader, w want) (Ref, error
 	}
 	return s.putChunks(ctx, w, func(add func(chunk.Chunk) error) error {
 		split := chunk.NewSplitter(add)
+		split.Hash = hashcache.Sum256
 		if _, err := copyLimited(ctx, split, io.MultiReader(&head, r), w.limit); err != nil {
 			return err
 		}

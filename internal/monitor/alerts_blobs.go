@@ -30,13 +30,13 @@ func (o View) blobAlerts() []api.Alert {
 			switch {
 			case have == 0:
 				none[digest] = true
-			case have < fsm.Majority(len(staying)):
+			case have < fsm.Copies(len(staying)):
 				few[digest] = true
 			}
 		}
 	}
 	return append(blobAlerts(none, api.SeverityCritical, "blob_lost", "are not on any available node", "start the nodes that are down, or redeploy the affected projects"),
-		blobAlerts(few, api.SeverityWarning, "blob_under_replicated", "are not replicated to a majority of the nodes", "the missing files are copied to more nodes automatically. Follow the progress: kontiki repairs")...)
+		blobAlerts(few, api.SeverityWarning, "blob_under_replicated", "are stored on too few nodes", "the missing files are copied to more nodes automatically. Follow the progress: kontiki repairs")...)
 }
 
 func contents(d *fsm.Deployment) (digests []string) {

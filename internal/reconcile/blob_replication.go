@@ -32,7 +32,7 @@ func (p *planner) planBlobs(r *removals) {
 	}
 }
 
-// copies orders more nodes to fetch a blob until a majority holds it, not counting lost and leaving nodes.
+// copies orders more nodes to fetch a blob until enough hold it, not counting lost and leaving nodes.
 func (p *planner) copies(b *fsm.Blob) {
 	have := 0
 	for _, n := range b.Nodes {
@@ -40,7 +40,7 @@ func (p *planner) copies(b *fsm.Blob) {
 			have++
 		}
 	}
-	want := fsm.Majority(p.members())
+	want := fsm.Copies(p.members())
 	if have >= want {
 		return
 	}

@@ -3,7 +3,6 @@ package source
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -18,6 +17,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/base/hashcache"
 )
 
 const copySize = 128 << 10 // bytes per read and write
@@ -87,7 +87,7 @@ func newExtraction(m Manifest, dst string) (*extraction, error) {
 	if err != nil {
 		return nil, fmt.Errorf("extract: %w", err)
 	}
-	return &extraction{root: root, missing: map[string][]File{}, dirs: map[string]bool{".": true}, bytes: m.Bytes(), hash: sha256.New(),
+	return &extraction{root: root, missing: map[string][]File{}, dirs: map[string]bool{".": true}, bytes: m.Bytes(), hash: hashcache.New(),
 		buf: copyBuffer(m.Bytes())}, nil
 }
 

@@ -2,9 +2,9 @@ package source
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"hash"
 	"io"
 	"io/fs"
 	"os"
@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 
 	"kontiki/internal/base/disk"
+	"kontiki/internal/base/hashcache"
 )
 
 // reuse creates hard links to the files that other releases already have, and returns the remaining files.
@@ -32,10 +33,10 @@ func (x *extraction) reuse(ctx context.Context, files []File, releases []string)
 	var workers sync.WaitGroup
 	for range min(runtime.GOMAXPROCS(0), 1+int(x.bytes>>20)) {
 		workers.Go(func() {
-			buf := copyBuffer(x.bytes)
+			hash, buf := hashcache.New(), copyBuffer(x.bytes)
 			for i := next.Add(1) - 1; i < int64(len(files)) && ctx.Err() == nil; i = next.Add(1) - 1 {
 				for _, release := range releases {
-					if linked[i] = linkFile(files[i], release, x.root.Name(), buf); linked[i] {
+					if linked[i] = linkFile(files[i], release, x.root.Name(), hash, buf); linked[i] {
 						break
 					}
 				}
@@ -56,14 +57,14 @@ func (x *extraction) reuse(ctx context.Context, files []File, releases []string)
 
 // linkFile links a file from another release into dst, if it matches f. It verifies the content, so that damage does not
 // spread to the new release.
-func linkFile(f File, release, dst string, buf []byte) bool {
+func linkFile(f File, release, dst string, hash hash.Hash, buf []byte) bool {
 	from, to := filepath.Join(release, f.Path), filepath.Join(dst, f.Path)
 	if info, err := os.Lstat(from); err != nil || !f.describes(info) || os.Link(from, to) != nil {
 		return false
 	}
 	if in, err := os.OpenFile(to, os.O_RDONLY|disk.NoFollow, 0); err == nil {
 		defer in.Close()
-		hash := sha256.New()
+		hash.Reset()
 		if _, err := io.CopyBuffer(hash, io.LimitReader(in, f.Size+1), buf); err == nil && hex.EncodeToString(hash.Sum(nil)) == f.SHA256 {
 			return true
 		}

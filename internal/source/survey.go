@@ -3,7 +3,6 @@ package source
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"io"
@@ -14,6 +13,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/base/hashcache"
 )
 
 // ProjectFile, at the top of a tree, configures its deployment.
@@ -73,7 +73,7 @@ func surveyArchive(ctx context.Context, file disk.File, format Format, limits Li
 		s.later = Later{4, "a " + string(format)}
 	}
 	texts := map[string][]byte{}
-	hash, buf, text := sha256.New(), make([]byte, copySize), bytes.Buffer{}
+	hash, buf, text := hashcache.New(), make([]byte, copySize), bytes.Buffer{}
 	err := Walk(ctx, file, format, limits, func(e Entry, r io.Reader) (err error) {
 		if s.later = s.later.or(e.Later); s.recordName(e) {
 			return nil

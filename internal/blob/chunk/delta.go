@@ -2,7 +2,6 @@ package chunk
 
 import (
 	"bufio"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"kontiki/errs"
+	"kontiki/internal/base/hashcache"
 )
 
 // A delta describes content as a sequence of chunks, each included or referenced. It is a zstd stream of:
@@ -171,7 +171,7 @@ func (d *decoder) next() (c Chunk, err error) {
 	}
 	c.Data = d.data[:size]
 	_, err = io.ReadFull(d.in, c.Data)
-	c.Sum = sha256.Sum256(c.Data)
+	c.Sum = hashcache.Sum256(c.Data)
 	return c, err
 }
 

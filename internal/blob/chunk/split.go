@@ -32,6 +32,9 @@ var gear = func() (table [256]uint64) {
 
 // Splitter splits the content written to it. The result does not depend on the sizes of the writes.
 type Splitter struct {
+	// Hash computes a chunk's SHA-256. A process that sees the same chunks repeatedly can set a faster function.
+	Hash func([]byte) [sha256.Size]byte
+
 	emit    func(Chunk) error
 	buf     []byte  // content that is not in a chunk yet
 	scanned int     // offset in buf of the next block to check for a tar header
@@ -41,7 +44,7 @@ type Splitter struct {
 // NewSplitter returns a Splitter that calls emit with each chunk in order. The chunk's Data is valid only during the
 // call.
 func NewSplitter(emit func(Chunk) error) *Splitter {
-	return &Splitter{emit: emit, buf: make([]byte, 0, batchSize)}
+	return &Splitter{Hash: sha256.Sum256, emit: emit, buf: make([]byte, 0, batchSize)}
 }
 
 // Write implements io.Writer. It returns emit's errors, after which the Splitter is unusable.
@@ -70,7 +73,7 @@ func (s *Splitter) flush(keep int) error {
 	start := 0
 	for len(s.buf)-start > keep {
 		c := s.next(start)
-		hashing.Go(func() { c.Sum = sha256.Sum256(c.Data) })
+		hashing.Go(func() { c.Sum = s.Hash(c.Data) })
 		chunks, start = append(chunks, c), start+c.Size
 	}
 	hashing.Wait()

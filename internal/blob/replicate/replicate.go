@@ -1,9 +1,11 @@
-// Package replicate stores blobs on a majority of the nodes, fetches missing ones from other nodes, and reports blobs
+// Package replicate stores blobs on a majority of the voters, fetches missing ones from other nodes, and reports blobs
 // that are not recorded in the cluster state.
 package replicate
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -28,8 +30,9 @@ type Store struct {
 	Node   string // this node's ID
 	Local  *blob.Store
 	State  func() *fsm.State
-	Voters func() int
-	Client *http.Client // client for requests to other nodes
+	Voters func() []string
+	Leader func() string // "" if there is none
+	Client *http.Client  // client for requests to other nodes
 	// ProposeAll commits the commands in one log entry.
 	ProposeAll func(ctx context.Context, cmds []fsm.Command) error
 	Logger     *slog.Logger
@@ -38,6 +41,9 @@ type Store struct {
 const (
 	pushTimeout = 2 * time.Minute  // timeout for pushing a blob to another node
 	minDropAge  = 15 * time.Second // a newer blob is never removed, because its deployment may not be committed yet
+	// maxUnrecorded limits how many non-voters are asked for a blob that they are not known to hold. A slow push leaves such a copy,
+	// normally on a voter.
+	maxUnrecorded = 5
 )
 
 // Ensure implements agent.Blobs. It tries the nodes known to hold the blob first.
@@ -64,7 +70,7 @@ func (b *Store) Verify(ctx context.Context, digest string, pace agent.Throttle) 
 // fetchFromPeers fetches a blob from the first node that has it.
 func (b *Store) fetchFromPeers(ctx context.Context, digest string, fetch func(url string) error) error {
 	var tried []error
-	for _, n := range b.peers(digest) {
+	for _, n := range b.sources(digest) {
 		url := peer.URL(n.ID, n.ClusterAddr)
 		if _, err := blob.Size(ctx, b.Client, url, digest); err != nil {
 			tried = append(tried, fmt.Errorf("node %s: %w", n.ID, err))
@@ -83,21 +89,46 @@ func (b *Store) fetchFromPeers(ctx context.Context, digest string, fetch func(ur
 		WithHint("start a node that stores a copy of the content, or redeploy the project")
 }
 
-// peers lists the other nodes: first the ready nodes that hold the blob, then the other ready nodes, then the rest.
-func (b *Store) peers(digest string) []*fsm.Node {
+// sources lists the nodes to fetch a blob from: the ready nodes that hold it, then the other ready nodes, then the rest. Each
+// node has its own order, which spreads the load. Among equals the leader comes last, because Raft needs its link.
+func (b *Store) sources(digest string) []*fsm.Node {
+	nodes, holders := b.others(digest)
+	order := func(n *fsm.Node) []byte { sum := sha256.Sum256([]byte(b.Node + "/" + n.ID)); return sum[:] }
+	slices.SortFunc(nodes, func(x, y *fsm.Node) int { return bytes.Compare(order(x), order(y)) })
+	leader, voters := b.Leader(), b.Voters()
+	placement.Rank(nodes, placement.Prefer(isReady), placement.In(holders), placement.In(slices.Concat(holders, voters)),
+		placement.Prefer(func(n *fsm.Node) bool { return n.ID != leader }))
+	unrecorded := 0
+	return slices.DeleteFunc(nodes, func(n *fsm.Node) bool {
+		if !slices.Contains(holders, n.ID) && !slices.Contains(voters, n.ID) {
+			unrecorded++
+			return unrecorded > maxUnrecorded
+		}
+		return false
+	})
+}
+
+// targets lists the nodes to push a blob to. Voters come first: they rarely change, so they have the chunks of earlier uploads.
+func (b *Store) targets(digest string) []*fsm.Node {
+	nodes, holders := b.others(digest)
+	placement.Rank(nodes, placement.Prefer(isReady), placement.In(b.Voters()), placement.In(holders))
+	return nodes
+}
+
+func isReady(n *fsm.Node) bool { return n.State == fsm.NodeReady }
+
+// others returns the other nodes, and the IDs of the nodes that hold the blob.
+func (b *Store) others(digest string) (nodes []*fsm.Node, holders []string) {
 	s := b.State()
-	var holders []string
 	if known := s.Blob(digest); known != nil {
 		holders = known.Nodes
 	}
-	var nodes []*fsm.Node
 	for n := range s.Nodes() {
 		if n.ID != b.Node {
 			nodes = append(nodes, n)
 		}
 	}
-	placement.Rank(nodes, placement.Prefer(func(n *fsm.Node) bool { return n.State == fsm.NodeReady }), placement.In(holders))
-	return nodes
+	return nodes, holders
 }
 
 // Open implements agent.Blobs.
@@ -141,22 +172,37 @@ func (b *Store) replicated(ctx context.Context, ref blob.Ref) (fsm.Held, error) 
 	return fsm.Held{Digest: ref.Digest, Size: ref.Size, Nodes: nodes}, err
 }
 
-// replicate pushes a blob to the other nodes concurrently and returns once a majority of the voters has it (all of them,
-// if there are fewer than three). Slower pushes continue in the background for up to pushTimeout.
+// replicate pushes a blob to the voters concurrently, and to another node for each that fails. It returns once as many nodes
+// have it as are a majority of the voters (all, if there are fewer than three). Slower pushes continue in the background for up
+// to pushTimeout.
 func (b *Store) replicate(ctx context.Context, digest string) ([]string, error) {
-	held, need := []string{b.Node}, fsm.Majority(b.Voters())
-	peers := b.peers(digest)
+	held, need := []string{b.Node}, fsm.Majority(len(b.Voters()))
+	peers := b.targets(digest)
 	type outcome struct {
 		node string
 		err  error
 	}
 	results := make(chan outcome, len(peers))
-	for _, n := range peers {
+	waiting := peers
+	pushNext := func() {
+		if len(waiting) == 0 {
+			return
+		}
+		n := waiting[0]
+		waiting = waiting[1:]
 		go func() {
 			push, cancel := context.WithTimeout(context.WithoutCancel(ctx), pushTimeout)
 			defer cancel()
 			results <- outcome{n.ID, b.Local.Push(push, b.Client, peer.URL(n.ID, n.ClusterAddr), digest)}
 		}()
+	}
+	for _, id := range b.Voters() {
+		if id != b.Node {
+			pushNext()
+		}
+	}
+	for len(peers)-len(waiting) < min(len(peers), fsm.MaxVoters-1) { // some nodes may be about to become voters
+		pushNext()
 	}
 	var failed []error
 	for range peers {
@@ -170,6 +216,7 @@ func (b *Store) replicate(ctx context.Context, digest string) ([]string, error) 
 				continue
 			}
 			failed = append(failed, fmt.Errorf("node %s: %w", r.node, r.err))
+			pushNext()
 		case <-ctx.Done():
 			return nil, errs.New(errs.Timeout, "failed to store %s on a majority of nodes: %w", digest, ctx.Err())
 		}
