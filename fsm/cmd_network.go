@@ -102,17 +102,8 @@ func applyNetworkJoin(t *tx, _ Command, b NetworkJoin) (any, error) {
 	var node NetworkNode
 	if old := n.Nodes[b.Node]; old != nil {
 		node = *old
-	} else {
-		used := map[Subnet]bool{}
-		for _, other := range n.Nodes {
-			used[other.Subnet] = true
-		}
-		var ok bool
-		if node.Subnet, ok = nextFree(n.LastSubnet, 1, MaxNetworkNodes, used); !ok {
-			return nil, errs.New(errs.Conflict, "the project network already has %d nodes, which is its limit", MaxNetworkNodes).
-				WithHint("remove a node that is no longer used")
-		}
-		n.LastSubnet = node.Subnet
+	} else if node.Subnet, err = n.allocateSubnet(t.state()); err != nil {
+		return nil, err
 	}
 	node.NetworkIdentity = id
 	t.putNetworkNode(n, b.Node, &node)
@@ -139,12 +130,7 @@ func applyNetworkAttach(t *tx, _ Command, b NetworkAttach) (any, error) {
 	if err := n.allocateServices(s, d.Project); err != nil {
 		return nil, err
 	}
-	used := map[Offset]bool{}
-	for _, e := range node.Endpoints {
-		used[e.Offset] = true
-	}
-	base := Offset(node.Subnet * subnetSize)
-	offset, ok := nextFree(node.LastEndpoint, base+2, base+subnetSize-1, used)
+	offset, ok := node.allocateEndpoint(s)
 	if !ok {
 		return nil, errs.New(errs.Conflict, "node %q has no free address for another container", b.Node).WithHint("add a node, or reduce the number of replicas")
 	}

@@ -295,9 +295,12 @@ func (t *tx) instance(d *Deployment, i Instance) []Instance {
 }
 
 func withInstance(set []Instance, i Instance) []Instance {
-	out := append(withoutInstance(set, i.Node), i)
-	slices.SortFunc(out, func(a, b Instance) int { return strings.Compare(a.Node, b.Node) })
-	return out
+	at, found := slices.BinarySearchFunc(set, i.Node, func(a Instance, node string) int { return strings.Compare(a.Node, node) })
+	rest := set[at:]
+	if found {
+		rest = rest[1:]
+	}
+	return slices.Concat(set[:at], []Instance{i}, rest)
 }
 
 func withoutInstance(set []Instance, node string) []Instance {

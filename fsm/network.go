@@ -13,7 +13,7 @@ type NetworkState struct {
 	// Services holds the address of each service, by project and service. A deployment without services uses the service
 	// name "".
 	Services    map[string]map[string]Offset `json:"services,omitempty"`
-	LastSubnet  Subnet                       `json:"last_subnet,omitempty"` // the most recently allocated subnet
+	LastSubnet  Subnet                       `json:"last_subnet,omitempty"` // the most recently allocated /22
 	LastService Offset                       `json:"last_service,omitempty"`
 	Indexes
 }

@@ -1,22 +1,20 @@
 package fsm
 
 import (
+	"math/bits"
 	"net/netip"
 
 	"kontiki/errs"
 )
 
-// Pool is the address range of the project networks: a private IPv4 /16. Its first /22 holds the gateway, the next 47 are
+// Pool is the address range of the project networks: a private IPv4 /16. Its first /22 holds the gateway, the next 47 hold
 // the subnets of nodes, and its last quarter holds the addresses of services.
 type Pool struct{ prefix netip.Prefix }
 
 // Offset is an address relative to the pool. The state stores offsets, so that an unused pool can be changed.
 type Offset uint16
 
-// Subnet is the number of a node's /22 in the pool, from 1 to MaxNetworkNodes.
-type Subnet int
-
-// MaxNetworkNodes is the number of nodes that can run containers of project networks.
+// MaxNetworkNodes is the number of nodes that get a /22 each. From Level9 on, further nodes get part of another's; see Subnet.
 const MaxNetworkNodes = 47
 
 const (
@@ -64,7 +62,7 @@ func (p Pool) Gateway() netip.Addr { return p.Addr(1) }
 
 // Subnet returns a node's address range.
 func (p Pool) Subnet(s Subnet) netip.Prefix {
-	return netip.PrefixFrom(p.Addr(Offset(s*subnetSize)), subnetBits)
+	return netip.PrefixFrom(p.Addr(s.First()), 32-bits.Len(uint(s.size()-1)))
 }
 
 // Router returns the address of a node's router, the first of its subnet.

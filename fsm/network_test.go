@@ -18,12 +18,16 @@ var identity = fsm.NetworkIdentity{PublicKey: base64.StdEncoding.EncodeToString(
 
 // networkCluster returns a cluster whose nodes n1, n2 and so on have joined the network.
 func networkCluster(t testing.TB, size int) *fsmtest.Log {
+	return networkClusterAt(t, size, fsm.LevelNewest)
+}
+
+func networkClusterAt(t testing.TB, size int, level fsm.Level) *fsmtest.Log {
 	var nodes []fsm.Node
 	for i := 1; i <= size; i++ {
-		nodes = append(nodes, fsm.Node{ID: fmt.Sprint("n", i), ClusterAddr: fmt.Sprintf("192.0.2.%d:7401", i), APIAddr: ":7400", IngressAddr: ":7480", Engine: fsm.EngineDocker})
+		nodes = append(nodes, fsm.Node{ID: fmt.Sprint("n", i), ClusterAddr: fmt.Sprintf("192.0.2.%d:%d", i%256, 7401+i/256), APIAddr: ":7400", IngressAddr: ":7480", Engine: fsm.EngineDocker})
 	}
 	l := fsmtest.New(t, fsm.DefaultSettings(), nodes...)
-	l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.NetworkPoolChoose{Pool: "10.210.0.0/16"})
+	l.Must(t, fsm.ClusterLevel{Level: level}, fsm.NetworkPoolChoose{Pool: "10.210.0.0/16"})
 	for _, n := range nodes[:min(size, fsm.MaxNetworkNodes)] {
 		l.Must(t, fsm.NetworkJoin{Node: n.ID, Identity: identity})
 	}
@@ -101,7 +105,7 @@ func TestNetworkStateSurvivesASnapshot(t *testing.T) {
 }
 
 func TestARemovedNodeFreesItsSubnet(t *testing.T) {
-	l := networkCluster(t, fsm.MaxNetworkNodes+1)
+	l := networkClusterAt(t, fsm.MaxNetworkNodes+1, fsm.Level8)
 	last := fsm.NetworkJoin{Node: fmt.Sprint("n", fsm.MaxNetworkNodes+1), Identity: identity}
 	if err := l.Try(last); errs.CodeOf(err) != errs.Conflict {
 		t.Fatalf("one node too many: %v", err)

@@ -73,7 +73,7 @@ type guarded struct {
 }
 
 func (g *guard) apply(p *network.Plan) error {
-	want := guarded{table: fmt.Sprintf("%s-%d", p.Bridge, p.Subnet), subnet: p.Pool.Subnet(p.Subnet)}
+	want := guarded{table: fmt.Sprintf("%s-%d", p.Bridge, p.Subnet.Number()), subnet: p.Pool.Subnet(p.Subnet)}
 	for _, w := range p.Workloads {
 		if w.Internal {
 			want.internal = append(want.internal, w.Addresses...)

@@ -123,7 +123,7 @@ func (h *host) newNode(t *testing.T, subnet fsm.Subnet) *node {
 	return n
 }
 
-func (n *node) tunnelPort() uint16 { return 7400 + uint16(n.plan.Subnet) }
+func (n *node) tunnelPort() uint16 { return 7400 + uint16(n.plan.Subnet.Number()) }
 
 // peers makes each node a peer of the others.
 func peers(nodes ...*node) {
@@ -131,7 +131,7 @@ func peers(nodes ...*node) {
 		n.plan.Peers = nil
 		for _, other := range nodes {
 			if other != n {
-				n.plan.Peers = append(n.plan.Peers, network.Peer{Node: fmt.Sprint("n", other.plan.Subnet), Subnet: other.plan.Subnet, SameEngine: other.host == n.host,
+				n.plan.Peers = append(n.plan.Peers, network.Peer{Node: fmt.Sprint("n", other.plan.Subnet.Number()), Subnet: other.plan.Subnet, SameEngine: other.host == n.host,
 					PublicKey: other.key, Endpoint: netip.AddrPortFrom(other.Addr, other.tunnelPort()).String()})
 			}
 		}
@@ -141,7 +141,7 @@ func peers(nodes ...*node) {
 // run starts a container whose server has the given name.
 func (n *node) run(t *testing.T, name string) container {
 	n.containers++
-	c := n.plug(t, network.ContainerMAC, pool.Addr(fsm.Offset(int(n.plan.Subnet)*1024+1+n.containers)))
+	c := n.plug(t, network.ContainerMAC, pool.Addr(n.plan.Subnet.First()+fsm.Offset(1+n.containers)))
 	c.Serve(t, port, name)
 	return c
 }

@@ -47,9 +47,10 @@ func (p *prober) run(ctx context.Context, current func() *network.Plan, missed c
 
 // probe reports whether all peers responded.
 func (p *prober) probe(ctx context.Context, plan *network.Plan) bool {
-	failed := make([]error, len(plan.Peers))
+	peers := plan.ProbedPeers()
+	failed := make([]error, len(peers))
 	var wg sync.WaitGroup
-	for i, peer := range plan.Peers {
+	for i, peer := range peers {
 		wg.Go(func() {
 			server := netip.AddrPortFrom(plan.Pool.Router(peer.Subnet), dnsPort).String()
 			_, _, failed[i] = (&dns.Client{Timeout: probeInterval}).ExchangeContext(ctx, new(dns.Msg).SetQuestion(".", dns.TypeNS), server)
@@ -59,7 +60,7 @@ func (p *prober) probe(ctx context.Context, plan *network.Plan) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	missed := map[string]int{}
-	for i, peer := range plan.Peers {
+	for i, peer := range peers {
 		if failed[i] != nil {
 			missed[peer.Node] = p.missed[peer.Node] + 1
 		}

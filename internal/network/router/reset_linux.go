@@ -58,7 +58,7 @@ func (r *resetter) update(p *network.Plan, silent func(node string) bool) error 
 		}
 	}
 	for _, old := range r.peers {
-		if !slices.ContainsFunc(p.Peers, func(peer network.Peer) bool { return peer.Subnet == old.Subnet }) {
+		if !slices.ContainsFunc(p.Peers, func(peer network.Peer) bool { return peer.Subnet.First() == old.Subnet.First() }) {
 			gone[p.Pool.Subnet(old.Subnet)] = true
 		}
 	}

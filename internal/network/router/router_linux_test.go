@@ -398,3 +398,42 @@ func TestSystemBlockedTunnelIsReported(t *testing.T) {
 	apply(t, a)
 	awaitReset(t, idle)
 }
+
+// A node gives the upper half of its subnet to a new node, on its own engine or on another.
+func TestRouterAfterASubnetIsSplit(t *testing.T) {
+	t.Parallel()
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	const lower, upper = 130, 131 // the halves of subnet 1
+	a, b := newHost(t), newHost(t)
+	nodes := []*node{a.newNode(t, 1), b.newNode(t, 2)}
+	apps := []container{nodes[0].run(t, "app0"), nodes[1].run(t, "app1")}
+	stranger := nodes[0].run(t, "stranger")
+	connect := func() {
+		peers(nodes...)
+		for i, n := range nodes {
+			n.plan.Workloads = []network.Workload{project(nil, apps...)(apps[i])}
+		}
+		nodes[0].plan.Workloads = append(nodes[0].plan.Workloads, project(nil, stranger)(stranger))
+		apply(t, nodes...)
+	}
+	connect()
+	reaches(t, apps[1].Namespace, apps[0].at(), "app0")
+	kept, _ := open(t, apps[1].Namespace, "tcp", apps[0].at())
+
+	nodes[0].plan.Subnet = lower
+	nodes = append(nodes, a.newNode(t, upper))
+	apps = append(apps, nodes[2].run(t, "app2"))
+	connect()
+	for _, from := range apps {
+		for i, to := range apps {
+			reaches(t, from.Namespace, to.at(), fmt.Sprint("app", i))
+		}
+		blocked(t, from.Namespace, stranger.at())
+	}
+	blocked(t, stranger.Namespace, apps[2].at())
+	if _, _, err := kept.Call(10); err != nil {
+		t.Errorf("the open connection: %v", err)
+	}
+}

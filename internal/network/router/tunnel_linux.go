@@ -165,6 +165,7 @@ func (t *tunnel) configurePeers(p *network.Plan, want tunnelConfig, unreachable 
 			return fmt.Errorf("failed to parse the WireGuard key of node %s: %w", peer.Node, err)
 		}
 		c := wgtypes.PeerConfig{PublicKey: key, PersistentKeepaliveInterval: &keepalive, AllowedIPs: []net.IPNet{*ipNet(p.Pool.Subnet(peer.Subnet))}}
+		c.ReplaceAllowedIPs = slices.ContainsFunc(t.configured.peers, func(old network.Peer) bool { return old.Node == peer.Node && old.Subnet != peer.Subnet })
 		// If the endpoint is not an IP address, leave it unset and wait for the peer to start the handshake.
 		if endpoint, err := netip.ParseAddrPort(peer.Endpoint); err == nil {
 			c.Endpoint = net.UDPAddrFromAddrPort(endpoint)
