@@ -13,6 +13,7 @@ const (
 const (
 	AlertDatabaseOutsideVolume = "database_outside_volume" // a running container has a database or uploads there
 	AlertContainerDataSaved    = "container_data_saved"    // the trash has such data from a removed container
+	AlertContainerDataLost     = "container_data_lost"     // such data could not be saved
 )
 
 // Kinds of alerts about replicated databases. Their object is the project and the service, separated by a slash.
@@ -26,7 +27,7 @@ const (
 
 // DataAlerts returns a project's alerts about failovers, damaged snapshots, databases and error rates, which its health does not show.
 func DataAlerts(all []Alert, project string) []Alert {
-	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, AlertDatabaseOutsideVolume, AlertContainerDataSaved, AlertWALFailing, AlertWALGap, "failover_blocked",
+	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, AlertDatabaseOutsideVolume, AlertContainerDataSaved, AlertContainerDataLost, AlertWALFailing, AlertWALGap, "failover_blocked",
 		AlertDatabaseFailedOver, AlertDatabaseLagging, AlertDatabaseMember, AlertErrorRate}
 	return slices.DeleteFunc(slices.Clone(all), func(a Alert) bool { return a.Project != project || !slices.Contains(kinds, a.Kind) })
 }

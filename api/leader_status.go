@@ -69,6 +69,8 @@ type NodeSummary struct {
 	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // when the node last reported to this leader that it had verified the checksums of all blobs
 	// DatabaseFiles holds, by deployment ID, the databases that a container has written outside its volumes.
 	DatabaseFiles map[string]string `json:"database_files,omitempty"`
+	// Lost lists such data of removed containers that the node could not save recently.
+	Lost []inventory.LostData `json:"lost,omitempty"`
 
 	// Strays is set to Zombies when a summary is decoded. It is never encoded.
 	//
@@ -79,7 +81,7 @@ type NodeSummary struct {
 // Summarise returns the summary of a report.
 func Summarise(r inventory.Report) NodeSummary {
 	r = withoutDeprecated(r)
-	out := NodeSummary{Zombies: map[inventory.ZombieKind]int{}, Disk: r.Disk, Engine: r.Engine, Damaged: len(r.Damaged), Unserved: r.Unserved, Network: r.Network}
+	out := NodeSummary{Zombies: map[inventory.ZombieKind]int{}, Disk: r.Disk, Engine: r.Engine, Damaged: len(r.Damaged), Unserved: r.Unserved, Network: r.Network, Lost: r.Lost}
 	for _, h := range r.Holdings {
 		if h.Container != nil {
 			out.Containers.count(h.Container)

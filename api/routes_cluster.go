@@ -54,6 +54,8 @@ var clusterRoutes = []Route{
 		Summary: "Runs garbage collection now."},
 	{Name: "PutLogLevel", Method: "PUT", Path: "/api/nodes/:id/log-level", Role: fsm.Operator, Write: true, WhileFenced: true,
 		Request: of[LogLevel](), Response: of[LogLevel](), Commands: []string{"log-level"}, Summary: "Sets a node's log level, for a given duration or until it restarts."},
+	{Name: "GetProfile", Method: "GET", Path: "/api/nodes/:id/profile", Role: fsm.Admin, Query: []string{"kind", "seconds"}, Commands: []string{"node profile"},
+		Summary: "Downloads a Go profile of a node, for `go tool pprof`: `cpu` (the default, recorded for 10 seconds), `heap`, `allocs` or `goroutine`."},
 	{Name: "GetImpact", Method: "GET", Path: "/api/cluster/peers/:id/impact", Role: fsm.Viewer, Response: of[NodeImpact](), Commands: []string{"node impact"},
 		Summary: "Predicts what would happen to the quorum, services and volumes if the node failed now. Changes nothing."},
 	{Name: "PlanDrain", Method: "GET", Path: "/api/cluster/peers/:id/drain", Role: fsm.Viewer, Response: of[DrainPlan](),

@@ -2,10 +2,14 @@ package client
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"net/url"
+	"strconv"
+	"time"
 
 	"kontiki/api"
+	"kontiki/errs"
 )
 
 // MonitoringHealth returns the cluster's health (ok, degraded or critical) and the reasons.
@@ -57,4 +61,20 @@ func (c *Client) Reconcile(ctx context.Context, dry bool) (api.Pass, error) {
 // SetLogLevel sets a node's log level and returns the level now in effect.
 func (c *Client) SetLogLevel(ctx context.Context, node string, l api.LogLevel) (api.LogLevel, error) {
 	return send[api.LogLevel](ctx, c, http.MethodPut, "/api/nodes/"+url.PathEscape(node)+"/log-level", l)
+}
+
+// Profile returns a Go profile of a node, in pprof's format. kind is one of api.ProfileKinds, and d is the duration of a CPU
+// profile, in whole seconds. It requires the admin role.
+func (c *Client) Profile(ctx context.Context, node, kind string, d time.Duration) ([]byte, error) {
+	query := url.Values{"kind": {kind}, "seconds": {strconv.Itoa(int(d.Seconds()))}}
+	a, err := c.roundTrip(ctx, call{method: http.MethodGet, path: "/api/nodes/" + url.PathEscape(node) + "/profile", query: query, longer: d})
+	if err != nil {
+		return nil, err
+	}
+	defer a.close()
+	profile, err := io.ReadAll(a.body)
+	if err != nil {
+		return nil, errs.New(errs.Unavailable, "the download of the profile was interrupted: %w", err).WithHint("try again")
+	}
+	return profile, nil
 }

@@ -91,6 +91,7 @@ func (k *fakeCluster) env() map[string]string {
 		}
 		return struct{}{}
 	}))
+	mux.HandleFunc("GET /api/nodes/n2/profile", func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.URL.RawQuery)) })
 	mux.HandleFunc("PUT /api/nodes/{id}/log-level", answer(func(r *http.Request) any {
 		if r.PathValue("id") == "n3" {
 			return errs.New(errs.NotFound, "there is no node n3")

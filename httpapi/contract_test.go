@@ -212,7 +212,7 @@ func (c *copied) Write(b []byte) (int, error) {
 // Every route documents its request and response with existing schemas.
 func TestTheDocumentHasTheShapeOfEveryBody(t *testing.T) {
 	c := document()
-	without := []string{"get /metrics", "post /api/backup", "post /api/projects/{project}/snapshots/{number}/export", "post /api/projects/{project}/trash/{entry}/export", "get /api/openapi.json", "get /api/events", "get /api/deployments/{id}/events",
+	without := []string{"get /metrics", "get /api/nodes/{id}/profile", "post /api/backup", "post /api/projects/{project}/snapshots/{number}/export", "post /api/projects/{project}/trash/{entry}/export", "get /api/openapi.json", "get /api/events", "get /api/deployments/{id}/events",
 		"get /api/projects/{project}/exec", "get /api/projects/{project}/run", "get /api/projects/{project}/port-forward",
 		"get /api/projects/{project}/databases/{service}/inspect", "get /api/projects/{project}/databases/{service}/shell", "get /api/projects/{project}/databases/{service}/dump", "get /api/projects/{project}/databases/{service}/import",
 		"get /api/projects/{project}/upload", "get /api/projects/{project}/download", "delete /api/projects/{project}",

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"io"
+	"time"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -22,6 +23,8 @@ type Operations struct {
 	// SetLogLevel sets the log level of any node and returns the level now in effect. It fails with errs.Unavailable if
 	// the node is unreachable.
 	SetLogLevel func(ctx context.Context, node string, level api.LogLevel) (api.LogLevel, error)
+	// Profile records a Go profile of any node. d is the duration of a CPU profile.
+	Profile func(ctx context.Context, node, kind string, d time.Duration) ([]byte, error)
 	// Usage returns the resource usage of any node and of its containers, limited to one project unless project is "".
 	// It fails with errs.NotFound if the node's version does not measure usage.
 	Usage func(ctx context.Context, node, project string) (api.Usage, error)

@@ -281,3 +281,19 @@ func TestRepairsAreChosen(t *testing.T) {
 	_, err := c.Repairs(t.Context(), client.RepairFilter{Kind: "mend"})
 	wantCode(t, err, errs.Invalid)
 }
+
+func TestProfilesComeFromTheNodeNamed(t *testing.T) {
+	record := func(_ context.Context, node, kind string, d time.Duration) ([]byte, error) {
+		return fmt.Append(nil, node, " ", kind, " ", d), nil
+	}
+	c := monitored(t, twoNodesReport(), func(d *httpapi.Deps) { d.Profile = record }).client(t, adminSecret, 0)
+	if got, err := c.Profile(t.Context(), "n2", "", 3*time.Second); string(got) != "n2 cpu 3s" || err != nil {
+		t.Errorf("got %q, %v", got, err)
+	}
+	_, err := c.Profile(t.Context(), "n2", "cmdline", time.Second)
+	wantCode(t, err, errs.Invalid)
+	_, err = c.Profile(t.Context(), "n2", "cpu", time.Hour)
+	wantCode(t, err, errs.Invalid)
+	_, err = c.Profile(t.Context(), "n9", "heap", time.Second)
+	wantCode(t, err, errs.NotFound)
+}

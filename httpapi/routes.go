@@ -74,7 +74,7 @@ func newServer(d Deps) (*server, map[string]handler) {
 	bind(handlers, monitors)
 	bind(handlers, &projects.Handlers{Sessions: d.Exec, ProjectLogs: d.ProjectLogs, CheckDNS: d.CheckDNS, LogPause: cmp.Or(d.LogPause, 500*time.Millisecond)})
 	bind(handlers, &cluster.Handlers{Observer: leader, Fencer: d.Fencer, Mirror: d.Mirror, JoinToken: d.JoinToken, Volumes: data.Visible,
-		Elsewhere: d.Elsewhere, OwnedResources: d.OwnedResources, CleanupLine: d.CleanupLine, SetLogLevel: d.SetLogLevel, Backup: d.Backup,
+		Elsewhere: d.Elsewhere, OwnedResources: d.OwnedResources, CleanupLine: d.CleanupLine, SetLogLevel: d.SetLogLevel, Profile: d.Profile, Backup: d.Backup,
 		CheckRecipients: d.CheckRecipients, Authority: d.Authority, ReplaceAuthority: d.ReplaceAuthority, Collectable: d.Collectable, Unneeded: d.Unneeded})
 	return s, handlers
 }

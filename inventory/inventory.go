@@ -27,6 +27,8 @@ type Report struct {
 	// Usage is the node's measured resource usage, or nil if it is unknown; from level 8 on.
 	Usage   *fsm.NodeUsage `json:"usage,omitempty"`
 	Network *Network       `json:"network,omitempty"` // nil while no project uses the project network
+	// Lost lists the data of removed containers that the node could not save recently.
+	Lost []LostData `json:"lost,omitempty"`
 
 	// Strays is a copy of Zombies in decoded values. It is never encoded.
 	//
@@ -71,4 +73,12 @@ type Hint struct {
 	Node    string `json:"node"`
 	Project string `json:"project,omitempty"` // "" for the node as a whole
 	What    string `json:"what"`              // a description, for logging
+}
+
+// LostData describes the databases or uploads that a container had outside its volumes when it was removed without a copy.
+type LostData struct {
+	Project string   `json:"project"`
+	Paths   string   `json:"paths"` // the first few, for display
+	Error   string   `json:"error"` // why the copy failed
+	At      fsm.Time `json:"at"`
 }

@@ -19,6 +19,7 @@ import (
 	"kontiki/internal/member"
 	"kontiki/internal/member/statecheck"
 	"kontiki/internal/monitor"
+	"kontiki/internal/monitor/profile"
 	"kontiki/internal/reconcile"
 	"kontiki/internal/secret/credential"
 	"kontiki/internal/source"
@@ -82,7 +83,7 @@ func (n *Node) Audit(most int) []fsm.Audit { return n.fsm.Audit(most) }
 // apiOperations returns the API's dependencies for cluster administration.
 func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {
 	return httpapi.Operations{Monitor: n.leader, SetLogLevel: n.logLevel.Set, Usage: n.usageOf, Traffic: n.trafficOf, CheckDNS: certs.CheckDNS, Elsewhere: leader.DrainTargets,
-		Backup: n.backupCreator.Backup, Authority: n.ca.Status, ReplaceAuthority: n.ca.Replace,
+		Profile: profile.Recorder{Node: n.ID(), Peers: n.peers()}.Record, Backup: n.backupCreator.Backup, Authority: n.ca.Status, ReplaceAuthority: n.ca.Replace,
 		CheckRecipients: create.CheckRecipients, Metrics: n.metrics, Mirror: n.apiMirror(),
 		Imports: n.apiImports(), Replication: n.groupLink, VolumeData: volumeData{n.staging}, VolumeArchives: n.snapshots, WALArchive: n.archive, VolumeReader: n.trash(), OwnedResources: n.ownedResourcesOf, CleanupLine: teardown.CleanupLine,
 		Ingress: func() monitor.IngressStats { return monitor.IngressStats(in.Stats()) }, Raft: func() monitor.RaftStats {

@@ -8,6 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/cluster"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/feature"
 	"kontiki/internal/errorrate"
 	"kontiki/internal/jobs"
@@ -22,6 +23,7 @@ import (
 // openLeader connects this node with the leader's reconciliation loop.
 func (n *Node) openLeader() {
 	n.hints = leader.NewHints(n.ID(), n.cluster, n.peers(), n.cfg.Logger)
+	n.losses.Changed = func() { n.hints.Notify("", "the data of a removed container could not be saved") }
 	n.inventories = &leader.Inventories{Node: n.ID(), Raft: n.cluster, Peers: n.peers(), Local: n.localInventory}
 	n.errorRates = &errorrate.Watcher{Node: n.ID(), State: n.fsm.State, Propose: n.cluster.Propose, Fetch: n.responsesOf, Logger: n.cfg.Logger}
 	n.leader = &leader.Leader{Node: n.ID(), Replica: n.fsm, Raft: n.cluster, Peers: n.peers(), FullPass: n.cfg.FullPass,
@@ -33,7 +35,7 @@ func (n *Node) openLeader() {
 
 func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory.Report, error) {
 	out, err := n.agent.Inventory(ctx, q)
-	out.Unserved, out.Disk.CopyStopped = n.unserved(), n.shortage.active(time.Now())
+	out.Unserved, out.Disk.CopyStopped, out.Lost = n.unserved(), n.shortage.active(time.Now()), n.losses.Recent()
 	if s := n.fsm.State(); s.Has(feature.NodeCapacity) {
 		if self := s.Node(n.ID()); self != nil && self.Info != nil {
 			out.Usage = n.usage.Current(self.Info.Memory)
@@ -47,13 +49,24 @@ func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory
 	return out, err
 }
 
+// leadDelayPerNode delays a new leader's tasks in a large cluster. They connect to every node, which would slow down Raft's own
+// connections, and with them the first writes.
+const (
+	leadDelayPerNode = 15 * time.Millisecond
+	maxLeadDelay     = 2 * time.Second
+)
+
 // lead runs the leader's tasks, such as membership and reconciliation, while this node is the leader in the given Raft term.
 func (n *Node) lead(ctx context.Context, term uint64) {
 	n.stateCheck.Reset(n.cluster.NonVoters())
 	defer n.stateCheck.Reset(nil)
 	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { n.cluster.ManageTiming(ctx, term) }) // an overloaded cluster needs it at once
+	if spare := len(n.cluster.Members()) - fsm.MaxVoters; spare > 0 && backoff.For(ctx, min(time.Duration(spare)*leadDelayPerNode, maxLeadDelay)) != nil {
+		return
+	}
 	wg.Go(func() { n.cluster.ManageMembers(ctx, n.desiredMembers, n.fsm.Changed) })
-	wg.Go(func() { n.cluster.ManageTiming(ctx, term) })
 	wg.Go(func() { n.secrets.Lead(ctx, term) })
 	wg.Go(func() { n.certs.Lead(ctx, term) })
 	wg.Go(func() { n.ca.Lead(ctx, term) })
@@ -84,7 +97,6 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 			Inventory: n.inventories.Fetch, Hints: n.hints.Feed(), EngineHint: n.cfg.EngineHint, Full: n.cfg.FullPass, Passed: n.metrics.Pass, Logger: n.cfg.Logger.With("term", term)})
 		n.leader.Run(ctx, loop)
 	})
-	wg.Wait()
 }
 
 func (n *Node) desiredMembers() []cluster.DesiredMember {

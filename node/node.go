@@ -44,6 +44,7 @@ import (
 	"kontiki/internal/volume/remote"
 	"kontiki/internal/volume/snapshotter"
 	volumetransfer "kontiki/internal/volume/transfer"
+	"kontiki/internal/volume/trash"
 	"kontiki/pki"
 )
 
@@ -103,6 +104,7 @@ type Node struct {
 	s3            *remote.Uploader
 	staging       *volumetransfer.Staging // volume data that is waiting to be restored
 	shortage      diskShortage
+	losses        trash.Losses
 
 	// Monitoring.
 	logs     *logs.Logs

@@ -16,6 +16,7 @@ import (
 	"kontiki/internal/blob"
 	"kontiki/internal/engine/teardown"
 	"kontiki/internal/ingress"
+	"kontiki/internal/monitor/profile"
 	"kontiki/internal/peer"
 )
 
@@ -74,6 +75,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	n.leader.Serve(mux)
 	mirrorAPI{n}.serve(mux)
 	n.logLevel.Serve(mux)
+	profile.Serve(mux)
 	n.secrets.Serve(mux)
 	n.fence.Serve(mux)
 	relay := in.RelayHandler()

@@ -14,6 +14,8 @@ type ContainerTrash interface {
 	Accepts(project, deployment string) (*fsm.Deployment, bool)
 	// Add records the volume that the data was copied to. If it fails, the container is not removed.
 	Add(ctx context.Context, d *fsm.Deployment, saved SavedData) error
+	// Lost records that the data at the paths could not be copied. The container is removed nevertheless.
+	Lost(d *fsm.Deployment, paths []string, cause error)
 }
 
 // SavedData describes the copy of a container's data.

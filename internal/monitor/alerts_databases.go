@@ -61,6 +61,27 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 	return out
 }
 
+// lostDataAlerts returns an alert for each project with a container whose data could not be saved.
+func (o View) lostDataAlerts() (out []api.Alert) {
+	if o.Leader == nil {
+		return nil
+	}
+	reported := map[string]bool{}
+	for _, node := range slices.Sorted(maps.Keys(o.Leader.Nodes)) {
+		for _, lost := range o.Leader.Nodes[node].Lost {
+			// Skip a deleted project, even if a new one has its name.
+			if p := o.State.Project(lost.Project); p == nil || p.CreatedAt > lost.At || reported[lost.Project] {
+				continue
+			}
+			reported[lost.Project] = true
+			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertContainerDataLost, Object: lost.Project, Project: lost.Project,
+				Message: fmt.Sprintf("project %s lost data outside its volumes when node %s removed a container: %s could not be saved: %s", lost.Project, node, lost.Paths, lost.Error),
+				Hint:    "restore the data from your own copy, and add a volume for it"})
+		}
+	}
+	return out
+}
+
 // disposableHint says how to declare a database disposable. image_volumes: fresh would also stop using the image's volumes.
 func disposableHint(d *fsm.Deployment) string {
 	if d.Service != "" || len(d.Spec.Container.ImageData()) > 0 {

@@ -51,3 +51,16 @@ func TestContainerDataSavedAlert(t *testing.T) {
 		t.Errorf("a purged entry is reported: %+v", got)
 	}
 }
+
+func TestContainerDataLostAlert(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+	created := log.State().Project("shop").CreatedAt
+	for at, want := range map[fsm.Time]int{created: 1, created - 1: 0} {
+		report := inventory.Report{Lost: []inventory.LostData{{Project: "shop", Paths: "/app/app.db", Error: "no space", At: at}, {Project: "deleted", At: at}}}
+		got := View{State: log.State(), Leader: &api.LeaderStatus{Nodes: map[string]api.NodeSummary{"n1": api.Summarise(report)}}}.lostDataAlerts()
+		if len(api.DataAlerts(got, "shop")) != want || len(got) != want || want > 0 && !strings.Contains(got[0].Message, "/app/app.db could not be saved: no space") {
+			t.Errorf("got %+v, want %d alerts", got, want)
+		}
+	}
+}

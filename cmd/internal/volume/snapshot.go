@@ -39,7 +39,7 @@ func newVolumeSnapshot(a *cli.App) *cobra.Command {
 		Long: `Creates a crash-consistent snapshot on each node that has volumes of the project, and copies it to up to two other nodes. The
 containers that use the volumes are paused briefly. The snapshot is kept until you delete it or delete the project.
 
-To create snapshots on a schedule, add "snapshots: 1h" to kontiki.yaml.`,
+New projects also get a snapshot every hour. To change the schedule, set "snapshots" in kontiki.yaml.`,
 		Example: "  kontiki volume snapshot db",
 		RunE:    a.WithClient(v.run),
 	}

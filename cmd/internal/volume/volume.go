@@ -137,7 +137,7 @@ func newVolumeAcceptChange(a *cli.App) *cobra.Command {
 		Long: `A deployment is rejected if its image moves or removes a VOLUME that contains data, for example when upgrading from postgres 17 to 18. This
 command approves the volume paths of the last rejected deployment. When you deploy again, the project starts without the existing data.
 
-Export the data first if you need it. The old volume stays on its node until the project is deleted, and a rollback uses it again.
+Export the data first if you need it. The old volume stays on its node until you delete it, and a rollback uses it again.
 
 If the deployment was rejected for a new major version of PostgreSQL on the same volume, this command allows that version instead. Upgrade
 the files with pg_upgrade first.`,

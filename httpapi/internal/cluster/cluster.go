@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"runtime"
 	"slices"
+	"time"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -26,6 +27,7 @@ type Handlers struct {
 	Elsewhere        func(s *fsm.State, node string, known map[string]api.NodeSummary) map[string][]string
 	OwnedResources   func(ctx context.Context, node string) (engine string, has inventory.Belongings, err error)
 	CleanupLine      func(cluster, node string) string
+	Profile          func(ctx context.Context, node, kind string, d time.Duration) ([]byte, error)
 	SetLogLevel      func(ctx context.Context, node string, level api.LogLevel) (api.LogLevel, error)
 	Backup           func(context.Context, api.Backup) (write func(io.Writer) error, lacks string, err error)
 	CheckRecipients  func(keys []string) error

@@ -45,6 +45,11 @@ type recordingTrash struct {
 	d     *fsm.Deployment
 	err   error
 	saved []engine.SavedData
+	lost  []string
+}
+
+func (r *recordingTrash) Lost(_ *fsm.Deployment, paths []string, _ error) {
+	r.lost = append(r.lost, paths...)
 }
 
 func (r *recordingTrash) Accepts(string, string) (*fsm.Deployment, bool) { return r.d, true }
@@ -133,8 +138,8 @@ func TestContainerIsRemovedIfItsDataCannotBeSaved(t *testing.T) {
 	e.Config.Trash = trash
 	e.ensureApp(t, d, nil)
 	e.writeFiles(t, d, map[string]string{"shop.db": sqliteFile})
-	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil || len(trash.saved) > 0 {
-		t.Fatalf("got %v, and the trash has %+v", err, trash.saved)
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil || len(trash.saved) > 0 || !slices.Equal(trash.lost, []string{"/shop.db"}) {
+		t.Fatalf("got %v, and the trash has %+v and has lost %v", err, trash.saved, trash.lost)
 	}
 	if !strings.Contains(log.String(), "paths=[/shop.db]") || !strings.Contains(log.String(), "container removed") {
 		t.Errorf("the log is:\n%s", &log)

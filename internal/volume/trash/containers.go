@@ -22,6 +22,7 @@ type Containers struct {
 	Node    string
 	Replica Replica
 	Propose propose.Func
+	*Losses
 }
 
 // Accepts implements engine.ContainerTrash. It accepts the deployments that have been live.

@@ -25,7 +25,7 @@ import (
 const saveAttempts = 3
 
 // saveData adds the databases and uploads that a stopped container has outside its volumes to the trash. If they cannot be
-// copied, it logs an error and succeeds, because a full disk or a damaged container must not keep a service from being replaced.
+// copied, it reports the loss and succeeds, because a full disk or a damaged container must not keep a service from being replaced.
 func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) error {
 	if sv.Config.Trash == nil || p.Role != daemon.RoleApp {
 		return nil
@@ -38,7 +38,10 @@ func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) er
 	defer cancel()
 	saved, err := sv.copyData(limited, d, id)
 	for try := 1; err != nil && try < saveAttempts && backoff.For(limited, startRetryDelay) == nil; try++ {
-		saved, err = sv.copyData(limited, d, id)
+		found := saved.Paths
+		if saved, err = sv.copyData(limited, d, id); err != nil && len(saved.Paths) == 0 {
+			saved.Paths = found // this attempt failed before it found them
+		}
 	}
 	if err != nil {
 		// The data is discarded only if the engine works.
@@ -47,6 +50,9 @@ func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) er
 		}
 		sv.Config.Logger.Error("cannot save the data that a container has outside its volumes; removing the container",
 			p.Attrs("container", id, "paths", saved.Paths, "error", err)...)
+		if len(saved.Paths) > 0 {
+			sv.Config.Trash.Lost(d, saved.Paths, err)
+		}
 		return nil
 	}
 	if len(saved.Paths) == 0 {
