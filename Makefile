@@ -97,8 +97,9 @@ soak: ## random operations and faults on three real nodes (DURATION=10m; SEED=n 
 sim: ## simulated clusters under random kills, pauses, cuts and partitions (SEEDS=200; SEED=n replays one)
 	go test -count=1 -timeout 0 ./systemtest/sim -run '^TestSimulation' $(if $(SEED),-v -args -seed $(SEED) -trace,-args -seeds $(SEEDS))
 
-cover: ## check that the core packages have at least 85 % of their statements tested
-	$(ENGINE) scripts/cover 85 fsm cluster internal/reconcile internal/agent
+cover: ALSO := chromium database
+cover: ## check that tests run at least 80 % of all statements, and 85 % of the core packages'
+	$(ENGINE) scripts/cover 80 85 fsm cluster internal/reconcile internal/agent
 
 lint: ## gofmt, go vet, staticcheck, and apidiff against the released versions
 	@files=$$(gofmt -l .); [[ -z $$files ]] || { echo "not formatted, run make fmt:"; echo "$$files"; exit 1; }

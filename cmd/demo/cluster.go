@@ -153,16 +153,9 @@ func (s *demoRun) upload(ctx context.Context, through *process, e version) (fsm.
 	return made, nil
 }
 
-// follow prints a deployment's events until it ends, and returns an error unless it went live. It calls seen with each
-// event before printing it.
+// follow calls seen with each event of a deployment until it ends, and returns an error unless it went live.
 func (s *demoRun) follow(ctx context.Context, c *client.Client, id string, seen func(api.Event)) (fsm.Deployment, error) {
-	err := c.Follow(ctx, id, 0, func(e api.Event) error {
-		seen(e)
-		if line := e.Event; e.Type == api.EventLine && line != nil {
-			s.progress("  %3d %%  %-17s %-3s %s (term %d)", line.Progress, line.Phase, line.Node, line.Message, line.Term)
-		}
-		return nil
-	})
+	err := c.Follow(ctx, id, 0, func(e api.Event) error { seen(e); return nil })
 	if err != nil {
 		return fsm.Deployment{}, fmt.Errorf("failed to follow deployment %s: %w", id, err)
 	}
