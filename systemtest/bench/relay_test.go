@@ -69,6 +69,7 @@ func TestBenchContainerAgainstNginx(t *testing.T) {
 	caddy, caddyPIDs := startCaddy(t, "reverse_proxy "+upstream+" {\ntransport http {\nkeepalive_idle_conns_per_host 64\ncompression off\n}\n}")
 	header(fmt.Sprintf("1 KiB from a container, %d connections by wrk, load %s; targets %.2fx nginx and %.2fx Caddy, both connected to the container's address", ingressClients, load(), proxyTarget, caddyTarget),
 		"kontiki", "nginx", "ratio", "Caddy", "ratio", "CPU each", "nginx CPU", "Caddy CPU")
+	defer saveProfile(t, c, c.Nodes[0], "container", 20*time.Second)()
 	ours, theirs, third := ingressOf(c.Nodes[0], "app"), &server{address: nginx, host: "x", pids: workers}, &server{address: caddy, host: "x", pids: caddyPIDs}
 	takeTurns(t, ask{path: "/"}, webRounds, ours, theirs, third)
 	row(perSecond(ours), perSecond(theirs), shareOf(ours, theirs), perSecond(third), shareOf(ours, third), ours.eachAnswer(), theirs.eachAnswer(), third.eachAnswer())
@@ -81,6 +82,9 @@ func TestBenchRelay(t *testing.T) {
 	one := fsm.Replicas(1)
 	site := c.AwaitStatus(t, c.DeployUpload(t, "site", harness.SiteWith(t, "v1", pageSize), api.Deploy{Spec: api.Spec{Replicas: &one}}), fsm.StatusActive).Instances[0]
 	app := deployKilobyte(t, c)
+	for _, n := range c.Nodes {
+		defer saveProfile(t, c, n, "relay-"+n.Name, 40*time.Second)()
+	}
 	header(fmt.Sprintf("From the node that has the replica and through the other one, load %s; targets %s more for one connection, %.2fx the rate for %d", load(), relayTarget, relayShareTarget, ingressClients),
 		"", "connections", "local/s", "relayed/s", "ratio", "local p50", "relayed p50", "local CPU", "relayed CPU")
 	for _, what := range []struct {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -72,6 +73,7 @@ func TestBenchHTTPS(t *testing.T) {
 	bare, pid := bareProcess(t, benchPage+"="+filepath.Join(folder, "large.txt"), benchChain+"="+pair.chainFile, benchKey+"="+pair.keyFile)
 	nginx, workers := startNginx(t, fmt.Sprintf("server { listen ADDRESS ssl http2; ssl_certificate %s; ssl_certificate_key %s; root %s; }", pair.chainFile, pair.keyFile, folder))
 
+	defer saveProfile(t, c, c.Nodes[0], "https", 50*time.Second)()
 	header(fmt.Sprintf("The same over HTTPS, load %s; targets %.2fx of net/http for pages, %.2fx of nginx for handshakes", load(), staticTarget, handshakeTarget),
 		"", "kontiki", "net/http", "ratio", "nginx", "ratio", "CPU each", "net/http CPU", "nginx CPU")
 	for _, what := range []struct {
