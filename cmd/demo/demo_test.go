@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 }
 
 var (
-	siteProgress = []string{"3 voting nodes", "killing the leader", "100 %  active", "is live; restarting", "serves the second version"}
+	siteProgress = []string{"3 voting nodes", "killing the leader", "the site is live on all nodes", "is live; restarting", "serves the second version"}
 	siteResults  = []string{"copying_files", " 0 failed", "903 of 903 files correct"}
 )
 
@@ -59,6 +59,9 @@ func TestSystemDemo(t *testing.T) {
 		"#1 of project galley runs on node n4 and is reachable through each of 4 nodes", "#2 of project ferry runs", "rolling ferry back to deployment #1",
 		"#3 of project ferry runs", "https://shop.example.org is served by all 4 nodes", "removed the demo's containers")...)
 	want(t, said.String(), `counter responds through each of 4 nodes: "Welcome, visitor `, "the store service kept running")
+	if strings.Contains(said.String(), "entered ") {
+		t.Errorf("it prints every phase:\n%s", &said)
+	}
 	want(t, said.String(), "started PostgreSQL", "the mirror matches the cluster: SELECT", "2 | active | 100 | active")
 	want(t, out.String(), append(siteResults, "PostgreSQL shows the same deployment phases as the cluster", "equal on all 4 nodes", "from #3, a rollback to #1")...)
 	wantNothingLeft(t)
