@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
@@ -197,6 +198,7 @@ func responses(t *testing.T, n *started, token string, parameters map[string]str
 			continue
 		}
 		path = strings.Replace(path, "/peers/{id}", "/peers/"+n.ID(), 1)
+		path = strings.Replace(path, "/nodes/{id}/profile", "/nodes/"+n.ID()+"/profile?kind=heap", 1)
 		path = strings.Replace(path, "/certificates/{name}", "/certificates/hello.kontiki.localhost", 1)
 		path = parameter.ReplaceAllStringFunc(path, func(p string) string {
 			value := parameters[strings.Trim(p, "{}")]
@@ -214,6 +216,11 @@ func responses(t *testing.T, n *started, token string, parameters map[string]str
 		}
 		if out[path], err = get(n, token, path, endless); err != nil {
 			t.Errorf("GET %s: %v", path, err)
+		}
+		if packed, err := gzip.NewReader(bytes.NewReader(out[path])); err == nil { // a profile
+			if out[path], err = io.ReadAll(packed); err != nil {
+				t.Errorf("GET %s: %v", path, err)
+			}
 		}
 	}
 	if len(out) < 15 {
