@@ -218,7 +218,8 @@ func responses(t *testing.T, n *started, token string, parameters map[string]str
 			t.Errorf("GET %s: %v", path, err)
 		}
 		if packed, err := gzip.NewReader(bytes.NewReader(out[path])); err == nil { // a profile
-			if out[path], err = io.ReadAll(packed); err != nil {
+			packed.Multistream(false) // the headers follow the body
+			if out[path+" unpacked"], err = io.ReadAll(packed); err != nil {
 				t.Errorf("GET %s: %v", path, err)
 			}
 		}
