@@ -25,7 +25,7 @@ func (n *Node) register(ctx context.Context, fatal context.CancelCauseFunc) {
 			n.recordStarted(fatal)
 			return
 		}
-		if bits.OnesCount(try) == 1 { // ever more rarely: the announcer also learns of a removal
+		if bits.OnesCount(try) == 1 { // back off exponentially; the announcer also detects a removal
 			if err := n.announcer.CheckRemoved(ctx); err != nil {
 				fatal(err)
 				return

@@ -204,7 +204,7 @@ func (s *Service) Run(ctx context.Context) {
 		if s.record.Load().equal(record{}) {
 			continue
 		}
-		// Every node does this after its start, so in a large cluster it takes its time.
+		// Every node does this after its start, so each pass contacts only a few members.
 		nodes := slices.Collect(s.cfg.State().Nodes())
 		rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 		s.pushTo(ctx, nodes[:min(len(nodes), fsm.MaxVoters)])

@@ -25,7 +25,7 @@ func newUpgrade(a *cli.App) *cobra.Command {
 command stops. All nodes must be ready before the next one is restarted. Without arguments, it connects to the addresses of the nodes.
 
 ` + machinesHelp,
-		Example: "  kontiki cluster upgrade --package bin/kontiki_*_amd64.deb\n  kontiki cluster upgrade admin@a admin@b admin@c",
+		Example: "  kontiki cluster upgrade --package bin\n  kontiki cluster upgrade admin@a admin@b admin@c",
 		RunE:    a.WithClient(u.run),
 	}
 	u.addFlags(c)

@@ -196,12 +196,10 @@ func (b *Store) replicate(ctx context.Context, digest string) ([]string, error) 
 			results <- outcome{n.ID, b.Local.Push(push, b.Client, peer.URL(n.ID, n.ClusterAddr), digest)}
 		}()
 	}
-	for _, id := range b.Voters() {
-		if id != b.Node {
-			pushNext()
-		}
+	if !slices.Contains(b.Voters(), b.Node) {
+		pushNext()
 	}
-	for len(peers)-len(waiting) < min(len(peers), fsm.MaxVoters-1) { // some nodes may be about to become voters
+	for range fsm.MaxVoters - 1 {
 		pushNext()
 	}
 	var failed []error
