@@ -15,11 +15,17 @@ import (
 // auditor checks that an operation changes only what it names, that only an operation or a fault stops a container, and that
 // status agrees with what runs.
 type auditor struct {
-	*engines                      // its mutex guards the auditor
-	settings  map[string]settings // of the deployments that have gone live, by ID
-	variables map[string]string   // the value that each deployment of changed variables must apply, by ID
-	relocates bool                // a fault or a drain has given the cluster a reason to move stateless replicas
-	agreedAt  time.Time           // when status was last right, or could not be
+	*engines                             // its mutex guards the auditor
+	settings  map[string]settings        // of the deployments that have gone live, by ID
+	variables map[string]currentVariable // of the deployments that apply the project's variables, by ID
+	relocates bool                       // a fault or a drain has given the cluster a reason to move stateless replicas
+	agreedAt  time.Time                  // when status was last right, or could not be
+}
+
+// currentVariable is the value that the project's variable had when a deployment was requested.
+type currentVariable struct {
+	value    string
+	rollback bool // the deployment is a rollback that keeps the variables
 }
 
 // settings describes a deployment's long-running services, by name.
@@ -45,8 +51,8 @@ func (a *auditor) observe(was, s *fsm.State, requests []fsm.Body) {
 		case fsm.ProjectStart:
 			a.spareWanted = a.spareWanted || slices.Contains(b.Services, "spare")
 		}
-		if b, ok := b.(fsm.DeploymentRollback); ok && b.Variables && (s.Deployment(b.ID).Rebuilds == "" || s.Has(feature.ServiceEdits)) {
-			a.variables[b.ID] = a.variable(s.Project("shop").Env)
+		if b, ok := b.(fsm.DeploymentRollback); ok && (b.Variables || b.KeepVariables) && (s.Deployment(b.ID).Rebuilds == "" || s.Has(feature.ServiceEdits)) {
+			a.variables[b.ID] = currentVariable{a.variable(s.Project("shop").Env), b.KeepVariables}
 		}
 	}
 	for d := range s.DeploymentsOf("shop", 0) {
@@ -114,10 +120,10 @@ func (a *auditor) checkSettings(s *fsm.State, d *fsm.Deployment, previous string
 	}
 	for name, x := range want {
 		if appliesVariables && name != "db" && name != "sidecar" {
-			x.variable = variable
+			x.variable = variable.value
 		}
 		// A rollback keeps a replica count that the user has set. So do variables that were queued behind that operation.
-		if d.Operation == "" && (!appliesVariables || got[name].replicas == a.settings[previous][name].replicas) {
+		if d.Operation == "" && (!appliesVariables || variable.rollback || got[name].replicas == a.settings[previous][name].replicas) {
 			x.replicas = got[name].replicas
 		}
 		if live, found := a.settings[previous][name]; found && d.Automatic && live.volumes != describeVolumes(nil) && got[name] == live {

@@ -74,7 +74,7 @@ func (b *blobs) Open(digest string) (agent.Blob, error) {
 	return os.Open(os.DevNull)
 }
 
-// Put implements agent.Blobs. It succeeds once a majority of nodes has the blob.
+// Put implements agent.Blobs. It succeeds once enough nodes have the blob.
 func (b *blobs) Put(ctx context.Context, r io.Reader) (fsm.Held, error) {
 	content, err := io.ReadAll(r)
 	if err != nil {
@@ -85,7 +85,7 @@ func (b *blobs) Put(ctx context.Context, r io.Reader) (fsm.Held, error) {
 		return fsm.Held{}, err
 	}
 	b.n.disk.put(held.Digest, content)
-	need := fsm.Majority(len(b.n.w.nodes))
+	need := fsm.Copies(len(b.n.w.nodes))
 	for _, other := range b.n.w.nodes {
 		if other.id == b.n.id || len(held.Nodes) == need {
 			continue

@@ -60,7 +60,7 @@ func (w *world) startModels() {
 	defer e.mu.Unlock()
 	e.ledger = &ledger{engines: e, state: w.nodes[0].fsm.State(), writes: []write{{}}, want: map[string]contents{}, forks: map[string]int{},
 		untracked: map[string]int{}, snapshots: map[uint64]*promise{}, migrated: map[uint64]fsm.Time{}}
-	e.auditor = &auditor{engines: e, settings: map[string]settings{}, variables: map[string]string{}}
+	e.auditor = &auditor{engines: e, settings: map[string]settings{}, variables: map[string]currentVariable{}}
 	w.book.observe.Store(new(func(s *fsm.State, requests []fsm.Body) {
 		e.mu.Lock()
 		defer e.mu.Unlock()

@@ -46,10 +46,14 @@ func newWorld(t *testing.T, seed uint64, count int) *world {
 	return w
 }
 
-// clusterSize returns five nodes for one seed in every, and otherwise the usual number.
+// clusterSize returns a larger number of nodes for one seed in every, and otherwise the usual number. Every other large cluster
+// has non-voters.
 func clusterSize(seed, every uint64, usual int) int {
-	if seed%every == 0 {
-		return 5
+	switch seed % (2 * every) {
+	case 0:
+		return fsm.MaxVoters + 2
+	case every:
+		return fsm.MaxVoters
 	}
 	return usual
 }
@@ -88,7 +92,7 @@ func (w *world) form() {
 		w.propose(fsm.JoinTokenCreate{ID: token, ExpiresAt: 1 << 50})
 		w.propose(fsm.NodeJoin{TokenID: token, Node: fsm.Node{ID: n.id, ClusterAddr: n.id, Incarnation: n.id}})
 	}
-	w.until(time.Minute, "all nodes vote and are ready", func() string {
+	w.until(time.Minute, "the voters are promoted and all nodes are ready", func() string {
 		voters, ready := 0, 0
 		for _, m := range first.cluster.Members() {
 			if m.Voter {
@@ -100,7 +104,7 @@ func (w *world) form() {
 				ready++
 			}
 		}
-		if voters == len(w.nodes) && ready == len(w.nodes) {
+		if voters == min(len(w.nodes), fsm.MaxVoters) && ready == len(w.nodes) {
 			return ""
 		}
 		return fmt.Sprintf("%d vote, %d are ready", voters, ready)
