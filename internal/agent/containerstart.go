@@ -22,7 +22,7 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	if err != nil {
 		return inst, nil, err
 	}
-	if d.Health.Finished() && d.Live() { // it does not run again, on any node
+	if a.finished(d) {
 		return inst, held, nil
 	}
 	if _, err := a.replacedProcess(ctx, d); err != nil { // the live container may be stopped below
@@ -54,6 +54,9 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 		return inst, held, nil
 	}
 	err = a.whenReady(ctx, d, log, func(made *fsm.Deployment) (err error) {
+		if a.finished(d) { // while this start was waiting
+			return nil
+		}
 		if inst, err = a.cfg.Apps.Containers.EnsureContainer(ctx, made, env); err != nil {
 			return fmt.Errorf("failed to start the container of deployment %s: %w", d.ID, err)
 		}
@@ -63,6 +66,12 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 		err = a.awaitMember(ctx, d, log)
 	}
 	return inst, held, err
+}
+
+// finished reports whether the deployment's service has run to its end. It does not run again, on any node.
+func (a *Agent) finished(d *fsm.Deployment) bool {
+	now := a.cfg.Replica.State().Deployment(d.ID)
+	return now != nil && now.Health.Finished() && now.Live()
 }
 
 // prepareContainer fetches the image and the mounted files that a container of the deployment needs, and returns its variables.

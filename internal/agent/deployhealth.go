@@ -30,7 +30,7 @@ func (a *Agent) ensureHealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 	if err := fault.Point("agent.health_check.before"); err != nil {
 		return err
 	}
-	if d.Health.Finished() && d.Live() {
+	if a.finished(d) {
 		return nil
 	}
 	check := a.ensureSiteHealthy
