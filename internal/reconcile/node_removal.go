@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kontiki/fsm"
-	"kontiki/internal/reconcile/placement"
 )
 
 // leaveTime is the minimum time that a node stays in the cluster after its removal begins. Once the node has left,
@@ -23,9 +22,9 @@ func (p *planner) planLeaving() {
 }
 
 // canLeave reports whether a leaving node can be removed. The node must not have the only replica of a deployment or
-// the only copy of a blob, no database may need it, its traffic must have moved, and it must no longer be a voter. (A cluster of two would
+// the only copy of a blob or snapshot, no database may need it, its traffic must have moved, and it must no longer be a voter. (A cluster of two would
 // otherwise lose the quorum that it needs to demote the node.) An unreachable node can be removed at once. If no other
-// node is ready to take over, the node's replicas and blobs do not delay the removal.
+// node is ready to take over, the node's replicas and copies do not delay the removal.
 func (p *planner) canLeave(n *fsm.Node) bool {
 	if silent, known := p.o.Silent[n.ID]; known && silent >= p.settings.NodeAway.Std() {
 		return true
@@ -47,7 +46,7 @@ func (p *planner) canLeave(n *fsm.Node) bool {
 			return false
 		}
 	}
-	return !p.holdsOnlyCopy(n)
+	return !p.awaitsBlobCopies(n) && !p.holdsOnlySnapshot(n)
 }
 
 // placeable reports whether any ready node could run the deployment.
@@ -67,21 +66,28 @@ func (p *planner) serves(d *fsm.Deployment) bool {
 	return false
 }
 
-// holdsOnlyCopy reports whether the node has the only copy of a blob that is needed.
-func (p *planner) holdsOnlyCopy(n *fsm.Node) bool {
+// awaitsBlobCopies reports whether the node has a needed blob that no ready node has, or that is still being copied.
+func (p *planner) awaitsBlobCopies(n *fsm.Node) bool {
 	needed := p.needed()
 	for b := range p.s.Blobs() {
-		if !needed[b.Digest] {
+		if !needed[b.Digest] || !slices.Contains(b.Nodes, n.ID) {
 			continue
 		}
-		holds, others := false, false
-		for _, holder := range b.Nodes {
-			holds = holds || holder == n.ID
-			others = others || placement.Retained(p.node(holder))
+		fetching := func(other *fsm.Node) bool {
+			return other.State == fsm.NodeReady && !slices.Contains(b.Nodes, other.ID) && p.repairExpected(other.ID, fsm.RepairFetchBlob, "", b.Digest)
 		}
-		if holds && !others {
+		if !slices.ContainsFunc(b.Nodes, p.ready) || slices.ContainsFunc(p.nodes, fetching) {
 			return true
 		}
 	}
 	return false
+}
+
+// holdsOnlySnapshot reports whether the node has a snapshot that is neither in S3 nor on a ready node. The ready nodes copy it
+// without an order, if one of them has disk space.
+func (p *planner) holdsOnlySnapshot(n *fsm.Node) bool {
+	room := slices.ContainsFunc(p.nodes, func(other *fsm.Node) bool { return p.ready(other.ID) && !p.o.Hosts[other.ID].Full() })
+	return room && slices.ContainsFunc(p.s.VolumeSnapshots(""), func(v *fsm.VolumeSnapshot) bool {
+		return v.S3 == "" && slices.Contains(v.Copies, n.ID) && !slices.ContainsFunc(v.Copies, p.ready)
+	})
 }

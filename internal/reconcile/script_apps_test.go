@@ -93,6 +93,9 @@ func (s *script) appVerbs() map[string]func(args []string) error {
 			return errors.Join(w.try(fsm.SnapshotReport{Ref: ref, Root: "sha256:" + strings.Repeat("a", 64)}), w.try(fsm.SnapshotCopy{Ref: ref, Node: a[2]}),
 				w.try(fsm.LeaseRenew{Node: a[0], Projects: w.f.State().WantedLeases(a[0])}))
 		},
+		"copied": func(a []string) error { // copied <project> <node>: the node has stored the project's first snapshot
+			return w.try(fsm.SnapshotCopy{Ref: w.f.State().VolumeSnapshot(a[0], 1).Ref(), Node: a[1]})
+		},
 		"trial": func(a []string) error { // trial <deployment>: its rollback window is open
 			s.o.InWindow = map[string]bool{w.id(a[0]): true}
 			return nil
