@@ -232,6 +232,13 @@ func (b *Store) replicate(ctx context.Context, digest string) ([]string, error) 
 func (b *Store) Pin(ctx context.Context, held *blob.Hold, digest string, progress func()) (blob.Ref, error) {
 	progress()
 	err := held.Add(digest)
+	if errs.CodeOf(err) == errs.NotFound { // the store deduplicates it, and has it for the next backup
+		if err = b.Ensure(ctx, digest); errs.CodeOf(err) == errs.BlobMissing {
+			return blob.Ref{}, err
+		}
+		progress()
+		err = held.Add(digest)
+	}
 	if err == nil {
 		err = held.Verify(ctx, digest, func(context.Context, int) error { progress(); return nil })
 	}
