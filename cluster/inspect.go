@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,12 +23,22 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/peer"
 )
 
 // Inspection describes the end of a node's log.
 type Inspection struct {
 	Last    uint64   // index of the last entry
 	Members []Member // the Raft configuration at that entry
+	term    uint64   // of that entry
+}
+
+// Covers reports whether the log is at least as up to date as that of the running node at url. It then has every entry that
+// the node may have applied, so the node can follow it.
+func (i Inspection) Covers(ctx context.Context, client peer.Client, url string) (bool, error) {
+	var other progressReport
+	err := client.Do(ctx, url, peer.Call{Path: pathPeerProgress, Within: peer.Timeout}, &other)
+	return err == nil && !(logPos{i.term, i.Last}).before(other.Last), err
 }
 
 // Inspect inspects a stopped node offline: it applies the node's snapshot and whole log to cfg.Machine. It is
@@ -51,10 +62,11 @@ func Inspect(cfg Config) (out Inspection, err error) {
 	if err != nil {
 		return out, err
 	}
-	group, err := store.groupAt(from)
+	snapshot, err := store.snapshotAt(from)
 	if err != nil {
 		return out, err
 	}
+	group, term := snapshot.Configuration, snapshot.Term
 	last, err := store.LastIndex()
 	if err != nil {
 		return out, err
@@ -64,25 +76,25 @@ func Inspect(cfg Config) (out Inspection, err error) {
 		if err := store.GetLog(i, &l); err != nil {
 			return out, fmt.Errorf("failed to read Raft log entry %d: %w", i, err)
 		}
-		switch l.Type {
+		switch term = l.Term; l.Type {
 		case raft.LogCommand:
 			cfg.Machine.Apply(l.Index, l.Term, l.Data)
 		case raft.LogConfiguration:
 			group = raft.DecodeConfiguration(l.Data)
 		}
 	}
-	return Inspection{Last: max(from, last), Members: membersOf(group, "")}, nil
+	return Inspection{Last: max(from, last), Members: membersOf(group, ""), term: term}, nil
 }
 
-// groupAt returns the Raft configuration of the snapshot at index. It is empty for index 0.
-func (g *guard) groupAt(index uint64) (raft.Configuration, error) {
+// snapshotAt describes the snapshot at index. The result is empty for index 0.
+func (g *guard) snapshotAt(index uint64) (raft.SnapshotMeta, error) {
 	metas, err := g.snapshots.List()
 	for _, m := range metas {
 		if m.Index == index {
-			return m.Configuration, err
+			return *m, err
 		}
 	}
-	return raft.Configuration{}, err
+	return raft.SnapshotMeta{}, err
 }
 
 // readDisk is a read-only openDisk: it creates, changes and removes nothing.

@@ -95,7 +95,7 @@ func TestRecoveredClusterKeepsEarlierBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := Recover(t.Context(), cfg.DataDir, ""); err != nil {
+	if _, err := Recover(t.Context(), RecoverOptions{DataDir: cfg.DataDir}); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(os.Rename(to, away), os.Mkdir(to, 0o700)); err != nil {

@@ -20,19 +20,32 @@ import (
 	"kontiki/pki"
 )
 
+// RecoverOptions configures a recovery.
+type RecoverOptions struct {
+	DataDir string // of a stopped node
+	Start   string // the command that starts the node, for hints
+	// KeepRunning keeps the other nodes that still run in the cluster.
+	KeepRunning bool
+}
+
 // Recovery describes the cluster that can be recovered from one node's data.
 type Recovery struct {
 	Cluster  string   `json:"cluster"`
 	Node     string   `json:"node"`
-	Index    uint64   `json:"index"`    // index of the last log entry
-	At       fsm.Time `json:"at"`       // time of the last log entry
-	Projects int      `json:"projects"` // number of projects in the recovered state
-	Missing  []string `json:"missing"`  // digests of blobs that only other nodes had
-	Leave    []string `json:"leave"`    // nodes that the recovery removes and then rejects
+	Index    uint64   `json:"index"`          // index of the last log entry
+	At       fsm.Time `json:"at"`             // time of the last log entry
+	Projects int      `json:"projects"`       // number of projects in the recovered state
+	Missing  []string `json:"missing"`        // digests of blobs that only the removed nodes had
+	Kept     []string `json:"kept,omitempty"` // the other nodes that stay in the cluster
+	// LostSnapshots is the number of volume snapshots that only the removed nodes have.
+	LostSnapshots int `json:"lost_snapshots,omitempty"`
+	// Databases lists the projects whose replicated database loses members, but keeps one that has its data.
+	Databases []string `json:"databases,omitempty"`
+	Leave     []string `json:"leave"` // nodes that the recovery removes and then rejects
 	// Volumes lists the volumes with data on the removed nodes. The projects that own these volumes stay stopped until an
 	// operator restores the data or accepts empty volumes.
 	Volumes []LostVolumes `json:"volumes"`
-	// Running lists the removed nodes that are still running, without a quorum.
+	// Running lists the other nodes that are still running, without a quorum.
 	Running []member.Survivor `json:"running"`
 	Copy    string            `json:"copy_path"` // path of the copy of the original log; "" before the recovery
 }
@@ -45,15 +58,14 @@ type LostVolumes struct {
 }
 
 // PreviewRecovery reports what Recover would do with a stopped node's data, without changing the data. It queries the other
-// nodes, and fails with errs.Conflict if the cluster has not lost its quorum. start is the command that starts this node,
-// for use in hints.
-func PreviewRecovery(ctx context.Context, dataDir, start string) (Recovery, error) {
-	r, _, err := previewRecovery(ctx, dataDir, start)
+// nodes, and fails with errs.Conflict if the cluster has not lost its quorum.
+func PreviewRecovery(ctx context.Context, o RecoverOptions) (Recovery, error) {
+	r, _, err := previewRecovery(ctx, o)
 	return r, err
 }
 
-func previewRecovery(ctx context.Context, dataDir, start string) (r Recovery, lc localClient, err error) {
-	if lc, err = newLocalClient(dataDir); err != nil {
+func previewRecovery(ctx context.Context, o RecoverOptions) (r Recovery, lc localClient, err error) {
+	if lc, err = newLocalClient(o.DataDir); err != nil {
 		return r, lc, err
 	}
 	defer lc.HTTP.CloseIdleConnections()
@@ -76,42 +88,62 @@ func previewRecovery(ctx context.Context, dataDir, start string) (r Recovery, lc
 	case n.State == fsm.NodeLeaving: // a node that is being removed cannot become the cluster's only member
 		return r, lc, errs.New(errs.Conflict, "node %q was being removed from its cluster", id.NodeID).WithHint("recover the cluster on another node, or restore it from a backup: kontiki restore")
 	}
-	r = describeRecovery(s, id)
-	r.Index = log.Last
-	if r.Running, err = member.Survivors(ctx, lc.Client, id.NodeID, s); err != nil {
-		return r, lc, err
+	running, err := member.Survivors(ctx, lc.Client, id.NodeID, s)
+	if err == nil {
+		err = member.CheckQuorumLost(id.NodeID, log.Members, running, o.Start)
 	}
-	return r, lc, member.CheckQuorumLost(id.NodeID, log.Members, r.Running, start)
+	var kept []string
+	if err == nil && o.KeepRunning {
+		kept, err = member.Followers(ctx, lc.Client, s, log, running)
+	}
+	r = describeRecovery(s, id.NodeID, kept...)
+	r.Cluster, r.Index, r.Running = id.ClusterID, log.Last, running
+	return r, lc, err
 }
 
-// describeRecovery summarises the data that survives on this node and the data that is lost with the other nodes.
-func describeRecovery(s *fsm.State, id Identity) Recovery {
-	r := Recovery{Cluster: id.ClusterID, Node: id.NodeID, At: s.LogTime, Missing: []string{}, Leave: []string{}, Volumes: []LostVolumes{}}
+// describeRecovery summarises the data that survives on this node and the kept ones, and the data that is lost with the others.
+func describeRecovery(s *fsm.State, self string, kept ...string) Recovery {
+	r := Recovery{Node: self, Kept: kept, At: s.LogTime, Missing: []string{}, Leave: []string{}, Volumes: []LostVolumes{}}
+	stays := func(node string) bool { return node == self || slices.Contains(kept, node) }
+	lost := func(holders []string) bool { return len(holders) > 0 && !slices.ContainsFunc(holders, stays) }
 	for b := range s.Blobs() {
-		if len(b.Nodes) > 0 && !slices.Contains(b.Nodes, id.NodeID) {
+		if lost(b.Nodes) {
 			r.Missing = append(r.Missing, b.Digest)
 		}
 	}
+	for _, v := range s.VolumeSnapshots("") {
+		if v.S3 == "" && lost(v.Copies) {
+			r.LostSnapshots++
+		}
+	}
 	for n := range s.Nodes() {
-		if n.ID != id.NodeID {
+		if !stays(n.ID) {
 			r.Leave = append(r.Leave, n.ID)
 		}
 	}
 	for p := range s.Projects("") {
 		r.Projects++
+		replicated := map[string]bool{} // volumes with a copy that stays
+		for g := range s.DatabaseGroupsOf(p.Name) {
+			replicated[g.Volume] = slices.ContainsFunc(g.Members, func(m fsm.DatabaseMember) bool { return m.State == fsm.MemberEligible && stays(m.Node) })
+			if replicated[g.Volume] && slices.ContainsFunc(g.Members, func(m fsm.DatabaseMember) bool { return !stays(m.Node) }) {
+				r.Databases = append(r.Databases, p.Name)
+			}
+		}
 		for _, removed := range r.Leave {
-			if names := s.VolumesOn(removed, p); len(names) > 0 {
+			if names := slices.DeleteFunc(s.VolumesOn(removed, p), func(name string) bool { return replicated[name] }); len(names) > 0 {
 				r.Volumes = append(r.Volumes, LostVolumes{p.Name, removed, names})
 			}
 		}
 	}
+	r.Databases = slices.Compact(r.Databases)
 	return r
 }
 
-// Recover turns one node's data into a single-node cluster after the quorum is permanently lost. It does not start the
-// node. It copies the log first, and repeats the checks of PreviewRecovery, because other nodes may have been started since.
-func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
-	r, lc, err := previewRecovery(ctx, dataDir, start)
+// Recover makes a node its cluster's only voter after the quorum is permanently lost. It does not start the node, which then
+// adds the kept nodes to its Raft group like new ones. It copies the log first, and repeats the checks of PreviewRecovery, because other nodes may have been started since.
+func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
+	r, lc, err := previewRecovery(ctx, o)
 	if err != nil {
 		return r, err
 	}
@@ -140,18 +172,18 @@ func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
 		if _, err := c.ReadIndex(ctx); err != nil {
 			return err
 		}
-		if err := fence.RecordRecovery(cfg.DataDir, machine.State(), id.NodeID, bundle.Authorities()[0].Fingerprint()); err != nil {
+		if err := fence.RecordRecovery(cfg.DataDir, machine.State(), id.NodeID, bundle.Authorities()[0].Fingerprint(), r.Kept...); err != nil {
 			return err
 		}
-		return proposeAll(ctx, c, id, recoveryCommands(machine.State(), id.NodeID))
+		return proposeAll(ctx, c, id, recoveryCommands(machine.State(), id.NodeID, r.Kept...))
 	})
 }
 
-// recoveryCommands returns the commands that make a recovered node the only member. The other nodes may return as a majority
+// recoveryCommands returns the commands that remove all nodes but the recovered one and the kept ones. They may return as a majority
 // and continue as the former cluster. The recovered cluster therefore marks the existing backups as belonging to the former
 // cluster and does not delete them, as after a restore.
-func recoveryCommands(s *fsm.State, id string) (out []fsm.Body) {
-	leave := removeOtherNodes(s, id, "the cluster permanently lost its quorum")
+func recoveryCommands(s *fsm.State, id string, kept ...string) (out []fsm.Body) {
+	leave := removeOtherNodes(s, "the cluster permanently lost its quorum", append([]string{id}, kept...)...)
 	if len(leave) > 0 && s.Has(feature.Backups) {
 		out = append(out, fsm.BackupDisown{})
 	}
@@ -161,7 +193,7 @@ func recoveryCommands(s *fsm.State, id string) (out []fsm.Body) {
 	if len(leave) > 0 && s.HasJobs() {
 		out = append(out, fsm.JobsReset{})
 	}
-	if !s.Has(feature.VolumeRecords) && len(describeRecovery(s, Identity{NodeID: id}).Volumes) > 0 {
+	if !s.Has(feature.VolumeRecords) && len(describeRecovery(s, id).Volumes) > 0 {
 		// Raise the cluster to level 8 before the other nodes are removed, so that their volumes are recorded.
 		// Otherwise the services that use those volumes would start with empty ones.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level8})

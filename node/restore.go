@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"kontiki/api"
@@ -182,16 +183,16 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	for _, image := range m.StoredImages() {
 		out = append(out, image)
 	}
-	out = append(out, removeOtherNodes(s, id.NodeID, "the cluster was restored from a backup")...)
+	out = append(out, removeOtherNodes(s, "the cluster was restored from a backup", id.NodeID)...)
 	out = append(out, stagingCommands(id.NodeID, m.Data)...) // only now are the volumes missing
 	return append(out, fsm.NodeJoin{TokenID: member.JoinTokenID(token), Node: id.node("")})
 }
 
-// removeOtherNodes returns the commands that remove every node except the node with the ID keep.
-func removeOtherNodes(s *fsm.State, keep, reason string) (out []fsm.Body) {
+// removeOtherNodes returns the commands that remove every node except the given ones.
+func removeOtherNodes(s *fsm.State, reason string, keep ...string) (out []fsm.Body) {
 	for n := range s.Nodes() {
 		switch {
-		case n.ID == keep:
+		case slices.Contains(keep, n.ID):
 		case n.State == fsm.NodeLeaving:
 			out = append(out, fsm.NodeLeft{ID: n.ID})
 		default:

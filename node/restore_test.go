@@ -144,7 +144,7 @@ func TestRecoverCreatesASingleNodeCluster(t *testing.T) {
 	second, third := join(t, c, first, "n2"), join(t, c, first, "n3")
 	await(t, "all to vote", func() error { return votes(first, 3) })
 	deploy(t, c, "shop", "it survives")
-	if _, err := PreviewRecovery(t.Context(), cfg.DataDir, ""); errs.CodeOf(err) != errs.Conflict {
+	if _, err := PreviewRecovery(t.Context(), RecoverOptions{DataDir: cfg.DataDir}); errs.CodeOf(err) != errs.Conflict {
 		t.Errorf("while the node runs: %v", err)
 	}
 	for _, n := range []*started{second, third, first} {
@@ -152,7 +152,7 @@ func TestRecoverCreatesASingleNodeCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	found, err := PreviewRecovery(t.Context(), cfg.DataDir, "")
+	found, err := PreviewRecovery(t.Context(), RecoverOptions{DataDir: cfg.DataDir})
 	if err != nil || found.Projects != 1 || len(found.Leave) != 2 || found.Index == 0 {
 		t.Fatalf("there is %+v: %v", found, err)
 	}
@@ -160,14 +160,14 @@ func TestRecoverCreatesASingleNodeCluster(t *testing.T) {
 		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Recover(t.Context(), cfg.DataDir, ""); !errors.Is(err, fault.ErrInjected) {
+		if _, err := Recover(t.Context(), RecoverOptions{DataDir: cfg.DataDir}); !errors.Is(err, fault.ErrInjected) {
 			t.Errorf("%s did not fire: %v", point, err)
 		}
 	}
 	if err := fault.Arm("", ""); err != nil {
 		t.Fatal(err)
 	}
-	done, err := Recover(t.Context(), cfg.DataDir, "") // resumes the previous attempt
+	done, err := Recover(t.Context(), RecoverOptions{DataDir: cfg.DataDir}) // resumes the previous attempt
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,12 +1,17 @@
 package node
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/errs"
+	"kontiki/fsm"
 )
 
 // Recovery is refused if the cluster has a quorum without the node, or would have one with it.
@@ -29,8 +34,8 @@ func TestSystemRecoverIsRefusedWhileAQuorumExists(t *testing.T) {
 	}
 	refused := func(code errs.Code, words ...string) {
 		t.Helper()
-		_, looked := PreviewRecovery(t.Context(), cfg.DataDir, "the command that starts it")
-		_, err := Recover(t.Context(), cfg.DataDir, "the command that starts it")
+		_, looked := PreviewRecovery(t.Context(), RecoverOptions{DataDir: cfg.DataDir, Start: "the command that starts it"})
+		_, err := Recover(t.Context(), RecoverOptions{DataDir: cfg.DataDir, Start: "the command that starts it"})
 		for _, err := range []error{looked, err} {
 			for _, word := range words {
 				if errs.CodeOf(err) != code || !strings.Contains(err.Error(), word) {
@@ -59,11 +64,11 @@ func TestSystemRecoverIsRefusedWhileAQuorumExists(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = silent.Close() })
 	}
-	found, err := PreviewRecovery(t.Context(), cfg.DataDir, "")
+	found, err := PreviewRecovery(t.Context(), RecoverOptions{DataDir: cfg.DataDir})
 	if err != nil || len(found.Running) != 1 || found.Running[0].Node != "n2" || found.Running[0].Index < found.Index {
 		t.Fatalf("it finds %+v: %v", found, err)
 	}
-	if _, err := Recover(t.Context(), cfg.DataDir, ""); err != nil {
+	if _, err := Recover(t.Context(), RecoverOptions{DataDir: cfg.DataDir}); err != nil {
 		t.Fatal(err)
 	}
 	start(t, cfg)
@@ -78,7 +83,66 @@ func TestSystemRecoverIsRefusedWhileAQuorumExists(t *testing.T) {
 	if err := all[1].stop(); err != nil && errs.CodeOf(err) != errs.RemovedPeer { // it may have exited by itself
 		t.Error(err)
 	}
-	if _, err := PreviewRecovery(t.Context(), all[2].cfg.DataDir, ""); errs.CodeOf(err) != errs.RemovedPeer || !strings.Contains(err.Error(), `node "n1" is still running`) {
+	if _, err := PreviewRecovery(t.Context(), RecoverOptions{DataDir: all[2].cfg.DataDir}); errs.CodeOf(err) != errs.RemovedPeer || !strings.Contains(err.Error(), `node "n1" is still running`) {
 		t.Errorf("a second node of the former cluster may be recovered: %v", err)
+	}
+}
+
+// Three of five voters are lost. The other voter and a non-voter stay in the cluster, with content that only they have.
+func TestSystemRecoverKeepsRunningNodes(t *testing.T) {
+	cfg, created := initNode(t, "n1")
+	all := []*started{start(t, cfg)}
+	c := dial(t, created.Token, all[0])
+	for i := 2; i <= 7; i++ {
+		all = append(all, join(t, c, all[0], fmt.Sprint("n", i)))
+		await(t, "the voters to be promoted", func() error { return votes(all[0], min(i, fsm.MaxVoters)) })
+	}
+	deploy(t, c, "hello", "before")
+	stop := func(gone ...*started) {
+		t.Helper()
+		for _, n := range gone {
+			if err := n.stop(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	behind, recovered, kept := all[6], all[5], all[3:5]
+	stop(behind)
+	if _, err := c.CreateProject(t.Context(), api.ProjectCreate{Name: "late"}); err != nil {
+		t.Fatal(err)
+	}
+	stop(all[0], all[1])
+	await(t, "a leader among the remaining voters", func() error { return errors.Join(all[2].Renew(t.Context()), recovered.Renew(t.Context())) })
+	stop(all[2])
+	survivors := []*started{recovered, kept[0], kept[1]}
+	await(t, "the quorum to be lost", func() error {
+		for _, n := range survivors {
+			if leader := n.cluster.LeaderID(); leader != "" {
+				return fmt.Errorf("%s follows %s", n.ID(), leader)
+			}
+		}
+		return nil
+	})
+	_, err := Recover(t.Context(), RecoverOptions{DataDir: behind.cfg.DataDir, KeepRunning: true})
+	if errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "more recent data") {
+		t.Fatalf("recovery on a node with an older log: %v", err)
+	}
+
+	slices.SortStableFunc(survivors, func(a, b *started) int { return cmp.Compare(b.cluster.Status().Last, a.cluster.Status().Last) })
+	stop(survivors[0])
+	done, err := Recover(t.Context(), RecoverOptions{DataDir: survivors[0].cfg.DataDir, KeepRunning: true})
+	if err != nil || len(done.Kept) != 2 || !slices.Equal(done.Leave, []string{"n1", "n2", "n3", "n7"}) || len(done.Missing) > 0 {
+		t.Fatalf("the recovery is %+v: %v", done, err)
+	}
+	survivors[0] = start(t, survivors[0].cfg)
+	await(t, "the kept nodes to vote", func() error { return votes(survivors[0], 3) })
+	stop(survivors[0]) // the kept nodes have a quorum of their own
+	if d := deploy(t, dial(t, created.Token, survivors[1]), "hello", "after"); d.Status != fsm.StatusActive {
+		t.Fatalf("%+v", d)
+	}
+	for _, n := range survivors[1:] {
+		if s := n.fsm.State(); s.Project("late") == nil || !s.Removed("n1") {
+			t.Errorf("%s lacks the last write or the removal", n.ID())
+		}
 	}
 }

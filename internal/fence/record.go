@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -117,9 +118,9 @@ func (r record) save(dataDir string) error {
 }
 
 // RecordRecovery records that the cluster is being recovered on the node named by survivor, which must not be running.
-// All other nodes in s become former nodes. ca is the fingerprint of the oldest CA that they may use. Any fence on the
+// All other nodes in s, except the kept ones, become former nodes. ca is the fingerprint of the oldest CA that they may use. Any fence on the
 // survivor is lifted.
-func RecordRecovery(dataDir string, s *fsm.State, survivor, ca string) error {
+func RecordRecovery(dataDir string, s *fsm.State, survivor, ca string, kept ...string) error {
 	r, err := load(dataDir)
 	if err != nil {
 		return err
@@ -127,7 +128,7 @@ func RecordRecovery(dataDir string, s *fsm.State, survivor, ca string) error {
 	change, now := r.lifted(), recovery{Survivor: survivor, At: fsm.Now()}
 	change.Former = map[string]former{}
 	for n := range s.Nodes() {
-		if n.ID != survivor {
+		if n.ID != survivor && !slices.Contains(kept, n.ID) {
 			change.Former[n.ID] = former{Recovery: now, Address: n.ClusterAddr, Incarnation: n.Incarnation, CA: ca}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/peer"
 )
 
@@ -108,4 +109,26 @@ func CheckQuorumLost(self string, members []cluster.Member, running []Survivor, 
 	}
 	return errs.New(errs.Conflict, "the cluster still has quorum: %d of %d voters are available, including this node (running nodes: %s)", present, voters, list).
 		WithHint("start this node: %s. If no leader is elected, run kontiki status to see why", start)
+}
+
+// Followers returns the IDs of the running nodes, and an error unless all of them can follow a node with the given log.
+func Followers(ctx context.Context, client peer.Client, s *fsm.State, log cluster.Inspection, running []Survivor) (ids []string, err error) {
+	if !s.Has(feature.SlowHeartbeats) {
+		return nil, errs.New(errs.Conflict, "cannot keep the running nodes: the cluster has not finished its upgrade to version 0.4.0").WithHint("omit --keep-running")
+	}
+	for _, other := range running {
+		n := s.Node(other.Node)
+		if n == nil {
+			continue // another node has taken over a member's address
+		}
+		switch covered, err := log.Covers(ctx, client, peer.URL(n.ID, n.ClusterAddr)); {
+		case err != nil:
+			return nil, errs.New(errs.Unavailable, "failed to compare the log with that of node %q: %w", n.ID, err).WithHint("retry, or stop that node to have it removed")
+		case !covered:
+			return nil, errs.New(errs.Conflict, "cannot keep node %q: it has more recent data than this node", n.ID).
+				WithHint("start this node, then stop %s and run kontiki recover --keep-running there", n.ID)
+		}
+		ids = append(ids, n.ID)
+	}
+	return ids, nil
 }

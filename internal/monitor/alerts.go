@@ -80,7 +80,7 @@ func (o View) leaderAlerts() []api.Alert {
 			message += ", and services with automatic failover stop when their lease expires"
 		}
 		return []api.Alert{{Severity: api.SeverityCritical, Kind: "no_leader", Message: message,
-			Hint: "a majority of nodes must be running and connected; check their status: kontiki peers"}}
+			Hint: "a majority of the voters must be running and connected; check their status: kontiki peers"}}
 	case o.Leader == nil || o.Unknown != "":
 		return []api.Alert{{Severity: api.SeverityWarning, Kind: "leader_silent", Object: o.Group.Leader,
 			Message: "the leader is not reporting its status: " + o.Unknown, Hint: "try another node, or check the leader's log"}}

@@ -21,28 +21,31 @@ type recoverCmd struct {
 	app  *cli.App
 	data string
 	yes  bool
+	keep bool
 }
 
 func newRecover(a *cli.App) *cobra.Command {
 	r := &recoverCmd{app: a}
 	c := &cobra.Command{
-		Use: "recover", Short: "Recover the cluster from this node after most nodes are permanently lost", Args: cobra.NoArgs,
-		Long: `Turns this node into a single-node cluster, using its data directory. This is a last resort for when a majority of the nodes is permanently
+		Use: "recover", Short: "Recover the cluster from this node after most voters are permanently lost", Args: cobra.NoArgs,
+		Long: `Turns this node into a single-node cluster, using its data directory. This is a last resort for when a majority of the voters is permanently
 lost and no leader can be elected. Stop the node first.
 
-Acknowledged writes that had not reached this node are lost. If several nodes survive, recover the one with the highest log index, and
-rejoin the others with empty data directories.
+Acknowledged writes that had not reached this node are lost. If several nodes survive, recover the one with the highest log index. With
+--keep-running, the others stay in the cluster with their volumes, snapshots and content. Otherwise they are removed too, and must rejoin with empty data directories.
 
-Volume data on the other nodes is also lost, and the projects that used it stay stopped. To start them from a snapshot that has a copy on this node, run
-kontiki node failover. Otherwise, run kontiki volume restore or kontiki volume accept-empty.
+Volume data on the removed nodes is also lost, and the projects that used it stay stopped. To start them from a snapshot that has a remaining copy, run
+kontiki node failover. Otherwise, run kontiki volume restore or kontiki volume accept-empty. A replicated database that has a remaining member continues after
+kontiki db promote --accept-loss.
 
 The command first contacts the other nodes, and refuses if they have a leader or form a quorum with this node; in that case just start this
-node. It shows what would be lost, asks for confirmation, and backs up the log before changing it. After the recovery, the other nodes can no longer connect.
+node. It shows what would be lost, asks for confirmation, and backs up the log before changing it. After the recovery, the removed nodes can no longer connect.
 If they return and form their own cluster, the recovered cluster raises an alert and makes them read-only (see kontiki fence).`,
 		Example: "  kontiki recover --data /var/lib/kontiki",
 		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
 	}
 	c.Flags().StringVar(&r.data, "data", "", "the node's data directory")
+	c.Flags().BoolVar(&r.keep, "keep-running", false, "keep the other nodes that are still running in the cluster")
 	cli.AddYesFlag(c, &r.yes)
 	return c
 }
@@ -59,7 +62,8 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 	owner := nodeconf.OwnerOf(r.data, false)
 	defer func() { err = cmp.Or(err, owner.Chown(r.data)) }() // deferred, so that ownership is also restored after a partial failure
 	start := nodeSources(r.app).StartCommand(r.data, owner)
-	found, err := node.PreviewRecovery(ctx, r.data, start)
+	options := node.RecoverOptions{DataDir: r.data, Start: start, KeepRunning: r.keep}
+	found, err := node.PreviewRecovery(ctx, options)
 	if err != nil {
 		return err
 	}
@@ -68,19 +72,28 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := r.app.Confirm(r.yes, describeLoss(found)+" Recover as a single-node cluster?"); err != nil {
+	result := "a single-node cluster"
+	if len(found.Kept) > 0 {
+		result = "a cluster with " + strings.Join(found.Kept, ", ")
+	}
+	if err := r.app.Confirm(r.yes, describeLoss(found)+" Recover as "+result+"?"); err != nil {
 		return err
 	}
-	done, err := node.Recover(ctx, r.data, start)
+	done, err := node.Recover(ctx, options)
 	if err != nil {
 		return err
 	}
 	if r.app.JSON {
 		return r.app.PrintJSON(done)
 	}
-	r.app.Say("node %s is now a single-node cluster; the previous log is saved in %s\n  next: %s", done.Node, done.Copy, start)
+	r.app.Say("node %s is now %s; the previous log is saved in %s\n  next: %s", done.Node, result, done.Copy, start)
 	for _, other := range done.Running {
-		r.app.Say("  then: node %s will stop because it is no longer in the cluster; rejoin its machine with a new ID and an empty data directory", other.Node)
+		if !r.keep {
+			r.app.Say("  then: node %s will stop because it is no longer in the cluster; rejoin its machine with a new ID and an empty data directory", other.Node)
+		}
+	}
+	for _, project := range done.Databases {
+		r.app.Say("  then: if the replicated database of project %s is unavailable, continue with its remaining member: kontiki db promote %[1]s --accept-loss", project)
 	}
 	return nil
 }
@@ -92,6 +105,9 @@ func (r *recoverCmd) show(found node.Recovery) error {
 		{"content stored only on other nodes", fmt.Sprintf("%d blobs", len(found.Missing))}, {"nodes to be removed", cli.OrDash(strings.Join(found.Leave, ", "))}}
 	for _, other := range found.Running {
 		rows = append(rows, []string{"other running node (no quorum)", fmt.Sprintf("%s (last log index %d)", other.Node, other.Index)})
+	}
+	if found.LostSnapshots > 0 {
+		rows = append(rows, []string{"snapshots that will be lost", fmt.Sprint(found.LostSnapshots)})
 	}
 	title := "volumes that will be lost"
 	for _, v := range found.Volumes {
@@ -105,9 +121,12 @@ func (r *recoverCmd) show(found node.Recovery) error {
 		return err
 	}
 	for _, other := range found.Running {
-		if other.Index > found.Index {
+		if other.Index > found.Index && !r.keep {
 			r.app.Say("! node %s has more recent data. To keep that data, stop that node and run kontiki recover there instead", other.Node)
 		}
+	}
+	if len(found.Running) > 0 && !r.keep {
+		r.app.Say("! the running nodes will be removed too. To keep them and their data in the cluster, add --keep-running")
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func (t *Tracker) Ready() error {
 		return errs.New(errs.Unavailable, "node %q is stopping", t.Node)
 	}
 	if leader := t.Raft.LeaderID(); leader == "" {
-		return errs.New(errs.NoLeader, "node %q has no known leader", t.Node).WithHint("check that a majority of the nodes is running")
+		return errs.New(errs.NoLeader, "node %q has no known leader", t.Node).WithHint("check that a majority of the voters is running")
 	}
 	if !t.IsCaughtUp() {
 		return errs.New(errs.Unavailable, "node %q has started and is catching up with the cluster", t.Node)
