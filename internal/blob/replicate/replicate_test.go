@@ -21,6 +21,7 @@ import (
 type peers struct {
 	*fsmtest.Log
 	voters, down []string
+	content      http.Handler // if set, it responds for every node
 
 	mu    sync.Mutex
 	asked []string
@@ -47,7 +48,10 @@ func (p *peers) RoundTrip(r *http.Request) (*http.Response, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w, node := httptest.NewRecorder(), r.URL.Hostname()
-	if r.Method == http.MethodHead {
+	if p.content != nil {
+		p.asked = append(p.asked, node)
+		p.content.ServeHTTP(w, r)
+	} else if r.Method == http.MethodHead {
 		p.asked = append(p.asked, node)
 		w.WriteHeader(http.StatusNotFound)
 	}
@@ -126,4 +130,26 @@ func TestAnUploadToANonVoterReachesAllVoters(t *testing.T) {
 			t.Errorf("pushed to %v: %v", p.asked, err)
 		}
 	})
+}
+
+func TestBackupsFetchABlobOnce(t *testing.T) {
+	p := newPeers(t, 7)
+	source := p.store(t, "n02").Local
+	ref, err := source.Put(t.Context(), strings.NewReader("content"), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.content = blob.Handler(source)
+	store := p.store(t, "n07")
+	for _, fetches := range []bool{true, false} {
+		p.asked = nil
+		hold, err := store.Hold()
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := store.Pin(t.Context(), hold, ref.Digest, func() {})
+		if err = errors.Join(err, hold.Release()); err != nil || got != ref || len(p.asked) > 0 != fetches {
+			t.Errorf("pinned %+v after asking %v: %v", got, p.asked, err)
+		}
+	}
 }
