@@ -90,9 +90,11 @@ func (l *loader) convert(project *types.Project) {
 		s.publish()
 		s.readiness()
 		s.overlap()
-		s.warnOfDevelopmentServer()
+		s.warnOfDevelopment()
+		s.noteExampleEnv()
 		l.app.Services = append(l.app.Services, s.out)
 	}
+	c.warnOfExampleValues()
 	if len(l.problems) == 0 {
 		c.validate()
 	}
@@ -363,14 +365,14 @@ func (s *service) environment() {
 // of the project's variables.
 func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[string]string {
 	name, at := path.Clean(file.Path), s.at("env_file")
-	isDefault := name == path.Join(path.Dir(s.app.Files[0]), ".env")
+	isDefault := name == s.defaultEnvFile()
 	switch {
 	case isDefault && !s.hasSecret(name):
 		env := maps.Clone(s.Variables)
 		s.app.Referenced = nil
 		maps.DeleteFunc(env, func(name, _ string) bool { return isPrivate(name) })
 		if len(env) == 0 && bool(file.Required) && !s.Partial {
-			s.warn(at, "%s does not exist, and the project has no variables to use instead; set them with kontiki env set", name)
+			s.warn(at, "%s does not exist, and the project has no variables to use instead; %s", name, s.withExample("set them with kontiki env set", name))
 		} else {
 			s.note(at, "%s does not exist, so the service gets all of the project's variables", name)
 		}
@@ -458,7 +460,7 @@ func (s *service) labels() {
 		proxied = proxied || strings.HasPrefix(name, "traefik.http.") || strings.HasPrefix(name, "caddy")
 	}
 	if proxied {
-		s.warn(s.at("labels"), `Traefik and Caddy labels are ignored, so their routes and authentication rules do not apply. Define routes in x-kontiki.routes, and restrict access with "access" in kontiki.yaml`)
+		s.warn(s.at("labels"), `Traefik and Caddy labels are ignored, so their routes and authentication rules do not apply. Remove the proxy that reads them, give each public service a route in x-kontiki.routes, and restrict access with "access" in kontiki.yaml`)
 	}
 }
 

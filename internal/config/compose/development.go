@@ -1,7 +1,10 @@
 package compose
 
 import (
+	"cmp"
+	"encoding/json"
 	"io/fs"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -11,22 +14,88 @@ import (
 	"kontiki/internal/detect"
 )
 
-var developmentServer = regexp.MustCompile(`\b(?:php -S|artisan serve|manage\.py run(?:server(?:_plus)?)?|flask (?:--\S+ (?:[^\s-]\S* )?)*run|fastapi dev|(?:uvicorn|gunicorn)\b[^;&|]* --reload|` +
-	`jekyll serve|ng serve|next dev|nodemon|(?:npm run|bun run|yarn(?: run)?|pnpm(?: run)?) (?:start:)?dev)\b`)
+var (
+	developmentServer = regexp.MustCompile(`\b(?:php -S|artisan serve|manage\.py run(?:server(?:_plus)?)?|flask (?:--\S+ (?:[^\s-]\S* )?)*run|fastapi dev|(?:uvicorn|gunicorn)\b[^;&|]* --reload|` +
+		`jekyll serve|ng serve|next dev|nodemon|react-scripts start|vue-cli-service serve|(?:npm run|bun run|yarn(?: run)?|pnpm(?: run)?) (?:start:)?dev)\b`)
+	// developmentName matches the names of build stages and Dockerfiles.
+	developmentName = regexp.MustCompile(`(?i)(^|[/_.-])dev(elop(ment)?)?($|[/_.-])`)
+	// developmentMode matches NAME=VALUE.
+	developmentMode = regexp.MustCompile(`(?i)^(\w+_)?(env(ironment)?=(dev|development|local)|debug=(true|1|on))$`)
+	packageScript   = regexp.MustCompile(`\b(?:npm|yarn|pnpm|bun)(?: run)? ([\w:-]+)\s*$`)
+	instruction     = regexp.MustCompile(`(?m)^[ \t]*(?i:(FROM|CMD|ENTRYPOINT))[ \t]+(?:--\S+[ \t]+)*(.*)$`)
+	lineBreak       = regexp.MustCompile(`\\[ \t\r]*\n`)
+)
 
-var developmentStage = regexp.MustCompile(`(^|[_.-])dev(elop(ment)?)?$|^dev(elop(ment)?)?[_.-]`)
+// stage is what a Dockerfile says about the image of one of its stages.
+type stage struct{ name, entrypoint, command string }
 
-// warnOfDevelopmentServer points out a compose file that is meant for development, although it runs the application.
-func (s *service) warnOfDevelopmentServer() {
-	key := "command"
-	if developmentServer.MatchString(strings.Join(s.in.Entrypoint, " ")) {
-		key = "entrypoint"
+// stage returns the stage that the service builds. It is empty if there is none, or if the Dockerfile cannot be read.
+func (s *service) stage() stage {
+	if s.out.Image != nil || !inTree(s.spec.Build.Dockerfile) {
+		return stage{}
 	}
-	switch server := developmentServer.FindString(strings.Join(slices.Concat(s.in.Entrypoint, s.in.Command), " ")); {
+	text, _ := readRegular(s.tree, s.spec.Build.Dockerfile, MaxSealedFile) // build reports a missing file
+	current, named := stage{}, map[string]stage{}
+	for _, m := range instruction.FindAllStringSubmatch(lineBreak.ReplaceAllString(string(text), " "), -1) {
+		words := strings.FieldsFunc(m[2], func(r rune) bool { return strings.ContainsRune(" \t\r[]\",", r) })
+		switch keyword := strings.ToUpper(m[1]); {
+		case keyword == "CMD":
+			current.command = strings.Join(words, " ")
+		case keyword == "ENTRYPOINT":
+			current.entrypoint = strings.Join(words, " ")
+		case len(words) > 0:
+			named[current.name] = current
+			current = named[strings.ToLower(words[0])]
+			if current.name = ""; len(words) == 3 {
+				current.name = strings.ToLower(words[2])
+			}
+		}
+	}
+	if target := strings.ToLower(s.spec.Build.Target); target != "" && target != current.name {
+		return named[target]
+	}
+	return current
+}
+
+// commandLine returns what the service runs, as far as the source shows it, and the key that decides it. If that is a script of
+// package.json, the script's last command is appended.
+func (s *service) commandLine(image stage) (line, key string) {
+	entrypoint, command, key := image.entrypoint, image.command, "build"
+	if s.in.Entrypoint != nil {
+		entrypoint, command, key = strings.Join(s.in.Entrypoint, " "), "", "entrypoint"
+	}
+	if s.in.Command != nil {
+		if command = strings.Join(s.in.Command, " "); !developmentServer.MatchString(entrypoint) {
+			key = "command"
+		}
+	}
+	line = entrypoint + " " + command
+	if m := packageScript.FindStringSubmatch(line); m != nil && s.out.Image == nil {
+		var manifest struct{ Scripts map[string]string }
+		text, _ := readRegular(s.tree, path.Join(s.spec.Build.Context, "package.json"), MaxSealedFile)
+		_ = json.Unmarshal(text, &manifest) // without a valid file, there is no script
+		script := manifest.Scripts[m[1]]
+		line += "; " + script[strings.LastIndex(script, "&")+1:]
+	}
+	return line, key
+}
+
+// warnOfDevelopment points out a compose file that is meant for development, although it runs the application.
+func (s *service) warnOfDevelopment() {
+	image := s.stage()
+	line, key := s.commandLine(image)
+	target := cmp.Or(s.spec.Build.Target, image.name)
+	switch server, dockerfile := developmentServer.FindString(line), s.spec.Build.Dockerfile; {
 	case server != "" && s.usesSource():
 		s.warn(s.at(key), "%q runs a development server. Use a production command, %s", server, s.alternatives())
-	case s.in.Build != nil && developmentStage.MatchString(s.in.Build.Target):
-		s.warn(s.at("build", "target"), "the stage %q is meant for development. Build a production stage, %s", s.in.Build.Target, s.alternatives())
+	case developmentName.MatchString(target):
+		s.warn(s.at("build", "target"), "the stage %q is meant for development. Build a production stage, %s", target, s.alternatives())
+	case s.out.Image == nil && !s.isDatastore() && developmentName.MatchString(path.Base(dockerfile)):
+		s.warn(s.at("build", "dockerfile"), "%s is meant for development. Use a production Dockerfile, %s", dockerfile, s.alternatives())
+	}
+	modes := slices.DeleteFunc(slices.Sorted(maps.Keys(s.out.Env)), func(name string) bool { return !developmentMode.MatchString(name + "=" + s.out.Env[name]) })
+	if len(modes) > 0 && !s.compose.Worker {
+		s.warn(s.at("environment"), "the service is public and runs in a development or debug mode, which can reveal code and secrets. Set a production value for %s", strings.Join(modes, ", "))
 	}
 }
 
@@ -39,12 +108,16 @@ func (s *service) alternatives() string {
 }
 
 // noteProductionFile points out a file such as compose.prod.yaml that is beside the first compose file and is not used.
+// That is a warning unless the user chose the files.
 func (l *loader) noteProductionFile() {
-	first := l.app.Files[0]
+	first, report := l.app.Files[0], l.note
+	if len(l.Files) == 0 {
+		report = l.warn
+	}
 	for _, infix := range []string{".prod", ".production", "-prod", "-production"} {
 		name := strings.TrimSuffix(first, path.Ext(first)) + infix + path.Ext(first)
 		if _, err := fs.Stat(l.tree, name); err == nil && !slices.Contains(l.app.Files, name) {
-			l.note(origin{file: name}, "the file is not used. To apply it, pass -f %s -f %s, or only the second option if the file is complete", first, name)
+			report(origin{file: name}, "the file is not used. To apply it, pass -f %s -f %s, or only the second option if the file is complete", first, name)
 		}
 	}
 }

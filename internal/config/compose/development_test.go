@@ -60,7 +60,7 @@ func TestExternalLinkToOwnServiceSuggestsRemoval(t *testing.T) {
 
 func TestUnusedProductionFileIsReported(t *testing.T) {
 	f := files{"compose.yaml": "services: {web: {image: a}}", "compose.prod.yaml": "services: {web: {command: serve}}"}
-	contains(t, strings.Join(mustLoad(t, f, Options{}).Notes, "\n"), "pass -f compose.yaml -f compose.prod.yaml")
+	contains(t, strings.Join(mustLoad(t, f, Options{}).Warnings, "\n"), "pass -f compose.yaml -f compose.prod.yaml")
 	var both Options
 	both.Files = []string{"compose.yaml", "compose.prod.yaml"}
 	equal(t, "reported", strings.Contains(strings.Join(mustLoad(t, f, both).Notes, "\n"), "is not used"), false)

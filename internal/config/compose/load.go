@@ -95,6 +95,9 @@ func (l *loader) load() *types.Project {
 	return l.project(model.model, model.origins)
 }
 
+// defaultEnvFile returns the path of the .env file beside the first compose file.
+func (l *loader) defaultEnvFile() string { return path.Join(path.Dir(l.app.Files[0]), ".env") }
+
 // projectVariable looks up one of the project's variables, and records the reference.
 func (l *loader) projectVariable(name string) (string, bool) {
 	if l.app.Referenced != nil {
@@ -429,7 +432,7 @@ func (l *loader) read(at origin, name string, limit int) ([]byte, error) {
 	content, err := readRegular(l.tree, name, limit+1)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		l.fail(at, "create the file, and check that .kontikiignore does not exclude it", "%s does not exist", name)
+		l.fail(at, l.withExample("create the file, and check that .kontikiignore does not exclude it", name), "%s does not exist", name)
 	case err != nil:
 		l.fail(at, "use a regular file; symbolic links must stay inside the deployed folder or repository", "cannot read %s", name)
 	case len(content) > limit:

@@ -165,7 +165,7 @@ func (s *service) mountBind(v types.ServiceVolumeConfig, at origin) {
 	case err != nil && isFile && !inTree(source):
 		s.fail(at, "move the file into the deployed folder", "%s is outside the deployed folder or repository", source)
 	case err != nil && (isFile || v.Bind != nil && !bool(v.Bind.CreateHostPath) && s.template == nil) && !slices.Contains(s.Volumes, name):
-		s.fail(at, "create the file. If the path is a data directory, end it with a slash", "%s does not exist", source)
+		s.fail(at, s.withExample("create the file. If the path is a data directory, end it with a slash", source), "%s does not exist", source)
 	case err != nil || info.IsDir() && (slices.Contains(s.Volumes, name) || !s.hasContent(source)):
 		s.folderVolume(name, source, v, at)
 	default:
@@ -191,13 +191,29 @@ func (s *service) mountTree(source string, isDir bool, v types.ServiceVolumeConf
 	case s.in.Build != nil && path.Clean(s.in.Build.Context) == source:
 		m.MayHoldData = true
 		s.warn(at, "%s is copied from the source on each deployment, which replaces any changes that the service has made to it. It also hides what the build has put in %s, "+
-			"such as dependencies. If the image contains the code, remove the mount, and keep data in a named volume", source, v.Target)
+			"such as dependencies. If the image contains the code, remove the mount%s, and keep data in a named volume", source, v.Target, s.volumesBelow(v.Target))
 	default:
 		m.MayHoldData = isDir
-		s.warn(at, "%s is copied from the source, and a deployment can replace the changes that the service has made to it. Mount it read-only (:ro), or use a named volume", source)
+		s.warn(at, "%s is copied from the source, and a deployment can replace the changes that the service has made to it. "+
+			"If the service only reads it, add :ro. To keep changes, mount a named volume at each folder that the service writes to", source)
 	}
 	s.app.Inputs.Files, s.compose.ExactFiles = append(s.app.Inputs.Files, source), !s.existing.PlainFiles
 	s.compose.Mounts = append(s.compose.Mounts, m)
+}
+
+// volumesBelow names the anonymous volumes inside a mount. They usually shield dependencies from it, and would keep those of the
+// first deployment.
+func (s *service) volumesBelow(target string) string {
+	var below []string
+	for _, v := range s.in.Volumes {
+		if v.Type == types.VolumeTypeVolume && v.Source == "" && strings.HasPrefix(v.Target, path.Clean(target)+"/") {
+			below = append(below, v.Target)
+		}
+	}
+	if below == nil {
+		return ""
+	}
+	return " and any anonymous volume below it that holds no data (" + listNames(below) + ")"
 }
 
 // namesFile reports whether the last element of a path looks like the name of a file.

@@ -131,6 +131,10 @@ func (s *service) endpoints() (all []endpoint) {
 	return all
 }
 
+func hasPort(all []endpoint, port int) bool {
+	return slices.ContainsFunc(all, func(e endpoint) bool { return e.port == port })
+}
+
 // addRoute sends the requests that match r to a port of the service. Port 0 selects the only port of the service or of
 // its image.
 func (s *service) addRoute(r fsm.Route, port int, at origin) {
@@ -293,6 +297,8 @@ func (s *service) publish() {
 		}
 	}
 	private := map[string][]string{} // unpublished ports, keyed by the reason
+	var open []string                // published ports that may serve HTTP
+	endpoints := s.endpoints()
 	for _, p := range s.in.Ports {
 		first, _, _ := strings.Cut(p.Published, "-")
 		published, err := strconv.Atoi(cmp.Or(first, "0"))
@@ -319,6 +325,8 @@ func (s *service) publish() {
 		case !slices.Contains(s.spec.Network.Ports, port):
 			if s.spec.Network.Internal() && !optedIn {
 				s.warn(at, "port %s stays published, although the service is only on internal networks. Remove the port, or list it in x-kontiki.publish", port)
+			} else if !optedIn && s.Route != fsm.NoRoute && port.Protocol == fsm.TCP && hasPort(endpoints, port.Target) {
+				open = append(open, fmt.Sprintf("%d:%d", port.Port, port.Target))
 			}
 			s.claimPort(port)
 		}
@@ -327,7 +335,28 @@ func (s *service) publish() {
 		}
 	}
 	for _, reason := range slices.Sorted(maps.Keys(private)) {
-		s.note(at, "port %s is not published: %s", errs.ClipTo(strings.Join(sortedSet(private[reason]), ", "), 100), reason)
+		s.note(at, "port %s is not published: %s", listNames(private[reason]), reason)
+	}
+	if len(open) > 0 {
+		s.warn(at, `port %s is published on every node, without TLS or access rules. If it should be private, remove it from "ports": other services can still reach it. `+
+			"To serve it at a path or domain, use x-kontiki.routes, and --route for the project's URL. To keep it published, list the container's port in x-kontiki.publish", listNames(open))
+	}
+	s.warnOfProxy()
+}
+
+// warnOfProxy points out a reverse proxy that expects to have the host to itself.
+func (s *service) warnOfProxy() {
+	tls := slices.ContainsFunc(s.in.Ports, func(p types.ServicePortConfig) bool {
+		return p.Published == "443" && p.Protocol == "tcp" && !isBound(p)
+	})
+	if tls && !s.out.Passthrough.Enabled() && !s.compose.Worker {
+		s.warn(s.at("ports"), "the service receives only plain HTTP, because the built-in reverse proxy terminates TLS. Turn off its own certificates and HTTPS redirects, "+
+			"and remove port 443. To keep them, add a route with passthrough: true to x-kontiki.routes")
+	}
+	i := slices.IndexFunc(s.services, func(other *service) bool { return other.compose.HostNetwork })
+	if i >= 0 && slices.ContainsFunc(s.endpoints(), func(e endpoint) bool { return e.loopback }) {
+		s.warn(s.at("ports"), "%[1]s uses the host's network, and cannot reach this service, because ports that are bound to a host IP are not published. "+
+			"If %[1]s is a reverse proxy, remove it and use --route. Otherwise remove its network_mode, and connect by service name", s.services[i].in.Name)
 	}
 }
 

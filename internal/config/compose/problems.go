@@ -110,11 +110,11 @@ func (l *loader) result() (*App, error) {
 	}
 	if len(l.required) > 0 { // omit the other problems, which the missing variables probably caused
 		return l.app, errs.New(errs.Invalid, "required variables are not set: %s", listVariables(l.required)).WithField("env").
-			WithHint("set them with kontiki env set, or pass --env NAME=VALUE")
+			WithHint("%s", l.withExample("set them with kontiki env set, or pass --env NAME=VALUE", l.defaultEnvFile()))
 	}
 	unset := ""
 	if len(l.unset) > 0 {
-		unset = "these variables are not set and default to an empty string: " + listVariables(l.unset)
+		unset = l.withExample("these variables are not set and default to an empty string: "+listVariables(l.unset)+". Set them with kontiki env set", l.defaultEnvFile())
 		l.app.Warnings = append(l.app.Warnings, unset)
 	}
 	mask := l.masker()

@@ -1,0 +1,114 @@
+package compose
+
+import (
+	"cmp"
+	"io/fs"
+	"maps"
+	"path"
+	"regexp"
+	"strings"
+
+	"kontiki/errs"
+)
+
+var (
+	exampleWord = regexp.MustCompile(`(^|-)(example|sample|dist|template)(-|$)`)
+	// localAddress matches a host that is local or a placeholder. The groups are the scheme and the port.
+	localAddress  = regexp.MustCompile(`(?:^|[\s,"'])((?:http|ws)s?://)?(?:(?:[\w.-]+\.)?(?:localhost|example\.com)|127\.0\.0\.1|[\w-]+\.local)(?::(\d+))?(?:$|[\s,/"'])`)
+	publicHost    = regexp.MustCompile(`\w\.[a-z]{2,}(?:$|[\s,:/"'])`)
+	domainName    = regexp.MustCompile(`(?i)(DOMAIN|SERVER_?NAME|ALLOWED_HOSTS|FQDN)$`)
+	listenName    = regexp.MustCompile(`(?i)LISTEN|BIND|HEALTH|INTERNAL`)
+	replaceMe     = regexp.MustCompile(`(?i)(^|[^a-z])(change|replace)[ _-]?(me|this|with)`)
+	exampleSecret = regexp.MustCompile(`(?i)secret|insecure|password|example|^admin`)
+)
+
+// examples returns the example files that the source has for a missing file, such as .env.example for .env, as a phrase, or "".
+func (l *loader) examples(name string) string {
+	if !inTree(name) || l.Promoted || l.hasSecret(name) {
+		return ""
+	}
+	entries, _ := fs.ReadDir(l.tree, path.Dir(name)) // the folder may be absent
+	var exact, longer []string
+	for _, entry := range entries {
+		example, want := slug(entry.Name()), slug(path.Base(name))
+		switch rest := slug(exampleWord.ReplaceAllString(example, "-")); {
+		case entry.IsDir() || rest == example:
+		case rest == want:
+			exact = append(exact, path.Join(path.Dir(name), entry.Name()))
+		case strings.HasPrefix(rest, want+"-"):
+			longer = append(longer, path.Join(path.Dir(name), entry.Name()))
+		}
+	}
+	return errs.ClipTo(cmp.Or(strings.Join(exact, " or "), strings.Join(longer, " or ")), 200)
+}
+
+// withExample extends a hint about a missing file if the source has an example of it.
+func (l *loader) withExample(hint, name string) string {
+	if examples := l.examples(name); examples != "" {
+		return hint + ". To start from the example, copy " + examples + " to " + name + " and edit it"
+	}
+	return hint
+}
+
+// noteExampleEnv points out that a public service may expect a .env file in its build context.
+func (s *service) noteExampleEnv() {
+	if s.out.Image != nil || s.compose.Worker || len(s.in.EnvFiles) > 0 {
+		return
+	}
+	if examples := s.examples(path.Join(s.spec.Build.Context, ".env")); examples != "" {
+		s.note(s.at(), `%s is not read. If the service requires its variables, list them under "environment"`, examples)
+	}
+}
+
+// warnOfExampleValues points out the variables and build arguments whose values only suit the author's machine.
+func (c *converter) warnOfExampleValues() {
+	webPorts := map[string]bool{"": true, "443": true} // the host ports that browsers may use
+	exempt := map[string]bool{}                        // the project's own secrets, and the passwords of private databases
+	for _, value := range c.Variables {
+		exempt[value] = true
+	}
+	for _, s := range c.services {
+		endpoints := s.endpoints()
+		for _, p := range s.in.Ports {
+			webPorts[p.Published] = webPorts[p.Published] || hasPort(endpoints, int(p.Target))
+		}
+		for name, value := range s.out.Env {
+			exempt[value] = exempt[value] || strings.Contains(name, "PASS") && s.isDatastore()
+		}
+	}
+	_, host, _ := strings.Cut(c.URL, "://")
+	var local, weak []string
+	for _, s := range c.services {
+		if s.isDatastore() || s.compose.HostNetwork {
+			continue
+		}
+		values := maps.Clone(s.out.Env)
+		if s.in.Build != nil {
+			maps.Copy(values, s.in.Build.Args.ToMapping())
+		}
+		for name, value := range values {
+			if isPrivate(name) {
+				continue
+			}
+			m := localAddress.FindStringSubmatch(value)
+			if m != nil && webPorts[m[2]] && (m[1]+m[2] != "" || domainName.MatchString(name)) && !listenName.MatchString(name) &&
+				!publicHost.MatchString(localAddress.ReplaceAllString(value, " ")) && (host == "" || !strings.Contains(value, host)) {
+				local = append(local, name)
+			}
+			if !exempt[value] && (replaceMe.MatchString(value) || isSecretName(name) && exampleSecret.MatchString(value)) && !strings.Contains(value, "/") {
+				weak = append(weak, name)
+			}
+		}
+	}
+	at := c.origins.find(keyPath{"services"})
+	if len(local) > 0 {
+		c.warn(at, "these variables contain an address such as localhost or example.com, which does not lead to the project: %s. "+
+			"If the application uses them for links, redirects or API requests, change them to its public address", listNames(local))
+	}
+	if len(weak) > 0 {
+		c.warn(at, "these variables appear to have example values: %s. "+
+			"Replace them, and use random values for secrets. If a service has already stored a password, change it there too", listNames(weak))
+	}
+}
+
+func listNames(names []string) string { return errs.ClipTo(strings.Join(sortedSet(names), ", "), 300) }
