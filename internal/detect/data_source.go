@@ -1,7 +1,10 @@
 package detect
 
 import (
+	"cmp"
+	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -21,58 +24,191 @@ var (
 	unsearchedDirs = strings.Fields("static assets images img dist target migrations locales")
 )
 
-// sqliteFile matches the path of a database in a string or a URL.
-const sqliteFile = `(?:["'\x60](?:file:)?|sqlite3?:(?:///?)?)([\w./-]{0,100}\w\.(?:db|sqlite3?))(?:["'\x60?]|\s*$)`
+const (
+	// sqliteFile matches the path of a database in a string or a URL.
+	sqliteFile = `(?:["'\x60](?:file:)?|sqlite3?:(?:///?)?)([\w./-]{0,100}\w\.(?:db|sqlite3?))(?:["'\x60?]|\s*$)`
+	// jdbcFile matches the path of a database that runs inside a Java process.
+	jdbcFile = `jdbc:(?:h2|hsqldb|derby):(?:file:([\w~./-]+)|([~./][\w./-]+))`
+	// dataFile matches the path of a file whose format is used for records.
+	dataFile = `["'\x60]([\w./-]{0,100}\w\.(?:json|txt|csv|xml|dat|pkl|pickle))["'\x60]`
+	// fileWrite matches a call that writes a file, from its name to the end of the line.
+	fileWrite = `\b((?:file_put_contents|(?:[wW]rite|append)(?:File|JSON|Json)\w*|File\.write|JSONFile\w*|FileSync|TinyDB)\(.*|f?open\(.*,\s*(?:mode=)?["'][wa]b?\+?["'].*)`
+	// localDatabase matches the address of a database server on the loopback interface: a URL, or the host among a driver's options.
+	localDatabase = `(?i)((?:(?:mongodb|postgres(?:ql)?|mysql|mariadb|redis)(?:\+\w+)?://(?:[^\s/]*@)?|@tcp\(|mysqli(?:_connect)?\(\s*["']|` +
+		`(?:host|server)(?:name)?["'\]]*\s*(?:=>|[:=,])\s*["']?)(?:localhost|127\.0\.0\.1)\b)`
+)
 
-// findOtherData looks for SQLite and uploads in a project whose framework has no known settings for them.
-func (p *project) findOtherData() {
-	if p.output != "" || slices.ContainsFunc(p.names, func(name string) bool { return slices.Contains([]string{"Django", "Rails", "Laravel", "Strapi"}, name) }) {
+// sourceFile is the beginning of a file, without indentation and lines that are comments.
+type sourceFile struct{ name, text string }
+
+// searchSources looks in the code for what the manifests do not show: where the application keeps its data.
+func (p *project) searchSources() {
+	if p.output != "" {
 		return
 	}
-	var sources []string
-	committed := false
-	for _, name := range p.nearestFiles() {
-		switch ext := extension(name); {
-		case slices.Contains(searchedExtensions, ext):
-			sources = append(sources, name)
-		case !committed && (ext == ".db" || strings.HasPrefix(ext, ".sqlite")) && string(p.head(name, 16)) == "SQLite format 3\x00":
-			// It gets no volume, which would hide later versions of a database that is only read.
-			p.addStore(store{what: sqliteData, dir: path.Dir(name), file: path.Base(name), setting: "the database's path", hasCode: true})
-			committed = true
-		}
+	is := func(frameworks ...string) bool {
+		return slices.ContainsFunc(p.names, func(name string) bool { return slices.Contains(frameworks, name) })
 	}
-	sources = sources[:min(len(sources), maxSearchedFiles)]
-	if p.findUploads(sources); !committed {
-		p.reportNamedDatabases(sources)
+	if is("Rails", "Laravel", "Strapi") { // their settings have been read, and variables override them
+		return
+	}
+	names := p.nearestFiles()
+	sources := p.readSources(names)
+	if p.reportLocalDatabase(sources); is("Django") {
+		return
+	}
+	// A database in the source gets no volume, which would hide later versions of one that is only read.
+	committed := slices.IndexFunc(names, func(name string) bool {
+		ext := extension(name)
+		return (ext == ".db" || strings.HasPrefix(ext, ".sqlite")) && string(p.head(name, 16)) == "SQLite format 3\x00"
+	})
+	if committed >= 0 {
+		p.addStore(store{what: sqliteData, dir: path.Dir(names[committed]), file: path.Base(names[committed]), setting: "the database's path", hasCode: true})
+	}
+	p.findUploads(sources)
+	if p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
+		if committed < 0 {
+			p.reportSQLite(sources)
+		}
+		p.reportDataFiles(sources)
+	}
+	if len(p.existing("migrations", "db/migrations", "db/migrate", "prisma/migrations", "alembic", "drizzle")) > 0 && !slices.ContainsFunc(sources, func(s sourceFile) bool {
+		return find(`(migrate[!(]|embed_migrations!|AutoMigrate|goose\.Up|migrate\.(?:New|latest)|create_all\(|\bupgrade\()`, s.text) != ""
+	}) && find(`("[\w:-]*(?:build|start|install)[\w:-]*"\s*:.*(?:migrate|db push))`, p.read("package.json")) == "" {
+		p.noteMigrations()
 	}
 }
 
-// reportNamedDatabases warns about the SQLite files that the sources name and no volume keeps. It adds no volume, because the
-// application decides what a relative path is relative to.
-func (p *project) reportNamedDatabases(sources []string) {
-	if _, elsewhere := p.spec.Env["DATABASE_URL"]; elsewhere || p.spec.Container.ImageVolumes == fsm.ImageVolumesFresh {
-		return
+// readSources returns the first source and configuration files. Outside Node.js, scripts are probably for browsers and come last.
+func (p *project) readSources(names []string) (sources []sourceFile) {
+	var first, last []string
+	for _, name := range names {
+		switch ext := extension(name); {
+		case !slices.Contains(searchedExtensions, ext), strings.HasSuffix(name, ".min.js"):
+		case serverCode[ext].language == "Node.js" && !strings.HasPrefix(p.runtimeImage, "node:"):
+			last = append(last, name)
+		default:
+			first = append(first, name)
+		}
 	}
-	manifests := strings.Join([]string{p.read("package.json"), p.read("go.mod"), p.read("Cargo.toml"), p.read("Gemfile")}, "\n")
-	hasDriver := slices.ContainsFunc(findAll(`((?:sqlite|libsql).*)`, manifests), func(line string) bool { return !strings.HasSuffix(line, "// indirect") })
-	var found []string
-	for _, name := range sources {
-		text := string(p.head(name, 64<<10))
-		if !hasDriver && !strings.Contains(strings.ToLower(text), "sqlite") {
+	names = append(first, last...)
+	for _, name := range names[:min(len(names), maxSearchedFiles)] {
+		var text strings.Builder
+		for line := range strings.Lines(string(p.head(name, 64<<10))) {
+			if line = strings.TrimSpace(line); line != "" && !strings.ContainsAny(line[:1], "#/*") {
+				text.WriteString(line + "\n")
+			}
+		}
+		sources = append(sources, sourceFile{name, text.String()})
+	}
+	return sources
+}
+
+// reportLocalDatabase warns about a file that connects to a database on localhost, if no variable can select another server.
+func (p *project) reportLocalDatabase(sources []sourceFile) {
+	const lookup = `(?i)((?:env|\$\{|\bconfig\().{0,40}(?:db|database|mongo|sql|redis|postgres|pg|ur[il]|host)|dj_database_url|heroku|BaseSettings)`
+	for _, s := range sources {
+		if !strings.Contains(s.text, "localhost") && !strings.Contains(s.text, "127.0.0.1") || find(`(?i)(dev|local|example|sample|seed|compose|migrat)`, s.name) != "" {
 			continue
 		}
-		lines := findAll(`^[ \t]*([^\s#/*].*\.(?:db|sqlite3?)(?:["'\x60?].*|\r?))$`, text) // without comments
+		address := find(localDatabase, s.text)
+		if address == "" || find(lookup, s.text) != "" || !strings.Contains(address, "//") && find(`(?i)(mysql|postgres|psycopg|mongo|redis|["']pg["']|db_?(?:name|host)|database)`, s.text) == "" {
+			continue
+		}
+		fix := "read its address from a variable such as DATABASE_URL"
+		if slices.Contains(p.names, "Spring Boot") && extension(s.name) != ".java" {
+			if slices.ContainsFunc(slices.Collect(maps.Keys(p.spec.Env)), func(name string) bool { return strings.HasPrefix(name, "SPRING_") }) {
+				continue
+			}
+			fix = "override the address with variables, such as SPRING_DATASOURCE_URL, SPRING_DATASOURCE_USERNAME and SPRING_DATASOURCE_PASSWORD"
+		}
+		p.warn("%s connects to a database on localhost, and none runs in the container. Create one with kontiki db add or use another server, and %s", s.name, fix)
+		return
+	}
+}
+
+// reportSQLite warns about the SQLite files that no volume keeps. It adds no volume, because the application decides what a
+// relative path is relative to.
+func (p *project) reportSQLite(sources []sourceFile) {
+	manifests := p.manifestText()
+	hasDriver := slices.ContainsFunc(findAll(`((?:sqlite|libsql).*)`, manifests), func(line string) bool { return !strings.HasSuffix(line, "// indirect") })
+	_, elsewhere := p.spec.Env["DATABASE_URL"]
+	var found []string
+	opens, named := "", false
+	for _, s := range sources {
+		if !hasDriver && !strings.Contains(strings.ToLower(s.text), "sqlite") {
+			continue
+		}
+		lines := findAll(`^(.*\.(?:db|sqlite3?)(?:["'\x60?].*)?)$`, s.text)
 		for _, line := range lines[:min(len(lines), 20)] {
-			if file := find(sqliteFile, line); file != "" && !isTestName(file) && !p.mayBeKept(file, line) {
-				found = append(found, file+" ("+name+")")
+			if file := find(sqliteFile, line); file != "" && !elsewhere {
+				if named = true; !isTestName(file) && !p.mayBeKept(file, line) {
+					found = append(found, file+" ("+s.name+")")
+				}
+			}
+		}
+		if named = named || strings.Contains(s.text, ":memory:"); find(`(provider\s*=\s*"sqlite"|["']better-sqlite3["']|sqlite3?\.(?:connect|Open|Database)\(|(?:Open|Connect)\("sqlite|SqliteConnection|SqlitePool)`, s.text) != "" {
+			opens = cmp.Or(opens, s.name)
+		}
+	}
+	if opens != "" && !named && len(mountedPaths(p.spec)) == 0 && find(`(?i)(postgres|psycopg|\bpgx?\b|lib/pq|mysql|libsql)`, manifests) == "" {
+		found = []string{"the database that " + opens + " opens"}
+	}
+	example := ""
+	if strings.HasPrefix(p.runtimeImage, "python:") {
+		example = ", with four slashes in a URL: sqlite:////data/NAME"
+	}
+	p.reportUnkept("SQLite data", found, "Unless production uses another database, add", example)
+}
+
+// reportDataFiles warns about the other files in which the application stores records: embedded databases, and files that it appends
+// to, or both writes and reads.
+func (p *project) reportDataFiles(sources []sourceFile) {
+	var found []string
+	for _, s := range sources {
+		if _, elsewhere := p.spec.Env["SPRING_DATASOURCE_URL"]; !elsewhere && strings.Contains(s.text, "jdbc:") {
+			if m := regexp.MustCompile(jdbcFile).FindStringSubmatch(s.text); m != nil && !p.mayBeKept(m[1]+m[2], "") {
+				found = append(found, m[1]+m[2]+" ("+s.name+")")
+			}
+		}
+		if !slices.ContainsFunc([]string{"File", "file_put", "open(", "writeJ", "TinyDB"}, func(word string) bool { return strings.Contains(s.text, word) }) {
+			continue
+		}
+		calls := findAll(fileWrite, s.text)
+		for _, line := range calls[:min(len(calls), 10)] {
+			reread := find(`^(append|JSONFile|FileSync|TinyDB|.*FILE_APPEND|f?open\(.*["']a)`, line) != ""
+			if variable := find(`^[\w.]+\(\s*(?:\$this->|this\.|self\.|self::|\$)?(\w+)\s*[,)]`, line); variable != "" {
+				line, reread = find(`\b`+variable+`["']?\s*(?::?=|,)(.*`+dataFile+`)`, s.text), reread || len(findAll(`\b(`+variable+`)\b`, s.text)) > 2
+			}
+			file, uses := find(dataFile, line), 0
+			if file == "" || isTestName(file) || find(`(?i)(\blogs?\b|_log|error|debug|cache|te?mp|package|sitemap|swagger|openapi)`, file) != "" || p.mayBeKept(file, line) {
+				continue
+			}
+			for _, other := range sources {
+				uses += strings.Count(other.text, path.Base(file))
+			}
+			if reread || uses > 1 {
+				found = append(found, file+" ("+s.name+")")
 			}
 		}
 	}
-	if found != nil {
-		p.warn("no volume keeps the SQLite data in %s, so it is lost when the container is replaced. Unless production uses another database, "+
-			"add volumes: [\"data:/data\"] to kontiki.yaml and move each path to /data. If the project is live, first save the files with kontiki exec",
-			errs.ClipTo(strings.Join(slices.Compact(slices.Sorted(slices.Values(found))), ", "), 300))
+	p.reportUnkept("data", found, "To keep it, add", ", and create any file that the application expects there")
+}
+
+// reportUnkept warns about files that no volume keeps. add and more are the beginning and the end of the fix.
+func (p *project) reportUnkept(what string, files []string, add, more string) {
+	if files != nil {
+		p.warn("no volume keeps the %s in %s, so it is lost when the container is replaced. %s volumes: [\"data:/data\"] to kontiki.yaml and move each path to /data%s. "+
+			"If the project is live, first save the files with kontiki exec", what, errs.ClipTo(strings.Join(slices.Compact(slices.Sorted(slices.Values(files))), ", "), 300), add, more)
 	}
+}
+
+// manifestText returns the files that list the direct dependencies.
+func (p *project) manifestText() (text string) {
+	for _, name := range strings.Fields("package.json go.mod Cargo.toml Gemfile composer.json requirements.txt pyproject.toml pom.xml build.gradle build.gradle.kts") {
+		text += p.read(name) + "\n"
+	}
+	return text
 }
 
 // mayBeKept reports whether a database that a line of source names is temporary, or may be on one of the project's volumes.

@@ -18,14 +18,12 @@ const (
 )
 
 // findUploads records the directories that the sources store uploaded files in.
-func (p *project) findUploads(sources []string) {
-	for _, name := range sources {
-		text := string(p.head(name, 64<<10))
-		lower := strings.ToLower(text)
+func (p *project) findUploads(sources []sourceFile) {
+	for _, source := range sources {
+		name, text, lower := source.name, source.text, strings.ToLower(source.text)
 		if !strings.Contains(lower, "upload") && !strings.Contains(lower, "multer") {
 			continue
 		}
-		text = strings.Join(findAll(`^[ \t]*([^\s#/*].*)`, text), "\n") // without comments
 		named := findAll(uploadSetting, text)
 		if strings.Contains(lower, "multer") {
 			named = append(named, findAll(multerOption, text)...)

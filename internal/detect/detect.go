@@ -135,8 +135,9 @@ func detect(tree *limitedTree, spec fsm.Spec) (*Plan, error) {
 			return nil, p.err
 		case err == nil:
 			p.addPrograms()
+			p.addEnvFile()
 			p.findFixedPort()
-			p.findOtherData()
+			p.searchSources()
 			p.reportOmissions(s, base)
 			return p.plan(spec), nil
 		case !errors.Is(err, errOtherStack):
@@ -144,7 +145,7 @@ func detect(tree *limitedTree, spec fsm.Spec) (*Plan, error) {
 		}
 	}
 	if p := base; p.hasPHPHandlers() && detectPHP(&p) == nil && p.err == nil {
-		if p.findOtherData(); p.err != nil {
+		if p.searchSources(); p.err != nil {
 			return nil, p.err
 		}
 		return p.plan(spec), nil
@@ -293,7 +294,7 @@ func noStart(stack, looked string) error {
 
 // noteMigrations points out that nothing migrates the database of a framework that has migrations.
 func (p *project) noteMigrations() {
-	if len(p.spec.Container.Release) == 0 && p.release == "" && !strings.Contains(p.start, "migrate") {
+	if len(p.spec.Container.Release) == 0 && p.release == "" && find(`(migrate|upgrade)`, p.start) == "" {
 		p.because("migrations do not run automatically; to run them, set \"release\" in kontiki.yaml or in a Procfile")
 	}
 }

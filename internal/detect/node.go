@@ -62,6 +62,9 @@ func detectNode(p *project) error {
 		p.env = append(p.env, "PUPPETEER_SKIP_DOWNLOAD=true")
 		p.runtimeSetup = []string{"ENV PUPPETEER_EXECUTABLE_PATH=/usr/bin/chromium"}
 	}
+	if root.dir == p.dir {
+		setup = append(setup, p.installFolders(manifest, manager)...)
+	}
 	setup = append(setup, p.installCalled(manager, manifest, decode[packageJSON](root, "package.json"))...)
 	p.buildSetup, p.runtimeSetup = append(p.buildSetup, setup...), append(p.runtimeSetup, setup...)
 	if manager == "npm" { // for scripts that install the packages of another folder
@@ -85,20 +88,18 @@ func (p *project) nodeVersion(root *project) string {
 		lock, limits = "package.json", []string{"<=" + strconv.Itoa(min(max(2*major+2, 14), 20))}
 	}
 	version := p.lockedVersion("Node.js", nodeVersions, lock, limits, requests...)
-	if numbers(version)[0] >= 17 && manifest.usesWebpack4() {
-		p.buildSetup = append(p.buildSetup, "ENV NODE_OPTIONS=--openssl-legacy-provider")
-	}
+	p.allowWebpack4(manifest, version)
 	return version
 }
 
-// usesWebpack4 reports whether the build hashes with MD4, which Node.js 17 and later disable.
-func (j packageJSON) usesWebpack4() bool {
+// allowWebpack4 enables MD4 for a build that hashes with it. Node.js 17 and later disable it.
+func (p *project) allowWebpack4(j packageJSON, node string) {
 	for name, fixed := range map[string]int{"webpack": 5, "react-scripts": 5, "@vue/cli-service": 5, "laravel-mix": 6, "@rails/webpacker": 6, "@angular/cli": 13, "next": 12, "nuxt": 3, "gatsby": 4} {
-		if major := find(`^[\^~]?(\d+)\.`, j.version(name)); major != "" && numbers(major)[0] < fixed {
-			return true
+		if major := find(`^[\^~]?(\d+)\.`, j.version(name)); major != "" && numbers(major)[0] < fixed && numbers(node)[0] >= 17 {
+			p.buildSetup = append(p.buildSetup, "ENV NODE_OPTIONS=--openssl-legacy-provider")
+			return
 		}
 	}
-	return false
 }
 
 // nodeEntry decides between a static site and a server, and finds the server's start command.

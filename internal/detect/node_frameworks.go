@@ -170,6 +170,8 @@ func (p *project) serverFile(manifest packageJSON) string {
 			}
 		}
 	}
+	others := slices.DeleteFunc(p.glob("server/*.[jt]s", "backend/*.[jt]s"), func(name string) bool { return isAuxiliary(name) || isTestName(name) })
+	names = append(names, others[:min(len(others), 20)]...)
 	if i := slices.IndexFunc(names, func(name string) bool {
 		return p.has(name) && find(`(\.listen\(\s*(?:\d|\{|(?i:[\w.(]*port))|\bBun\.serve\(|@hono/node-server)`, p.read(name)) != ""
 	}); i >= 0 {

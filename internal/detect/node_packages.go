@@ -3,7 +3,9 @@ package detect
 import (
 	"cmp"
 	"encoding/json"
+	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -116,6 +118,38 @@ func (p *project) installNode(root *project) (manager string, setup []string) {
 	}
 	p.manifests, p.install = append(p.manifests, needed...), append(p.install, install)
 	return manager, setup
+}
+
+// installFolders installs the packages of each folder that the commands use, if it has its own dependencies and no script or
+// workspace installs them. It returns the instructions that install other package managers.
+func (p *project) installFolders(manifest packageJSON, manager string) (setup []string) {
+	scripts, files := p.calledScripts(manifest), p.glob("*/package.json")
+	for _, file := range files[:min(len(files), 20)] {
+		dir := path.Dir(file)
+		name := `(?:\bcd|--prefix|--cwd|--dir|-C|\bnode|\btsx)[ =]+(?:\./)?` + regexp.QuoteMeta(dir) + `(?:[/\s;&"']|$)`
+		if !plainWord.MatchString(dir) || slices.Contains(p.manifests, file) || find(`(`+name+`)`, scripts) == "" {
+			continue
+		}
+		const install = `\b(?:install|ci|i)\b`
+		folder := &project{tree: p.tree, dir: path.Join(p.dir, dir)}
+		own := decode[packageJSON](folder, "package.json")
+		needed := slices.Concat(slices.Collect(maps.Keys(own.Dependencies)), slices.Collect(maps.Keys(own.DevDependencies)))
+		if find(`(`+install+`[^&;\n]*`+name+`|`+name+`.*(?:`+install+`|yarn\s*(?:&|$)))`, scripts) != "" || len(slices.DeleteFunc(needed, manifest.uses)) == 0 {
+			continue
+		}
+		tool, instructions := folder.installNode(folder)
+		if tool != manager {
+			setup = append(setup, instructions...)
+		}
+		for _, name := range folder.credentials {
+			p.credentials = append(p.credentials, path.Join(dir, name))
+		}
+		p.env = append(p.env, folder.env...)
+		p.prepare = append(p.prepare, "(cd ./"+dir+" && "+strings.Join(append(folder.install, folder.prepare...), " && ")+")")
+		p.allowWebpack4(own, strings.TrimPrefix(p.buildImage, "node:"))
+		p.because("the packages in %s are installed with %s, because a command uses that folder", file, tool)
+	}
+	return setup
 }
 
 // members returns the package.json files of the workspace that has its root here.

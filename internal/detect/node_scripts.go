@@ -100,10 +100,10 @@ func installHook(manager, hook, script string) string {
 	return "PATH=$PWD/node_modules/.bin:$PATH sh -c " + quote(strings.Join(kept, " && "))
 }
 
-// installCalled returns the instructions that install the tools which the commands run and the project does not depend on.
-func (p *project) installCalled(manager string, manifests ...packageJSON) (setup []string) {
+// calledScripts returns the commands of the build and the image, with the scripts that they run.
+func (p *project) calledScripts(manifest packageJSON) string {
 	scripts := p.commands() + "\n" + p.settings.Command + "\n" + strings.Join(slices.Concat(p.prepare, p.build), "\n")
-	pending := maps.Clone(manifests[0].Scripts)
+	pending := maps.Clone(manifest.Scripts)
 	for range 3 { // scripts call other scripts
 		words := strings.FieldsFunc(scripts, func(r rune) bool { return strings.ContainsRune(" \n;&()'\"", r) })
 		for name, text := range pending {
@@ -113,6 +113,12 @@ func (p *project) installCalled(manager string, manifests ...packageJSON) (setup
 			}
 		}
 	}
+	return scripts
+}
+
+// installCalled returns the instructions that install the tools which the commands run and the project does not depend on.
+func (p *project) installCalled(manager string, manifests ...packageJSON) (setup []string) {
+	scripts := p.calledScripts(manifests[0])
 	for _, tool := range [][2]string{{"bun", "bunx?"}, {"pnpm", "pnp[mx]"}, {"serve"}, {"http-server"}, {"pm2", "pm2(?:-runtime)?"}, {"tsx"}, {"cross-env"}, {"rimraf"}} {
 		name := tool[0]
 		if name != manager && calls(scripts, cmp.Or(tool[1], name)) && !slices.ContainsFunc(manifests, func(j packageJSON) bool { return j.uses(name) }) {

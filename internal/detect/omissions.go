@@ -67,7 +67,7 @@ func (p *project) findFrontEnd() {
 			continue
 		}
 		command := "(cd " + dir + " && npm install --include=dev && npm run build)"
-		p.skipped = append(p.skipped, skippedScript{"the build script in " + file, command})
+		p.skipped = append(p.skipped, skippedScript{"the build script in " + file, command + ". If the application does not serve that front end, deploy it as another project, with build.context set to " + path.Join(p.dir, dir)})
 		if find(`\b(npm|npx)\b`, p.settings.Command) != "" && !strings.HasPrefix(p.buildImage, "node:") && !slices.Contains(p.buildSetup, nodePath) {
 			p.addNode()
 		}

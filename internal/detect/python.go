@@ -51,6 +51,9 @@ func detectPython(p *project) error {
 	if p.needsStart() {
 		return noStart("Python", "for manage.py, a Flask or FastAPI application, main.py or app.py")
 	}
+	if p.has("manage.py") && p.first("requirements.txt", "pyproject.toml", "Pipfile", "requirements/production.txt", "requirements/prod.txt") == "" && p.settings.Image+p.settings.Command == "" {
+		p.warn("no requirements.txt lists the dependencies, so none is installed and the application does not start. Create it with: pip freeze >requirements.txt")
+	}
 	for _, server := range []string{"gunicorn", "uvicorn"} {
 		if slices.Contains(strings.Fields(p.start), server) && !uses(server) {
 			p.install = append(p.install, "pip install "+server)
@@ -90,25 +93,23 @@ func (p *project) configurePythonServer(uses func(string) bool) {
 	}
 }
 
-// pythonSupport lists, for common packages that break on newer versions of Python, their first releases for Python 3.11, 3.12
-// and 3.13.
-var pythonSupport = map[string][3]string{
-	"aiohttp": {"3.8.3", "3.9", "3.10.5"}, "asyncpg": {"0.27", "0.29", "0.30"}, "django": {"4.1", "4.2", "4.2"}, "greenlet": {"2", "3", "3.1"},
-	"gunicorn": {"0", "21", "21"}, "lxml": {"4.9.2", "4.9.3", "5.3"}, "multidict": {"6.0.3", "6.0.5", "6.1"}, "numpy": {"1.23.2", "1.26", "2.1"},
-	"pandas": {"1.5", "2.1.1", "2.2.3"}, "pillow": {"9.3", "10.1", "11"}, "psycopg2": {"2.9.5", "2.9.9", "2.9.10"}, "pydantic": {"0", "2.4", "2.8"},
+// pythonSupport lists, for common packages that break on newer versions of Python, their first releases for Python 3.8 to 3.13.
+var pythonSupport = map[string]string{
+	"aiohttp": "0 0 0 3.8.3 3.9 3.10.5", "asyncpg": "0 0 0 0.27 0.29 0.30", "cffi": "0 0 0 0 1.15.1 1.17", "django": "2.1 2.1 2.1 4.1 4.2 4.2",
+	"greenlet": "0 0 0 2 3 3.1", "gunicorn": "0 0 0 0 21 21", "jinja2": "0 0 2.10.2", "lxml": "4.4.1 4.5.2 4.6.3 4.9.2 4.9.3 5.3",
+	"multidict": "0 0 0 6.0.3 6.0.5 6.1", "numpy": "1.17.3 1.19.3 1.21.2 1.23.2 1.26 2.1", "pandas": "0.25.2 1.1.3 1.3.3 1.5 2.1.1 2.2.3",
+	"pillow": "6.2.1 8 8.3.2 9.3 10.1 11", "psycopg2": "2.8 2.8 2.8 2.9.5 2.9.9 2.9.10", "pydantic": "0 0 0 0 2.4 2.8",
+	"scikit-learn": "0.22 0.24 1.0.1 1.1.3 1.3.1 1.5.2", "scipy": "1.3.2 1.5.4 1.7.2 1.9.2 1.11.2 1.14.1", "werkzeug": "0.15.5",
 }
 
 // pinnedPython requests an older version than the default if requirements.txt pins a package that predates it.
 func (p *project) pinnedPython() (r request) {
 	for _, pin := range findAll(`^([\w-]+==\d{1,4}(?:\.\d{1,4}){0,2})`, strings.ToLower(p.read("requirements.txt"))) {
 		name, version, _ := strings.Cut(pin, "==")
-		firsts, known := pythonSupport[strings.TrimSuffix(name, "-binary")]
-		i := slices.IndexFunc(firsts[:], func(first string) bool { return slices.Compare(numbers(version), numbers(first)) < 0 })
-		newest := "3.1" + strconv.Itoa(i)
-		if name == "django" && slices.Compare(numbers(version), []int{2, 1}) < 0 {
-			newest = "3.7"
-		}
-		if known && i >= 0 && (r.text == "" || slices.Compare(numbers(newest), numbers(r.text)) < 0) {
+		i := slices.IndexFunc(strings.Fields(pythonSupport[strings.TrimSuffix(name, "-binary")]), func(first string) bool {
+			return slices.Compare(numbers(version), numbers(first)) < 0
+		})
+		if newest := "3." + strconv.Itoa(7+i); i >= 0 && (r.text == "" || 7+i < numbers(r.text)[1]) {
 			r = request{newest, "the newest version compatible with " + pin + " in requirements.txt"}
 		}
 	}

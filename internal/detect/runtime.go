@@ -2,6 +2,7 @@ package detect
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -49,6 +50,14 @@ func (p *project) addPrograms() {
 	}
 }
 
+// addEnvFile creates an empty .env for a project that loads one, because many loaders fail without it. The variables come from the
+// environment.
+func (p *project) addEnvFile() {
+	if p.output == "" && !strings.HasPrefix(p.runtimeImage, "python:") && find(`(dotenv|env-cmd|--env-file[= ]\.env\s|symfony/framework-bundle)`, p.manifestText()+p.commands()) != "" {
+		p.prepare = slices.Insert(p.prepare, 0, "touch .env")
+	}
+}
+
 // addLibraries installs the system package that each used dependency loads at run time. The values are patterns for uses.
 func (p *project) addLibraries(uses func(string) bool, libraries map[string]string) {
 	for library, dependency := range libraries {
@@ -59,14 +68,25 @@ func (p *project) addLibraries(uses func(string) bool, libraries map[string]stri
 }
 
 // findFixedPort records the port of a server that ignores PORT: the one in its start command, or else the only one in its main file.
+// It warns about a server that only its own container can reach.
 func (p *project) findFixedPort() {
 	if p.output != "" || p.start == "" || strings.Contains(p.start, "$") {
 		return
 	}
+	const loopback = `(?:["'](?:localhost|127\.0\.0\.1)|\[127, ?0, ?0, ?1\])`
+	text := strings.Join(findAll(`^[ \t]*([^\s#/].*)`, p.read(p.mainFile)), "\n")
+	if find(`((?:\.listen\([^()|?\n]*|\.run\(.*\bhost\s*=\s*|\b(?:bind|run|from|http|ListenAndServe|Run|Start|Listen)\(+&?)`+loopback+`)`, text) != "" && !strings.Contains(text, "0.0.0.0") {
+		p.warn("%s listens only on the loopback address, so it receives no requests. Listen on 0.0.0.0 and the port in PORT", p.mainFile)
+	}
 	last := p.start[strings.LastIndexAny(p.start, "&;")+1:]
 	port, from := find(`(?:^|\s)(?:PORT=|-p[ =]?|--(?:server\.)?port[ =]|(?:-b|--bind)[ =](?:tcp://)?[\w.:\[\]]*:)(\d{2,5})(?:\s|$)`, last), "the start command"
-	if text := p.read(p.mainFile); port == "" && find(`(?i)((?:env|flag\.|argv|config).*port|port.*(?:env|flag\.|argv))`, strings.NewReplacer("import", "", "export", "").Replace(text)) == "" {
-		ports := findAll(`(?:\.listen\(\s*(?:\{\s*port:\s*)?|^\s*(?:const|let|var) (?:port|PORT)\s*=\s*|\.run\([^)\n]*\bport\s*=\s*|(?:ListenAndServe|\.Run|\.Start|\.Listen)\("(?:0\.0\.0\.0)?:|\bAddr:\s*"(?:0\.0\.0\.0)?:)(\d{2,5})\b`, text)
+	configurable := `(?i)((?:env|flag\.|argv|config).*port|port.*(?:env|flag\.|argv))`
+	fixed := `(?:\.listen\(\s*(?:\{\s*port:\s*)?|^(?:const|let|var) (?:port|PORT)\s*=\s*|\.run\([^)\n]*\bport\s*=\s*|(?:ListenAndServe|\.Run|\.Start|\.Listen)\("(?:0\.0\.0\.0)?:|\bAddr:\s*"(?:0\.0\.0\.0)?:)`
+	if path.Ext(p.mainFile) == ".rs" {
+		configurable, fixed = `(?i)(\b(?:env|var)\b.*(?:\bport|_port|addr|host|bind|listen))`, `(?:"0\.0\.0\.0|"\[::\]|\[0, ?0, ?0, ?0)(?::|["\]],\s*)`
+	}
+	if port == "" && find(configurable, strings.NewReplacer("import", "", "export", "").Replace(text)) == "" {
+		ports := findAll(fixed+`(\d{2,5})\b`, text)
 		if slices.Sort(ports); len(slices.Compact(ports)) == 1 {
 			port, from = ports[0], p.mainFile
 		}
@@ -74,7 +94,7 @@ func (p *project) findFixedPort() {
 	if n, err := strconv.ParseUint(port, 10, 16); err == nil && n != defaultPort && p.spec.Container.Port == 0 {
 		p.port = int(n)
 		p.because("port %d (%s)", n, from)
-	} else if port == "" && p.spec.Container.Port == 0 && !strings.Contains(p.read(p.mainFile), "PORT") {
+	} else if port == "" && p.spec.Container.Port == 0 && !strings.Contains(text, "PORT") {
 		p.reportConfiguredPort()
 	}
 }

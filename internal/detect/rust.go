@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 
 	"kontiki/errs"
@@ -74,9 +73,6 @@ func detectRust(p *project) error {
 		p.buildSetup = append(p.buildSetup, "ENV SQLX_OFFLINE=true")
 	} else if uses("sqlx") && !p.has("sqlx-data.json") && p.mentions(`\bquery(?:_as|_scalar|_file)*!`, "src/*.rs", "src/*/*.rs", "src/*/*/*.rs") {
 		p.warn("the query macros of SQLx need a migrated database to compile. To build without one, run cargo sqlx prepare and commit the .sqlx folder")
-	}
-	if uses("sqlx|diesel") && p.hasDir("migrations") && !p.mentions(`migrate!|embed_migrations!`, "src/*.rs", "src/*/*.rs") {
-		p.noteMigrations()
 	}
 	if p.needsStart() {
 		program, err := p.chooseRustProgram(programs)
@@ -171,28 +167,15 @@ func (p *project) chooseRustProgram(programs []rustProgram) (rustProgram, error)
 	return programs[0], nil
 }
 
-// startRust sets the start command, and the port of a server that has a fixed address.
+// startRust sets the start command.
 func (p *project) startRust(r rustProgram) {
 	p.start, p.startFrom = quote("bin/"+r.name), "the binary target in "+r.main
 	switch {
 	case usesCrate(r.manifest, "rocket"):
 		p.start = "ROCKET_ADDRESS=0.0.0.0 ROCKET_PORT=$PORT " + p.start
-		return
 	case usesCrate(r.manifest, "loco-rs"):
 		p.start += " start --environment production --binding 0.0.0.0 --port $PORT"
-		return
-	}
-	text := strings.Join(findAll(`^[ \t]*([^/\s].*)`, p.read(r.main)), "\n")
-	if find(`(?i)(\b(?:env|var)\b.*(?:\bport|_port|addr|host|bind|listen))`, text) != "" {
-		return
-	}
-	const port = `(?::|["\]],\s*)(\d{2,5})\b`
-	public := slices.Compact(findAll(`(?:"0\.0\.0\.0|"\[::\]|\[0, ?0, ?0, ?0)`+port, text))
-	if len(public) == 0 && find(`(?:bind|run|from|listen|http)\(+&?(?:"127\.0\.0\.1|"localhost|\[127, ?0, ?0, ?1)`+port, text) != "" {
-		p.warn("%s listens only on the loopback address, so it receives no requests. Listen on 0.0.0.0 and the port in PORT", r.main)
-	}
-	if n, err := strconv.ParseUint(strings.Join(public, " "), 10, 16); err == nil && n != defaultPort && p.spec.Container.Port == 0 {
-		p.port = int(n)
-		p.because("port %d (%s)", n, r.main)
+	default:
+		p.mainFile = r.main
 	}
 }

@@ -1,0 +1,73 @@
+package detect
+
+import "testing"
+
+func expressWith(code string) string {
+	return nodeFiles("express", "start", "node app.js") + files("app.js", code)
+}
+
+func flaskWith(code string) string {
+	return files("requirements.txt", "flask", "app.py", "app = Flask(__name__)\n"+code)
+}
+
+func springWith(properties string) string {
+	return files("pom.xml", "spring-boot-maven-plugin", "src/main/resources/application.properties", properties)
+}
+
+func TestDataFilesGetAWarning(t *testing.T) {
+	const silent = "!no volume"
+	prisma := nodeFiles("prisma", "start", "node app.js") + files("prisma/schema.prisma", "provider = \"sqlite\"\nurl = env(\"DATABASE_URL\")")
+	volume := files("kontiki.yaml", `volumes: ["data:/data"]`)
+	checkCases(t, map[string]productionCase{
+		"written and read":   {files("index.php", `file_get_contents("votes.txt");`, "lib/save.php", `file_put_contents("votes.txt", $all);`), []string{"no volume keeps the data in votes.txt (lib/save.php)", "!VOLUME"}},
+		"through a variable": {expressWith("const file = path.join(__dirname, 'db/pets.json')\nfs.readFileSync(file)\nfs.writeFileSync(file, text)"), []string{"in db/pets.json (app.js)"}},
+		"appended":           {flaskWith(`with open("signups.csv", "a") as f:`), []string{"in signups.csv ("}},
+		"after the fix":      {flaskWith(`with open("/data/signups.csv", "a") as f:`) + volume, []string{silent}},
+		"only read":          {flaskWith("open('a.json', 'r')\nopen('a.json')"), []string{silent}},
+		"only written":       {expressWith("fs.writeFileSync('public/feed.xml', feed)"), []string{silent}},
+		"log":                {expressWith("fs.appendFile('log.txt', line)"), []string{silent}},
+		"H2":                 {springWith("spring.datasource.url=jdbc:h2:file:./state/shop;MODE=MySQL"), []string{"in ./state/shop ("}},
+		"H2 on a volume":     {springWith("spring.datasource.url=jdbc:h2:/data/shop") + volume, []string{silent}},
+		"H2 in memory":       {springWith("spring.datasource.url=jdbc:h2:mem:shop"), []string{silent}},
+		"path in a variable": {prisma, []string{"SQLite data in the database that prisma/schema.prisma opens"}},
+		"variable, volume":   {prisma + volume, []string{silent}},
+		"SQLAlchemy's URL":   {flaskWith("URI = 'sqlite:///a.db'"), []string{"sqlite:////data/NAME"}},
+		"migrations":         {flaskWith("") + files("migrations/env.py", ""), []string{"migrations do not run"}},
+		"migrates itself":    {flaskWith("db.create_all()") + files("migrations/env.py", ""), []string{"!migrations do not run"}},
+	})
+}
+
+func TestLoopbackAddressesGetAWarning(t *testing.T) {
+	const connects, listens = "connects to a database on localhost", "listens only on the loopback address"
+	checkCases(t, map[string]productionCase{
+		"URL":            {flaskWith("URI = 'mysql+pymysql://root:hunter2@localhost/shop'"), []string{"app.py " + connects, "!hunter2"}},
+		"options":        {files("index.php", "$host = '127.0.0.1';\nnew mysqli($host);"), []string{connects}},
+		"Django":         {djangoFiles + files("shop/settings.py", "DATABASES = {'default': {\n'HOST': 'localhost'}}"), []string{connects}},
+		"Spring Boot":    {springWith("spring.datasource.url=jdbc:postgresql://localhost/shop"), []string{connects, "SPRING_DATASOURCE_URL"}},
+		"placeholder":    {springWith("spring.datasource.url=${DB_URL:jdbc:postgresql://localhost/shop}"), []string{"!" + connects}},
+		"default":        {expressWith("connect(process.env.MONGO || 'mongodb://localhost/shop')"), []string{"!" + connects}},
+		"development":    {expressWith("") + files("config/dev.js", "'mongodb://localhost/shop'"), []string{"!" + connects}},
+		"another host":   {expressWith("const mail = {host: 'localhost'}"), []string{"!" + connects}},
+		"Node.js server": {expressWith("app.listen(port, 'localhost')"), []string{listens}},
+		"Go server":      {files("go.mod", "module a", "main.go", "package main\nr.Run(\"127.0.0.1:9000\")"), []string{listens}},
+		"log message":    {expressWith("app.listen(port, () => console.log('localhost'))"), []string{"!" + listens}},
+	})
+}
+
+func TestBuildHasWhatTheApplicationLoads(t *testing.T) {
+	api := files("api/package.json", `{"dependencies": {"koa": "2"}}`, "api/package-lock.json", "")
+	client := files("client/package.json", `{"dependencies": {"react-scripts": "4.0.3"}}`)
+	checkCases(t, map[string]productionCase{
+		"dotenv":             {files("go.mod", "module a\nrequire github.com/joho/godotenv v1.5.1", "main.go", "package main"), []string{"touch .env"}},
+		"--env-file":         {nodeFiles("", "start", "node --env-file=.env app.js"), []string{"touch .env"}},
+		"site":               {nodeFiles("vite dotenv", "build", "vite build"), []string{"!touch .env"}},
+		"server's folder":    {nodeFiles("", "start", "node api/main.js") + api, []string{"(cd ./api && NODE_ENV=development npm ci"}},
+		"client's folder":    {nodeFiles("", "start", "node a", "build", "npm run build --prefix client") + client, []string{"(cd ./client && ", "--openssl-legacy-provider"}},
+		"script installs it": {nodeFiles("", "start", "node a", "build", "cd client && npm ci && npm run build") + client, []string{"!(cd ./client"}},
+		"root has them":      {nodeFiles("koa", "start", "node api/main.js") + api, []string{"!(cd ./api"}},
+		"unused folder":      {nodeFiles("", "start", "node api.js") + api, []string{"!(cd ./api"}},
+		"server's name":      {nodeFiles("vite", "build", "vite build") + files("server/http.ts", listens), []string{"the server in server/http.ts does not run"}},
+		"no requirements":    {files("manage.py", `"shop.settings"`, "shop/wsgi.py", ""), []string{"pip freeze"}},
+		"old Jinja":          {flaskWith("") + files("requirements.txt", "Flask==1.0.2\nJinja2==2.10\ngunicorn==19.9.0"), []string{"FROM python:3.9-slim"}},
+	})
+}
