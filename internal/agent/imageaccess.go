@@ -26,7 +26,13 @@ type imageUsers struct {
 	registries []string // registries in which the image is private
 }
 
-func usersOf(s *fsm.State, project string, img engine.Image) (u imageUsers) {
+// grants reports whether a deployment of an image makes it available to the deployment by. A pull request's preview is given
+// its project's database images, which only its databases may use.
+func grants(d, by *fsm.Deployment) bool {
+	return d.Project == by.Project && (d.Attached == "" || by.Attached != "" || !fsm.IsPreviewName(d.Project))
+}
+
+func usersOf(s *fsm.State, by *fsm.Deployment, img engine.Image) (u imageUsers) {
 	names := append([]string{img.ID, img.Identity, img.Reference}, img.Names...)
 	for d := range s.Deployments("") {
 		if d.Artifact == nil || d.Artifact.Image == nil || !slices.ContainsFunc(names, d.Artifact.Image.Is) {
@@ -34,7 +40,7 @@ func usersOf(s *fsm.State, project string, img engine.Image) (u imageUsers) {
 		}
 		built := d.Source.Image == nil
 		private := built || d.Source.Image.Credential != "" || d.PhaseMetadata[metadataPrivate] != ""
-		u.own = u.own || d.Project == project
+		u.own = u.own || grants(d, by)
 		u.built = u.built || built
 		u.private = u.private || private
 		// Ignore rollbacks, because they do not inherit the metadata that marks an image as private.
@@ -47,7 +53,7 @@ func usersOf(s *fsm.State, project string, img engine.Image) (u imageUsers) {
 		}
 	}
 	if img.BuiltFor != "" {
-		u.own = u.own || img.BuiltFor == project && !s.PredatesProject(project, img.BuiltBy)
+		u.own = u.own || img.BuiltFor == by.Project && !s.PredatesProject(by.Project, img.BuiltBy)
 		u.built, u.private = true, true
 	}
 	return u
@@ -59,7 +65,7 @@ func usersOf(s *fsm.State, project string, img engine.Image) (u imageUsers) {
 // access is unreachable.
 func (st *step) authorizeImage(ctx context.Context, name string, img engine.Image, c credential.Credential) error {
 	s, project := st.a.cfg.Replica.State(), st.d.Project
-	u := usersOf(s, project, img)
+	u := usersOf(s, st.d, img)
 	if u.own || !u.built && (!img.Managed || img.Tagged && !u.private) {
 		return nil
 	}

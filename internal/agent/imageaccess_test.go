@@ -142,3 +142,13 @@ func TestAReusedPrivateImageStaysPrivate(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAPreviewsDatabasesMayUseTheirImages(t *testing.T) {
+	for project, want := range map[string]bool{"shop": true, "pr12--shop": false} {
+		database := &fsm.Deployment{Project: project}
+		database.Attached = fsm.EnginePostgres
+		if got := grants(database, &fsm.Deployment{Project: project}); got != want || !grants(database, database) {
+			t.Errorf("the application of %s may use the database's image: %t", project, got)
+		}
+	}
+}

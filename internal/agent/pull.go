@@ -95,7 +95,7 @@ func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
 	if digest != "" {
 		report.Metadata["image_digest"] = digest
 	}
-	if usersOf(st.a.cfg.Replica.State(), st.d.Project, engine.Image{ImageRef: img.ImageRef}).private {
+	if usersOf(st.a.cfg.Replica.State(), st.d, engine.Image{ImageRef: img.ImageRef}).private {
 		report.Metadata[metadataPrivate] = "true"
 	}
 	art := img.artifact(st.a.cfg.Replica.State().Level())
