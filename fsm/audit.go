@@ -84,13 +84,13 @@ func (t *tx) projectOf(kind Kind, object string) string {
 		return clip(object)
 	case t.has(feature.VolumeAudit) && slices.Contains([]string{"snapshot", "trash", "failover", "previews"}, what) && kind != SnapshotsDisown{}.Kind():
 		return clip(object)
-	case what == "host_right" || what == "container":
+	case what == "host_right" || what == "container" || what == "database" && kind != DatabaseDissolve{}.Kind():
 		project, _, _ := strings.Cut(object, " ")
 		return clip(project)
 	case what == "job":
 		project, _, _ := strings.Cut(object, "/")
 		return clip(project)
-	case what == "deployment":
+	case what == "deployment" || what == "database":
 		if d := t.state().Deployment(object); d != nil {
 			return d.Project
 		}

@@ -84,3 +84,11 @@ func TestHostRightsRequireAGrant(t *testing.T) {
 	refused("a rollback after the revocation", nth(7))
 	m.refuse(errs.Invalid, HostRightGrant{Project: "shop", Right: "root"})
 }
+
+func TestDatabaseRecordsBelongToTheirProject(t *testing.T) {
+	m := atLevel(t, LevelNewest)
+	m.ok(DatabaseDump{Project: "shop", Service: "db", Node: "n1"})
+	if a := m.f.Audit(1)[0]; a.Project != "shop" {
+		t.Errorf("audit record: %+v", a)
+	}
+}
