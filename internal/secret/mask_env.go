@@ -1,6 +1,7 @@
 package secret
 
 import (
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,6 +21,11 @@ func SensitiveValues(project string, env map[string]string) []string {
 		setting := !SensitiveName(name) && settingName.MatchString(name) && settingValue.MatchString(value)
 		if Sensitive(name, value) && !setting && !strings.EqualFold(value, project) {
 			out = append(out, value)
+		}
+		if u, err := url.Parse(value); err == nil && u.Host != "" { // applications print the parts of a connection URL
+			if password, _ := u.User.Password(); password != "" && !settingValue.MatchString(password) {
+				out = append(out, password)
+			}
 		}
 	}
 	slices.Sort(out)

@@ -26,3 +26,11 @@ func TestTheProjectsNameAndSettingsAreNotMasked(t *testing.T) {
 		t.Error("a setting may be stored unencrypted")
 	}
 }
+
+func TestThePasswordInAURLIsMasked(t *testing.T) {
+	env := map[string]string{"DATABASE_URL": "postgres://app:x7f3k9q2%2Fm1z8@db/app", "CACHE_URL": "redis://default:redis@cache"}
+	want := []string{env["DATABASE_URL"], env["CACHE_URL"], "x7f3k9q2/m1z8"}
+	if got := SensitiveValues("shop", env); !slices.Equal(got, want) {
+		t.Errorf("masked values are %q, want %q", got, want)
+	}
+}
