@@ -216,14 +216,21 @@ func TestPastDeploymentsAreFilteredByRole(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g := current(t, 1, func(d *httpapi.Deps) { d.Mirror = m })
 	admin := g.client(t, adminSecret, 0)
-	deploySite(t, admin, "shop", "one")
-	past := fsm.Deployment{ID: fsm.NewID(), Project: "shop", Number: 7}
-	m.has[past.ID] = past
-	if d, err := g.client(t, g.limited(t, "mine", in(fsm.Viewer, "shop")), 0).Deployment(t.Context(), past.ID); err != nil || d.Number != 7 {
+	first := deploySite(t, admin, "shop", "one")
+	past := fsm.Deployment{ID: fsm.NewID(), Project: "shop", Number: 7, Indexes: first.Indexes}
+	namesake := fsm.Deployment{ID: fsm.NewID(), Project: "shop", Number: 7} // of a deleted project
+	m.has[past.ID], m.has[namesake.ID] = past, namesake
+	viewer := g.client(t, g.limited(t, "mine", in(fsm.Viewer, "shop")), 0)
+	if d, err := viewer.Deployment(t.Context(), past.ID); err != nil || d.Number != 7 {
 		t.Errorf("its own viewer gets %+v, %v", d, err)
 	}
 	_, err := g.client(t, g.limited(t, "other", in(fsm.Admin, "other")), 0).Deployment(t.Context(), past.ID)
 	wantCode(t, err, errs.NotFound)
+	_, err = viewer.Deployment(t.Context(), namesake.ID)
+	wantCode(t, err, errs.NotFound)
+	if _, err := admin.Deployment(t.Context(), namesake.ID); err != nil {
+		t.Error(err)
+	}
 }
 
 // A stream shows only the events that the caller may see.

@@ -140,4 +140,8 @@ func TestAlertsOfOneProject(t *testing.T) {
 	if res := g.ask(t, "GET", "/api/alerts?projects=shop", ""); res.StatusCode != http.StatusUnprocessableEntity && res.StatusCode != http.StatusBadRequest {
 		t.Error(res.Status)
 	}
+	g.must(t, fsm.ProjectDelete{Name: "shop"}, fsm.ProjectCreate{Name: "shop"})
+	if got, err := c.Alerts(t.Context(), client.AlertFilter{}); err != nil || len(got.Items) > 0 {
+		t.Errorf("a new project has the alerts of its namesake: %+v, %v", got, err)
+	}
 }

@@ -183,7 +183,7 @@ func (s *Handlers) pastPart(c *rest.Call, state *fsm.State, f filter, l rest.Lis
 		past.floor = rows[len(rows)-1].ID
 	}
 	for i := range rows {
-		if d := &rows[i]; f.matches(d) && state.Deployment(d.ID) == nil && (p == nil || d.CreateIndex >= p.CreateIndex) {
+		if d := &rows[i]; f.matches(d) && state.Deployment(d.ID) == nil && (p == nil || d.CreateIndex >= p.CreateIndex) && c.CanViewRecord(d.Project, d.CreateIndex) {
 			past.found = append(past.found, d)
 		}
 	}
@@ -272,7 +272,7 @@ func (s *Handlers) PastDeployment(c *rest.Call, id string) (*fsm.Deployment, err
 	if err != nil {
 		return nil, mirrorUnreachable("deployment", id, errs.From(err).Message)
 	}
-	if len(rows) == 0 {
+	if len(rows) == 0 || !c.CanViewRecord(rows[0].Project, rows[0].CreateIndex) {
 		return nil, fsm.NotFound("deployment", id)
 	}
 	c.Past = &rows[0]

@@ -62,7 +62,7 @@ func (s *Handlers) ListAlerts(c *rest.Call, state *fsm.State) error {
 	}
 	var all []*fsm.Alert
 	for a := range state.Alerts() {
-		if f.matches(a) && c.CanView(a.Project) {
+		if f.matches(a) && c.CanViewRecord(a.Project, a.CreateIndex) {
 			all = append(all, a)
 		}
 	}

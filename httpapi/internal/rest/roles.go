@@ -20,6 +20,13 @@ func (c *Call) MayIn(project string) error {
 // CanView reports whether the caller may view the project. "" means the cluster, which includes all projects.
 func (c *Call) CanView(project string) bool { return c.Rights.Role(project).Covers(fsm.Viewer) }
 
+// CanViewRecord is like CanView for a record that was created at a log index. Rights on a project are granted by name, so they do not
+// extend to the records of an earlier project with that name.
+func (c *Call) CanViewRecord(project string, index uint64) bool {
+	p := c.State.Project(fsm.ParentProject(project))
+	return c.CanView("") || c.CanView(project) && (p == nil || index >= p.CreateIndex)
+}
+
 // ScopeName returns "the cluster" or "project <name>", for use in messages.
 func ScopeName(project string) string {
 	if project == "" {
