@@ -36,6 +36,7 @@ type AddDatabase struct {
 	Credential string `json:"credential,omitempty"`
 	Replicated bool   `json:"replicated,omitempty"`
 	// ReuseVolume starts the database on the project's existing volume <name>-data, such as one restored from the trash.
+	// Image then defaults to the image that wrote the data.
 	ReuseVolume bool `json:"reuse_volume,omitempty"`
 }
 

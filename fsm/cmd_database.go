@@ -240,8 +240,12 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 	case mounted(volume):
 		return errs.New(errs.Exists, "project %q already mounts a volume named %s", p.Name, volume).WithField("name").WithHint("use another name: %s", offer)
 	case hasVolume(volume) && s.reuseConflict(p, db) != "":
-		return errs.New(errs.Exists, "project %q already has a volume named %s, which this database cannot use: %s", p.Name, volume, s.reuseConflict(p, db)).WithField("name").
-			WithHint("open the data with the image and service that wrote it, and move it with kontiki db dump and kontiki db import; or use another name: %s", offer)
+		err := errs.New(errs.Exists, "project %q already has a volume named %s, which this database cannot use: %s", p.Name, volume, s.reuseConflict(p, db)).WithField("name")
+		if w := p.VolumeWriters[volume]; w.Engine != "" && !w.Declared {
+			return err.WithHint("to start the image that wrote the data, run: kontiki db add %s %s --name %s --variable %s --reuse-volume; or use another name: %s",
+				p.Name, w.Engine, db.Service, db.Variable, offer)
+		}
+		return err.WithHint("open the data with the image and service that wrote it, and move it with kontiki db dump and kontiki db import; or use another name: %s", offer)
 	case hasVolume(volume) && !b.ReuseVolume:
 		return errs.New(errs.Exists, "project %q already has a volume named %s", p.Name, volume).WithField("name").
 			WithHint("start the database on that data with --reuse-volume, or use another name: %s", offer)
@@ -261,13 +265,16 @@ func (s *State) reuseConflict(p *Project, db DatabaseChange) string {
 			return "it was mounted at " + r.Path + ", and the image keeps its data in " + volume.Path
 		}
 	}
+	if writer := p.VolumeWriters[volume.Name]; writer.Engine != "" {
+		return writer.reuseConflict(db)
+	}
 	for w := range s.WorkloadsOf(p.Name) { // newest first
 		switch {
 		case !w.mounts(volume.Name) || w.Status.InVain():
 		case w.Attached == "":
 			return "it holds the data of " + w.DisplayName() + ", which was not added with kontiki db add"
 		default:
-			return imageConflict(db.Engine, w.Source.Image, db.Image)
+			return ""
 		}
 	}
 	return ""

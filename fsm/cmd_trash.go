@@ -161,9 +161,9 @@ func applyVolumeKeep(t *tx, _ Command, b VolumeKeep) (any, error) {
 		return nil, nil
 	}
 	t.editVolumes(p.Name, func(p *Project) {
-		r := p.record(b.Name, b.Node)
+		p.record(b.Name, b.Node)
 		if i := slices.IndexFunc(d.Spec.Container.Volumes, func(v Volume) bool { return v.Name == b.Name }); i >= 0 {
-			r.Path = d.Spec.Container.Volumes[i].Path
+			t.recordMount(p, d, d.Spec.Container.Volumes[i], b.Node)
 		}
 	})
 	return nil, nil

@@ -159,6 +159,7 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 		t.putGeneration(b.Project, VolumeGeneration{Name: e.Name, Node: e.Node, Generation: e.Generation})
 		t.editVolumes(b.Project, func(p *Project) {
 			*p.record(e.Name, e.Node) = VolumeRecord{Name: e.Name, Node: e.Node, Path: e.Path, Epoch: epoch + 1}
+			p.setWriter(e.Name, e.WrittenBy)
 		})
 	}
 	var nodes []string

@@ -30,6 +30,8 @@ type TrashEntry struct {
 	Generation   uint64 `json:"generation"`     // see VolumeGeneration
 	Path         string `json:"path,omitempty"` // see VolumeRecord
 	Reason       string `json:"reason"`
+	// WrittenBy is set if the entry holds the data of a database.
+	WrittenBy VolumeWriter `json:"written_by,omitzero"`
 	// Size is the number of bytes of data. Until the node has measured it, it is taken from a snapshot, or is omitted.
 	Size      int64 `json:"size,omitempty"`
 	Measured  bool  `json:"measured,omitempty"`
@@ -108,6 +110,9 @@ func (t *tx) addTrash(e TrashEntry) {
 // trashRecord adds an entry for a recorded volume, and leaves the project unchanged.
 func (t *tx) trashRecord(p *Project, r VolumeRecord, reason string) {
 	e := TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: r.Name, Node: r.Node, Generation: p.VolumeGeneration(r.Name, r.Node), Path: r.Path, Reason: reason}
+	if p.volume(r.Name, r.Node) >= 0 { // other data of that name may be from another image
+		e.WrittenBy = p.VolumeWriters[r.Name]
+	}
 	if v := t.state().LatestSnapshot(p.Name, r.Name, r.Node); v != nil {
 		e.Size = v.Sizes[r.Name]
 	}

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -219,13 +220,14 @@ func (t *tx) editVolumes(project string, edit func(p *Project)) {
 	p.Volumes = slices.Clone(old.Volumes)
 	edit(&p)
 	p.dropRecoveries()
+	p.dropWriters()
 	if t.has(feature.Recovery) {
 		p.dropRestoredBackup()
 	}
 	if len(p.Volumes) == 0 {
 		p.Volumes = nil
 	}
-	if !slices.Equal(p.Volumes, old.Volumes) {
+	if !slices.Equal(p.Volumes, old.Volumes) || !maps.Equal(p.VolumeWriters, old.VolumeWriters) {
 		put(t, tableProjects, &p, &p.Indexes)
 	}
 }
@@ -239,9 +241,9 @@ func (t *tx) recordVolumes(d *Deployment, nodes ...string) {
 		for _, node := range nodes {
 			for _, v := range d.createdVolumes() {
 				if g := t.state().GroupOfVolume(d.Project, v.Name); g != nil {
-					p.record(v.Name, g.PrimaryNode()).Path = v.Path
+					t.recordMount(p, d, v, g.PrimaryNode())
 				} else {
-					p.record(v.Name, node).Path = v.Path
+					t.recordMount(p, d, v, node)
 				}
 			}
 		}

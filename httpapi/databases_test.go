@@ -70,3 +70,28 @@ func TestDatabasesRespectProjectRoles(t *testing.T) {
 	_, err = operator.RemoveDatabase(ctx, "shop", "")
 	wantCode(t, err, errs.Conflict) // it is the project's only service
 }
+
+func TestReusedVolumeGetsTheImageThatWroteIt(t *testing.T) {
+	for image, want := range map[string]string{"postgres:18-alpine": "postgres:18-alpine", "postgres:17": "postgres:17@sha256:"} {
+		g, ctx := current(t, 1, nil), t.Context()
+		c := g.client(t, g.limited(t, "deployer", in(fsm.Deployer, "shop")), 0)
+		add := func(in api.AddDatabase) string {
+			t.Helper()
+			created, err := c.AddDatabase(ctx, "shop", in)
+			if err != nil {
+				t.Fatal(err)
+			}
+			g.Run(t, created.Deployment.ID, "n1", nil)
+			g.spread()
+			return g.State().AttachedDatabases("shop")[0].Source.Image.Reference
+		}
+		add(api.AddDatabase{Engine: fsm.EnginePostgres, Image: image})
+		g.Must(t, fsm.ProjectDelete{Name: "shop"})
+		g.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{g.State().Trash()[0].ID}})
+		g.spread()
+		c = g.client(t, g.limited(t, "next", in(fsm.Deployer, "shop")), 0)
+		if got := add(api.AddDatabase{Engine: fsm.EnginePostgres, ReuseVolume: true}); !strings.Contains(got, want) {
+			t.Errorf("the data of %s is opened with %s", image, got)
+		}
+	}
+}

@@ -154,7 +154,7 @@ To recover it, restore its volume with kontiki volume trash restore, and run kon
 			return follow(ctx, a, c, created, detach, fmt.Sprintf(`Removed the database %s. To recover it:
   kontiki volume trash list %s
   kontiki volume trash restore <id>
-  kontiki db add %[2]s %[3]s --name %[1]s --variable %[4]s --image %[5]s --reuse-volume`, db.Service, project, db.Engine, db.Variable, shortImage(db)))
+  kontiki db add %[2]s %[3]s --name %[1]s --variable %[4]s --reuse-volume`, db.Service, project, db.Engine, db.Variable))
 		}),
 	}
 	cli.AddYesFlag(c, &yes)

@@ -40,7 +40,16 @@ func (s *Handlers) PlanAddDatabase(c *rest.Call, in api.AddDatabase) error {
 }
 
 func (s *Handlers) addCommand(c *rest.Call, in api.AddDatabase) (b fsm.DatabaseAdd, err error) {
-	d, err := attach.Define(attach.Options{Engine: in.Engine, Service: in.Name, Variable: in.Variable, Image: in.Image, Replicated: in.Replicated})
+	o := attach.Options{Engine: in.Engine, Service: in.Name, Variable: in.Variable, Image: in.Image, Replicated: in.Replicated}
+	if in.ReuseVolume && o.Image == "" {
+		if err := c.CatchUp(); err != nil { // the volume may just have been restored through another node
+			return b, err
+		}
+		if o.Image, err = o.ImageOfVolume(c.Replica.State().Project(c.Param("project"))); err != nil {
+			return b, err
+		}
+	}
+	d, err := attach.Define(o)
 	if err != nil {
 		return b, err
 	}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -65,6 +66,24 @@ func Define(o Options) (Definition, error) {
 	return d, nil
 }
 
+// ImageOfVolume returns the image for a database that reuses its volume in the project p, which may be nil: the one that wrote the
+// data. It returns "" if fsm.DatabaseAdd would refuse the volume with any image.
+func (o Options) ImageOfVolume(p *fsm.Project) (string, error) {
+	volume := volumeOf(cmp.Or(o.Service, engines[o.Engine].service))
+	if p == nil || !slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == volume }) {
+		return "", nil
+	}
+	switch w := p.VolumeWriters[volume]; {
+	case w.Engine == "":
+		return "", errs.New(errs.Invalid, "the image that wrote volume %s is unknown", volume).WithField("image").WithHint("specify that image with --image")
+	case w.Engine == o.Engine && !w.Declared:
+		return w.Image, nil
+	}
+	return "", nil
+}
+
+func volumeOf(service string) string { return service + "-data" }
+
 // Copy returns the definition of an empty database like the attached one that w runs.
 func Copy(w *fsm.Deployment) (Definition, error) {
 	return Define(Options{Engine: w.Attached, Service: w.Service, Variable: w.Variable(), Image: w.Source.Image.Reference})
@@ -76,7 +95,7 @@ func newPassword() string { return strings.ToLower(rand.Text()) }
 func (d *Definition) address() string { return d.Service + ":" + strconv.Itoa(d.Engine.Port()) }
 
 func (d *Definition) storeIn(path string) {
-	d.Spec.Container.Volumes = []fsm.Volume{{Name: d.Service + "-data", Path: path}}
+	d.Spec.Container.Volumes = []fsm.Volume{{Name: volumeOf(d.Service), Path: path}}
 }
 
 // mountFile mounts a file with secret content, which then appears in no process argument.

@@ -14,20 +14,15 @@ import (
 )
 
 func TestVolumeIsReusedOnlyByADatabaseThatFindsItsData(t *testing.T) {
-	reuse := func(s shop, o attach.Options) fsm.DatabaseAdd {
-		b := s.addCommand(o)
-		b.ReuseVolume = true
-		return b
-	}
 	s := newShop(t)
 	s.deploy()
 	s.add(attach.Options{})
 	s.remove("")
 	s.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{s.State().Trash()[0].ID}})
-	s.requireRefused(reuse(s, attach.Options{Image: "postgres:18-bookworm"}), errs.Exists, "was mounted at /var/lib/postgresql/data")
-	s.requireRefused(reuse(s, attach.Options{Engine: fsm.EngineMariaDB}), errs.Exists, "keeps its data in /var/lib/mysql")
-	s.requireRefused(reuse(s, attach.Options{Image: "postgres:16-bookworm"}), errs.Exists, "written by postgres:17-bookworm")
-	b := reuse(s, attach.Options{Image: "postgres:17.6-bookworm"})
+	s.requireRefused(s.reuse(attach.Options{Image: "postgres:18-bookworm"}), errs.Exists, "was mounted at /var/lib/postgresql/data")
+	s.requireRefused(s.reuse(attach.Options{Engine: fsm.EngineMariaDB}), errs.Exists, "keeps its data in /var/lib/mysql")
+	s.requireRefused(s.reuse(attach.Options{Image: "postgres:16-bookworm"}), errs.Exists, "written by postgres:17-bookworm")
+	b := s.reuse(attach.Options{Image: "postgres:17.6-bookworm"})
 	s.apply(b, b.ID)
 
 	s = newShop(t)
@@ -35,8 +30,8 @@ func TestVolumeIsReusedOnlyByADatabaseThatFindsItsData(t *testing.T) {
 	declared.Spec.Container.Volumes[0].Name = "db-data"
 	s.deploy(service("web"), declared)
 	s.deploy(service("web"))
-	s.requireRefused(s.addCommand(attach.Options{}), errs.Exists, "service pg, which was not added")
-	s.requireRefused(reuse(s, attach.Options{}), errs.Exists, "--name db2")
+	s.requireRefused(s.addCommand(attach.Options{}), errs.Exists, "service that was not added")
+	s.requireRefused(s.reuse(attach.Options{}), errs.Exists, "--name db2")
 }
 
 func TestUpdateRefusesAnImageThatCannotOpenTheData(t *testing.T) {

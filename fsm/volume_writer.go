@@ -1,0 +1,108 @@
+package fsm
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"strings"
+
+	"kontiki/internal/base/feature"
+)
+
+// VolumeWriter is the database server that last ran on a volume's data. It stays with the data, because the deployment that ran
+// the server may be gone. The zero value means that it is unknown.
+type VolumeWriter struct {
+	Engine DatabaseEngine `json:"engine"`
+	// Image is the reference that the database ran. It includes the digest if the tag does not determine PostgreSQL's C library.
+	Image string `json:"image,omitempty"`
+	// Declared is set for a database of the project's source, as opposed to one added by kontiki db add.
+	Declared bool `json:"declared,omitempty"`
+}
+
+// setWriter records the database that wrote a volume. It modifies p, but not the map that p shares.
+func (p *Project) setWriter(volume string, w VolumeWriter) {
+	writers := map[string]VolumeWriter{}
+	maps.Copy(writers, p.VolumeWriters)
+	if writers[volume] = w; w.Engine == "" {
+		delete(writers, volume)
+	}
+	if p.VolumeWriters = writers; len(writers) == 0 {
+		p.VolumeWriters = nil
+	}
+}
+
+// dropWriters forgets the writers of the volumes that no node has.
+func (p *Project) dropWriters() {
+	for name := range p.VolumeWriters {
+		if len(nodesOf(p.Volumes, name)) == 0 {
+			p.setWriter(name, VolumeWriter{})
+		}
+	}
+}
+
+// recordMount records in p that d has mounted the volume v on a node.
+func (t *tx) recordMount(p *Project, d *Deployment, v Volume, node string) {
+	p.record(v.Name, node).Path = v.Path
+	if !t.has(feature.Databases) || d.DatabaseEngine() == "" || v.ReadOnly {
+		return
+	}
+	w := VolumeWriter{Engine: d.DatabaseEngine(), Declared: d.Attached == ""}
+	if image := d.Source.Image; image != nil {
+		w.Image = image.Reference
+	}
+	if a := d.Artifact; w.Engine == EnginePostgres && w.Image != "" && distributionOfTag(w.Image) == "" && !strings.Contains(w.Image, "sha256:") && a != nil && a.Image != nil {
+		if _, digest, found := strings.Cut(a.Image.Reference, "@"); found {
+			w.Image += "@" + digest
+		}
+	}
+	p.setWriter(v.Name, w)
+}
+
+var distributionInTag = regexp.MustCompile(`alpine|bullseye|bookworm|trixie|forky`)
+
+// distributionOfTag returns the distribution that the tag of an image names, or "". Alpine's C library has no collations, so
+// its version does not count.
+func distributionOfTag(reference string) string {
+	_, tag := splitImage(reference)
+	return distributionInTag.FindString(tag)
+}
+
+// conflict describes why a database with the engine and image cannot open the data, or returns "". It judges by the tags.
+func (w VolumeWriter) conflict(engine DatabaseEngine, image *Image) string {
+	switch {
+	case w.Engine == "":
+		return ""
+	case w.Engine != engine:
+		return fmt.Sprintf("the data was written by %s, and the database runs %s", w.Engine, engine)
+	}
+	if conflict := imageConflict(engine, &Image{Reference: w.Image}, image); conflict != "" || engine != EnginePostgres || w.Image == "" {
+		return conflict
+	}
+	// A tag that names no distribution is assumed to be some release of Debian.
+	if was, now := distributionOfTag(w.Image), distributionOfTag(image.Reference); was != now && (was != "" && now != "" || was == "alpine" || now == "alpine") {
+		return w.libraryConflict(image)
+	}
+	return ""
+}
+
+// reuseConflict is like conflict for a new database. No node compares its image with the previous one, so the tags must also show
+// that PostgreSQL keeps its C library.
+func (w VolumeWriter) reuseConflict(db DatabaseChange) string {
+	if w.Declared {
+		return "it holds the data of a service that was not added with kontiki db add"
+	}
+	tagged, _, _ := strings.Cut(w.Image, "@")
+	if conflict := w.conflict(db.Engine, db.Image); conflict != "" || w.Engine != EnginePostgres || db.Image.Reference == w.Image || db.Image.Reference == tagged {
+		return conflict
+	}
+	if distributionOfTag(w.Image) == "" || distributionOfTag(db.Image.Reference) == "" {
+		return w.libraryConflict(db.Image)
+	}
+	return ""
+}
+
+func (w VolumeWriter) libraryConflict(image *Image) string {
+	oldName, oldTag := splitImage(w.Image)
+	name, tag := splitImage(image.Reference)
+	return fmt.Sprintf("the data was written by %s:%s, and %s:%s may have another C library, which would corrupt indexes", oldName, oldTag, name, tag)
+}
