@@ -124,6 +124,13 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 	if b.Volume != "" {
 		r.Volumes = []string{b.Volume}
 	}
+	for _, name := range r.Volumes {
+		w := v.WrittenBy[name]
+		if db, err := t.state().checkWriter(b.Project, name, w); err != nil && b.Preview == 0 { // a preview's data is disposable
+			return nil, err.WithHint("restore it into a database that runs the earlier image: run `kontiki db remove %[1]s %[2]s` and "+
+				"`kontiki db add %[1]s %[3]s --name %[2]s --image %[4]s` first, or add that database to another project and use --into", b.Project, db.Service, w.Engine, w.Image)
+		}
+	}
 	return nil, t.startRestore(b.Project, r, v, b.To)
 }
 
@@ -310,6 +317,7 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 	default:
 		r.Phase, r.Incomplete = RestoreComplete, false
 		t.recordRestore(p.Name, r)
+		t.restoreWriters(p.Name, r)
 		t.restoreLineage(p, r)
 	}
 	if t.putRestore(p.Name, r); !r.Active() {

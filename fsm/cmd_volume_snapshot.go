@@ -221,6 +221,14 @@ func (t *tx) addSnapshot(v VolumeSnapshot) uint64 {
 		v.Retention = t.state().SnapshotPolicy(&p)
 		v.Retention.Hook = nil
 	}
+	for _, name := range v.Volumes {
+		if w := p.VolumeWriters[name]; w.Engine != "" && v.Trigger != SnapshotStale {
+			if v.WrittenBy == nil {
+				v.WrittenBy = map[string]VolumeWriter{}
+			}
+			v.WrittenBy[name] = w
+		}
+	}
 	put(t, tableProjects, &p, &p.Indexes)
 	put(t, tableVolumeSnapshots, &v, &v.Indexes)
 	return v.Number

@@ -69,6 +69,8 @@ type VolumeSnapshot struct {
 	Bases []DatabaseBase `json:"bases,omitempty" level:"9,optional"`
 	// Recovered is set for a snapshot that holds a database as it was at an earlier time; see DatabaseRecover.
 	Recovered *PointInTime `json:"recovered,omitempty" level:"9,optional"`
+	// WrittenBy has the Project.VolumeWriters of the volumes when the snapshot was created.
+	WrittenBy map[string]VolumeWriter `json:"written_by,omitempty" level:"9,optional"`
 	// PauseExceeded is set if the snapshot failed because it needed a longer pause than MaxPause.
 	PauseExceeded bool `json:"-" cbor:"pause_exceeded,omitempty" level:"9,optional"`
 	// Uptime is the cluster's uptime when the snapshot was finished or imported.

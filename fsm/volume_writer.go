@@ -1,11 +1,13 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
 	"strings"
 
+	"kontiki/errs"
 	"kontiki/internal/base/feature"
 )
 
@@ -105,4 +107,33 @@ func (w VolumeWriter) libraryConflict(image *Image) string {
 	oldName, oldTag := splitImage(w.Image)
 	name, tag := splitImage(image.Reference)
 	return fmt.Sprintf("the data was written by %s:%s, and %s:%s may have another C library, which would corrupt indexes", oldName, oldTag, name, tag)
+}
+
+// checkWriter returns the attached database that mounts a volume, and an error, if it could not open data that w has written.
+func (s *State) checkWriter(project, volume string, w VolumeWriter) (*Deployment, *errs.Error) {
+	for _, db := range s.AttachedDatabases(project) {
+		if conflict := w.conflict(db.Attached, db.Source.Image); conflict != "" && db.mounts(volume) {
+			return db, errs.New(errs.Conflict, "cannot restore volume %s of the database %s: %s", volume, db.Service, conflict)
+		}
+	}
+	return nil, nil
+}
+
+// restoreWriters records which databases wrote the data of a completed restore.
+func (t *tx) restoreWriters(project string, r Restore) {
+	if r.Preview != 0 {
+		return
+	}
+	v := t.state().VolumeSnapshot(cmp.Or(r.Source, project), r.Snapshot)
+	t.editVolumes(project, func(p *Project) {
+		for _, name := range r.Volumes {
+			var w VolumeWriter
+			if v != nil {
+				w = v.WrittenBy[name]
+			}
+			if w.Engine != "" || !r.Recovery { // a recovery from a backup restores the volume's own data
+				p.setWriter(name, w)
+			}
+		}
+	})
 }

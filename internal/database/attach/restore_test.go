@@ -1,0 +1,61 @@
+package attach_test
+
+import (
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/database/attach"
+)
+
+// snapshot creates a snapshot of the project, and returns the command that restores it.
+func (s shop) snapshot() fsm.RestoreStart {
+	s.t.Helper()
+	s.Must(s.t, fsm.SnapshotCreate{Project: "shop"})
+	v := s.State().VolumeSnapshot("shop", s.State().Project("shop").LastSnapshot)
+	s.Must(s.t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+	return fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: v.Number}
+}
+
+func TestRestoreRefusesDataThatTheDatabaseCannotOpen(t *testing.T) {
+	for _, wrote := range []string{"postgres:17-alpine", "postgres:16-bookworm"} {
+		for _, from := range []string{"snapshot", "trash"} {
+			t.Run(wrote+" "+from, func(t *testing.T) {
+				s := newShop(t)
+				s.deploy()
+				s.add(attach.Options{Image: wrote})
+				var restore fsm.Body = s.snapshot()
+				s.remove("")
+				if s.add(attach.Options{}); from == "trash" {
+					s.Must(t, fsm.ProjectStop{Project: "shop"})
+					restore = s.restoreOldest()
+				}
+				s.requireRefused(restore, errs.Conflict, "written by "+wrote)
+			})
+		}
+	}
+}
+
+func TestSnapshotIsRestoredAfterAMinorUpdate(t *testing.T) {
+	s := newShop(t)
+	s.add(attach.Options{Image: "postgres:17.2"})
+	restore, id := s.snapshot(), fsm.NewID()
+	s.apply(fsm.DatabaseUpdate{ID: id, Project: "shop", Image: &fsm.Image{Reference: "docker.io/library/postgres:17.6-bookworm"}}, id)
+	s.Must(t, restore)
+}
+
+func TestReuseChecksTheImageOfARestoredSnapshot(t *testing.T) {
+	s := newShop(t)
+	s.deploy()
+	s.add(attach.Options{Image: "postgres:17-alpine"})
+	restore := s.snapshot()
+	s.remove("")
+	s.add(attach.Options{})
+	s.remove("")
+	s.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{s.State().Trash()[1].ID}}, restore)
+	for r := s.State().Project("shop").Restore; r.Active(); r = s.State().Project("shop").Restore {
+		s.Must(t, fsm.RestoreReport{Project: "shop", ID: r.ID, Phase: r.Phase})
+	}
+	s.requireRefused(s.reuse(attach.Options{}), errs.Exists, "written by postgres:17-alpine")
+}
