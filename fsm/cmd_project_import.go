@@ -58,6 +58,18 @@ func (s *State) ExportProject(name string) (b ProjectImport, err error) {
 	return b, nil
 }
 
+// OnlyDatabases returns the deployments that run b's attached databases without the application, as kontiki db add does before the first
+// deployment, or nil if there are none. The databases have no other record.
+func (b ProjectImport) OnlyDatabases() []Deployment {
+	if len(b.Deployments) == 0 || !b.Deployments[0].HasAttached() {
+		return nil
+	}
+	live := b.Deployments[0]
+	parent := Deployment{ID: live.ID, Project: live.Project, Number: live.Number, Source: Source{Type: SourceNone}, Spec: DefaultSpec()}
+	parent.Members = slices.DeleteFunc(slices.Clone(live.Members), func(m Member) bool { return !m.Attached })
+	return append([]Deployment{parent}, slices.DeleteFunc(slices.Clone(b.Deployments), func(d Deployment) bool { return d.Attached == "" })...)
+}
+
 // Encode returns the CBOR encoding of b, which unlike JSON includes the secrets.
 func (b ProjectImport) Encode() []byte { return encode(b) }
 

@@ -78,6 +78,9 @@ func (p *projectRestoreCmd) showPlan(a *projectbackup.Archive) {
 	case a.Project.Active != "":
 		p.app.Warn("the backup does not contain the files or image of the live deployment, so you must redeploy")
 	}
+	if len(a.Databases) > 0 {
+		p.app.Notice("+ databases: %s", strings.Join(a.Databases, ", "))
+	}
 	if len(a.Project.Domains) > 0 {
 		p.app.Notice("+ domains: %s", strings.Join(a.Project.Domains, ", "))
 	}

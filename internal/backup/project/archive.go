@@ -59,6 +59,8 @@ type Archive struct {
 	Project  fsm.Project
 	// Live is the live deployment, or nil if there is none or the backup lacks its content.
 	Live *fsm.Deployment
+	// Databases are the services that were added with kontiki db add. They are restored even if Live is nil.
+	Databases []string
 	// Data is the project's volume data.
 	Data []backup.VolumeData
 	Size int64 // bytes
@@ -82,8 +84,15 @@ func Open(o Options) (*Archive, error) {
 			image.AddTo(&b.Deployments[i])
 		}
 	}
-	if !hasContent(m, b) {
-		b.Deployments = nil
+	complete := hasContent(m, b)
+	if !complete {
+		b.Deployments = b.OnlyDatabases()
+		for i, d := range b.Deployments {
+			// Pull an image that the cluster had stored, if the backup lacks it.
+			if a := d.Artifact; a != nil && a.Image != nil && a.Image.Reference != "" && !hasBlob(m, a.Content) {
+				b.Deployments[i].Artifact = &fsm.Artifact{Kind: a.Kind, Bytes: a.Bytes, Image: a.Image}
+			}
+		}
 	}
 	if o.NoDomains {
 		b.Project.Domains = nil
@@ -117,8 +126,13 @@ func Open(o Options) (*Archive, error) {
 	for _, d := range c.Data {
 		a.Size += entrySize(d.Size)
 	}
-	if len(b.Deployments) > 0 {
+	if complete && len(b.Deployments) > 0 {
 		a.Live = &b.Deployments[0]
+	}
+	for _, d := range b.Deployments {
+		if d.Attached != "" {
+			a.Databases = append(a.Databases, d.Service)
+		}
 	}
 	a.Stream = backup.NewStream(func(w io.Writer) error { return write(w, o, c, list, definition) })
 	return a, nil
@@ -138,9 +152,11 @@ func hasContent(m backup.Manifest, b fsm.ProjectImport) bool {
 	for i := range b.Deployments {
 		b.Deployments[i].Source = fsm.Source{} // only a rebuild needs the source
 	}
-	return !slices.ContainsFunc(b.Digests(), func(digest string) bool {
-		return !slices.ContainsFunc(m.Blobs, func(x backup.Blob) bool { return x.Digest == digest })
-	})
+	return !slices.ContainsFunc(b.Digests(), func(digest string) bool { return !hasBlob(m, digest) })
+}
+
+func hasBlob(m backup.Manifest, digest string) bool {
+	return slices.ContainsFunc(m.Blobs, func(x backup.Blob) bool { return x.Digest == digest })
 }
 
 func catalogKey(keys backup.Keys, project string) ([]byte, error) {
