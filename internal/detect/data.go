@@ -173,7 +173,7 @@ func (p *Plan) dataWarning(s store) string {
 	case p.spec.Replicas != 1 && p.spec.Replicas != fsm.ReplicasAuto:
 		return problem + ", and each replica has its own copy. Use a database server or object storage, or one replica with a volume"
 	case p.live == nil && s.hasCode && s.guessed:
-		return fmt.Sprintf("%s. To keep it, %s and set %s to %s", problem, add("data", "/data"), s.setting, target)
+		return fmt.Sprintf("%s. To keep it, %s and set %s to %s. If the files are public, the application must also serve that directory", problem, add("data", "/data"), s.setting, target)
 	case p.live == nil && s.hasCode:
 		return fmt.Sprintf("%s. A volume there would hide code, so %s and set %s to %s", problem, add("data", "/data"), s.setting, target)
 	case p.live == nil, p.liveVolume(s) != "":

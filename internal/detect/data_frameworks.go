@@ -84,8 +84,13 @@ func djangoPath(base, expression string) (name, variable string) {
 	return path.Join(parts...), variable
 }
 
-// findRailsData records the production databases and the directory of Active Storage.
-func (p *project) findRailsData() {
+// findRailsData records the production databases and the directories of uploads.
+func (p *project) findRailsData(uses func(string) bool) {
+	for _, gem := range [][3]string{{"(?:kt-)?paperclip", "public/system", "Paperclip's path"}, {"carrierwave", "public/uploads", "CarrierWave's store_dir"}} {
+		if uses(gem[0]) && !uses(`aws-sdk\S*?|fog\S*?|cloudinary|carrierwave-aws`) { // the default, which a model can override
+			p.addStore(store{what: uploadData, dir: gem[1], setting: gem[2], guessed: true})
+		}
+	}
 	section := func(file, name string) string { return find(`^`+name+`:.*\n((?:[ \t#].*\n|\n)*)`, p.read(file)+"\n") }
 	for _, line := range findAll(`^[ \t]+(?:database|url):(.*)`, section("config/database.yml", "production")) {
 		if file := find(`([\w./-]+\.(?:sqlite3?|db))\b`, line); file != "" {

@@ -120,7 +120,7 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 			if slices.ContainsFunc(slices.Collect(maps.Keys(p.spec.Env)), func(name string) bool { return strings.HasPrefix(name, "SPRING_") }) {
 				continue
 			}
-			fix = "override the address with variables, such as SPRING_DATASOURCE_URL, SPRING_DATASOURCE_USERNAME and SPRING_DATASOURCE_PASSWORD"
+			fix = "override the address with variables, such as SPRING_DATASOURCE_URL (a jdbc: URL), SPRING_DATASOURCE_USERNAME and SPRING_DATASOURCE_PASSWORD"
 		}
 		p.warn("%s connects to a database on localhost, and none runs in the container. Create one with kontiki db add or use another server, and %s", s.name, fix)
 		return
@@ -192,7 +192,11 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 			}
 		}
 	}
-	p.reportUnkept("data", found, "To keep it, add", ", and create any file that the application expects there")
+	more := ". Create there any file that the application expects to exist"
+	if strings.HasPrefix(p.runtimeImage, "php:") {
+		more += ". In the document root, visitors can also download the data"
+	}
+	p.reportUnkept("data", found, "To keep it, add", more)
 }
 
 // reportUnkept warns about files that no volume keeps. add and more are the beginning and the end of the fix.

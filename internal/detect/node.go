@@ -88,14 +88,15 @@ func (p *project) nodeVersion(root *project) string {
 		lock, limits = "package.json", []string{"<=" + strconv.Itoa(min(max(2*major+2, 14), 20))}
 	}
 	version := p.lockedVersion("Node.js", nodeVersions, lock, limits, requests...)
-	p.allowWebpack4(manifest, version)
+	p.node = numbers(version)[0]
+	p.allowWebpack4(manifest)
 	return version
 }
 
 // allowWebpack4 enables MD4 for a build that hashes with it. Node.js 17 and later disable it.
-func (p *project) allowWebpack4(j packageJSON, node string) {
+func (p *project) allowWebpack4(j packageJSON) {
 	for name, fixed := range map[string]int{"webpack": 5, "react-scripts": 5, "@vue/cli-service": 5, "laravel-mix": 6, "@rails/webpacker": 6, "@angular/cli": 13, "next": 12, "nuxt": 3, "gatsby": 4} {
-		if major := find(`^[\^~]?(\d+)\.`, j.version(name)); major != "" && numbers(major)[0] < fixed && numbers(node)[0] >= 17 {
+		if major := find(`^[\^~]?(\d+)\.`, j.version(name)); major != "" && numbers(major)[0] < fixed && p.node >= 17 {
 			p.buildSetup = append(p.buildSetup, "ENV NODE_OPTIONS=--openssl-legacy-provider")
 			return
 		}

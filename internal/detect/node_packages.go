@@ -137,6 +137,9 @@ func (p *project) installFolders(manifest packageJSON, manager string) (setup []
 		if find(`(`+install+`[^&;\n]*`+name+`|`+name+`.*(?:`+install+`|yarn\s*(?:&|$)))`, scripts) != "" || len(slices.DeleteFunc(needed, manifest.uses)) == 0 {
 			continue
 		}
+		if within(p.startFrom, dir) && own.Scripts["build"] != "" { // no command names the server, and its file may not run unbuilt
+			p.warn("the scripts in %s do not run. To build and start the server with them, set build.context in kontiki.yaml to %s", file, folder.dir)
+		}
 		tool, instructions := folder.installNode(folder)
 		if tool != manager {
 			setup = append(setup, instructions...)
@@ -146,7 +149,7 @@ func (p *project) installFolders(manifest packageJSON, manager string) (setup []
 		}
 		p.env = append(p.env, folder.env...)
 		p.prepare = append(p.prepare, "(cd ./"+dir+" && "+strings.Join(append(folder.install, folder.prepare...), " && ")+")")
-		p.allowWebpack4(own, strings.TrimPrefix(p.buildImage, "node:"))
+		p.allowWebpack4(own)
 		p.because("the packages in %s are installed with %s, because a command uses that folder", file, tool)
 	}
 	return setup

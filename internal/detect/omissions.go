@@ -55,7 +55,8 @@ func (p *project) isDevelopmentServer(command string) bool {
 	return manifest.Scripts != nil && manifest.startsDevelopmentServer(command)
 }
 
-// findFrontEnd records the build of a front end in its own folder as skipped, unless the project's build refers to that folder.
+// findFrontEnd records the build of a front end in its own folder as skipped, unless the project's build refers to that folder
+// or the source has its output.
 func (p *project) findFrontEnd() {
 	if p.output != "" {
 		return
@@ -63,14 +64,18 @@ func (p *project) findFrontEnd() {
 	known := strings.Join(slices.Concat(p.manifests, p.build, findAll(`"(?:[\w-]*(?:build|install|production)[\w:-]*|prepare)"\s*:\s*"((?:[^"\\]|\\.)*)"`, p.read("package.json"))), " ")
 	for _, dir := range []string{"client", "frontend", "front-end", "web", "ui"} {
 		file := dir + "/package.json"
-		if find(`("build")\s*:`, p.read(file)) == "" || find(`\b(`+dir+`)\b`, known) != "" {
+		if find(`("build")\s*:`, p.read(file)) == "" || find(`\b(`+dir+`)\b`, known) != "" || p.first(dir+"/build/index.html", dir+"/dist/index.html") != "" {
 			continue
 		}
 		command := "(cd " + dir + " && npm install --include=dev && npm run build)"
 		p.skipped = append(p.skipped, skippedScript{"the build script in " + file, command + ". If the application does not serve that front end, deploy it as another project, with build.context set to " + path.Join(p.dir, dir)})
-		if find(`\b(npm|npx)\b`, p.settings.Command) != "" && !strings.HasPrefix(p.buildImage, "node:") && !slices.Contains(p.buildSetup, nodePath) {
+		if find(`\b(npm|npx)\b`, p.settings.Command) == "" {
+			continue
+		}
+		if !strings.HasPrefix(p.buildImage, "node:") && !slices.Contains(p.buildSetup, nodePath) {
 			p.addNode()
 		}
+		p.allowWebpack4(decode[packageJSON](p, file))
 	}
 }
 

@@ -39,6 +39,7 @@ type project struct {
 	workers          []Process
 	output           string
 	mainFile         string // the source file that starts the server, if it is known
+	node             int    // the major version of Node.js in the build, or 0
 	skipped          []skippedScript
 }
 

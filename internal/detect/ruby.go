@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -11,7 +12,7 @@ var rubyVersions = []string{"3.4", "3.3", "4.0", "3.2", "3.1", "3.0", "2.7"}
 func detectRuby(p *project) error {
 	gemfile, lock := p.read("Gemfile"), p.read("Gemfile.lock")
 	uses := func(gem string) bool { return find(`^(?:\s*gem\s+["']|    )(`+gem+`)["' ]`, gemfile+"\n"+lock) != "" }
-	version := p.lockedVersion("Ruby", rubyVersions, "Gemfile.lock", rubyLimits(lock), request{find(`^ruby[ (]+((?:["'][^"'\n]+["'][, ]*)+)`, gemfile), "Gemfile"},
+	version := p.lockedVersion("Ruby", rubyVersions, p.first("Gemfile.lock", "Gemfile"), rubyLimits(gemfile, lock), request{find(`^ruby[ (]+((?:["'][^"'\n]+["'][, ]*)+)`, gemfile), "Gemfile"},
 		p.versionFile(".ruby-version"), p.toolVersion("ruby"), request{find(`^RUBY VERSION\s+ruby (\d+\.\d+)`, lock), "Gemfile.lock"})
 	p.buildImage, p.runtimeImage = "ruby:"+version, "ruby:"+version+"-slim"
 	p.env = []string{"RACK_ENV=production", "GEM_HOME=/opt/bundle", "BUNDLE_PATH__SYSTEM=true", "PATH=/opt/bundle/bin:$PATH", "BUNDLE_WITHOUT=development:test"}
@@ -29,7 +30,11 @@ func detectRuby(p *project) error {
 	if find(`^\s*(gemspec|eval_gemfile|require_relative)\b`, gemfile) != "" {
 		p.copyLocal(".")
 	}
-	p.addLibraries(uses, map[string]string{"libpq5": "pg", "libmariadb3": "mysql2", "libsqlite3-0": "sqlite3", "libvips42": "ruby-vips", "imagemagick": "mini_magick"})
+	p.addLibraries(uses, map[string]string{"libpq5": "pg", "libmariadb3": "mysql2", "libsqlite3-0": "sqlite3", "libvips42": "ruby-vips", "imagemagick": "mini_magick|(?:kt-)?paperclip",
+		"file": "(?:kt-)?paperclip", "shared-mime-info": "mimemagic"})
+	if removed := find(`^    mimemagic \((0\.3\.[0-6])\)`, lock); removed != "" && !p.hasDir("vendor/cache") {
+		p.warn("Gemfile.lock has mimemagic %s, which was removed from RubyGems, so the build fails. Run: bundle update mimemagic", removed)
+	}
 	if uses("execjs|uglifier|terser|coffee-rails") && !uses("mini_racer") && !uses("jekyll|github-pages") { // ExecJS requires a runtime when it is loaded
 		p.runtimePackages, p.buildPackages = append(p.runtimePackages, "nodejs"), append(p.buildPackages, "nodejs")
 	}
@@ -38,6 +43,7 @@ func detectRuby(p *project) error {
 	switch {
 	case p.has("config/application.rb") && uses("rails|railties"):
 		p.rails(uses("sprockets|propshaft|sprockets-rails|webpacker|vite_rails") && !strings.Contains(p.read("config/application.rb"), "api_only = true"))
+		p.findRailsData(uses)
 		if old := find(`^    railties \(([1-4]\.[\d.]+)`, lock); old != "" {
 			p.warn("Gemfile.lock has Rails %s, and the generated build is likely to fail before Rails 5. Upgrade Rails, or add a Dockerfile", old)
 		}
@@ -91,7 +97,6 @@ func (p *project) rails(assets bool) {
 	p.env = append(p.env, "RAILS_ENV=production", "RAILS_LOG_TO_STDOUT=1", "RAILS_SERVE_STATIC_FILES=1")
 	p.scripts = p.existing("bin/rails", "bin/rake", "bin/bundle")
 	p.noteMigrations()
-	p.findRailsData()
 	p.requireVariable("SECRET_KEY_BASE", "create it with rails secret, or set RAILS_MASTER_KEY instead")
 	p.prepare = append(p.prepare, "mkdir -p log tmp/pids")
 	if strings.Contains(p.read("config/puma.rb"), "processor_count") && len(p.workers) == 0 { // the node's cores may not fit into the memory limit
@@ -108,11 +113,16 @@ func throughBundler(command string) string {
 	return regexp.MustCompile(`((?:^|&&|;)\s*(?:\w+=\S*\s+)*)(ruby|rails|rake|rackup|puma|thin|unicorn|sidekiq|good_job|clockwork)(\s|$)`).ReplaceAllString(command, "${1}bundle exec $2$3")
 }
 
-// rubyLimits returns the versions of Ruby that the locked releases of common gems support. A lock file does not record them.
-func rubyLimits(lock string) (limits []string) {
+// rubyLimits returns the versions of Ruby that the locked or pinned releases of common gems support. A lock file does not record them.
+func rubyLimits(gemfile, lock string) (limits []string) {
 	for _, row := range [][3]string{{"railties", "6.0", "2.7"}, {"railties", "7.0.1", "3.0"}, {"railties", "7.1", "3.3"}, {"jekyll", "3.9", "2.7"}, {"jekyll", "4.4", "3.3"},
 		{"nokogiri", "1.13", "3.0"}, {"nokogiri", "1.14", "3.1"}, {"nokogiri", "1.16", "3.2"}, {"nokogiri", "1.18", "3.3"}, {"liquid", "4.0.4", "3.1"}, {"sinatra", "3.0", "3.3"}} {
-		if locked := find(`^    `+row[0]+` \((\d+(?:\.\d+)*)`, lock); locked != "" && slices.Compare(numbers(locked), numbers(row[1])) < 0 {
+		gem := `^\s*gem\s+["']` + strings.Replace(row[0], "railties", "rails", 1) + `["'],\s*["']`
+		locked := cmp.Or(find(`^    `+row[0]+` \((\d+(?:\.\d+)*)`, lock), find(gem+`=? ?(\d+(?:\.\d+)*)`, gemfile))
+		if series := find(gem+`~> ?(\d+(?:\.\d+)*)\.\d+["']`, gemfile); locked == "" && series != "" {
+			locked = series + ".999"
+		}
+		if locked != "" && slices.Compare(numbers(locked), numbers(row[1])) < 0 {
 			limits = append(limits, "<="+row[2])
 		}
 	}

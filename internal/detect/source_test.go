@@ -32,6 +32,8 @@ func TestDataFilesGetAWarning(t *testing.T) {
 		"path in a variable": {prisma, []string{"SQLite data in the database that prisma/schema.prisma opens"}},
 		"variable, volume":   {prisma + volume, []string{silent}},
 		"SQLAlchemy's URL":   {flaskWith("URI = 'sqlite:///a.db'"), []string{"sqlite:////data/NAME"}},
+		"Paperclip":          {railsFiles + files("Gemfile.lock", "    paperclip (6.1.0)"), []string{`["system:/app/public/system"]`, "file imagemagick", "!VOLUME"}},
+		"CarrierWave on S3":  {railsFiles + files("Gemfile.lock", "    carrierwave (3.0.0)\n    fog-aws (3.0.0)"), []string{silent}},
 		"migrations":         {flaskWith("") + files("migrations/env.py", ""), []string{"migrations do not run"}},
 		"migrates itself":    {flaskWith("db.create_all()") + files("migrations/env.py", ""), []string{"!migrations do not run"}},
 	})
@@ -56,6 +58,7 @@ func TestLoopbackAddressesGetAWarning(t *testing.T) {
 
 func TestBuildHasWhatTheApplicationLoads(t *testing.T) {
 	api := files("api/package.json", `{"dependencies": {"koa": "2"}}`, "api/package-lock.json", "")
+	web := files("web/package.json", `{"dependencies": {"webpack": "^4.1.0"}, "scripts": {"build": "webpack"}}`)
 	client := files("client/package.json", `{"dependencies": {"react-scripts": "4.0.3"}}`)
 	checkCases(t, map[string]productionCase{
 		"dotenv":             {files("go.mod", "module a\nrequire github.com/joho/godotenv v1.5.1", "main.go", "package main"), []string{"touch .env"}},
@@ -67,6 +70,12 @@ func TestBuildHasWhatTheApplicationLoads(t *testing.T) {
 		"root has them":      {nodeFiles("koa", "start", "node api/main.js") + api, []string{"!(cd ./api"}},
 		"unused folder":      {nodeFiles("", "start", "node api.js") + api, []string{"!(cd ./api"}},
 		"server's name":      {nodeFiles("vite", "build", "vite build") + files("server/http.ts", listens), []string{"the server in server/http.ts does not run"}},
+		"server is built":    {nodeFiles("") + files("api/package.json", `{"dependencies": {"koa": "2"}, "scripts": {"build": "tsc"}}`, "api/index.ts", listens), []string{"build.context in kontiki.yaml to api"}},
+		"built front end":    {flaskWith("") + web + files("web/build/index.html", ""), []string{"!warning"}},
+		"advised command":    {flaskWith("") + web + files("kontiki.yaml", "build: {command: cd web && npm ci && npm run build}"), []string{"--openssl-legacy-provider"}},
+		"pinned gem":         {files("Gemfile", `gem "jekyll", "~> 4.2.0"`, "_config.yml", ""), []string{"FROM ruby:3.3 "}},
+		"range of a gem":     {files("Gemfile", `gem "jekyll", "~> 4.2"`, "_config.yml", ""), []string{"FROM ruby:3.4 "}},
+		"removed gem":        {railsFiles + files("Gemfile.lock", "    mimemagic (0.3.5)"), []string{"bundle update mimemagic", "shared-mime-info"}},
 		"no requirements":    {files("manage.py", `"shop.settings"`, "shop/wsgi.py", ""), []string{"pip freeze"}},
 		"old Jinja":          {flaskWith("") + files("requirements.txt", "Flask==1.0.2\nJinja2==2.10\ngunicorn==19.9.0"), []string{"FROM python:3.9-slim"}},
 	})
