@@ -15,11 +15,11 @@ const (
 	storeVolume = "store-data"
 )
 
-var storeImages = map[fsm.DatabaseEngine]string{fsm.EnginePostgres: "postgres:17.", fsm.EngineMariaDB: "mariadb:11.", fsm.EngineRedis: "redis:7."}
+var storeImages = map[fsm.DatabaseEngine]string{fsm.EnginePostgres: "postgres:17.%d-bookworm", fsm.EngineMariaDB: "mariadb:11.%d", fsm.EngineRedis: "redis:7.%d"}
 
 // storeImage returns another minor version for each of the user's steps.
 func (u *user) storeImage(engine fsm.DatabaseEngine) *fsm.Image {
-	return &fsm.Image{Reference: fmt.Sprint("registry.example.org/", storeImages[engine], u.step)}
+	return &fsm.Image{Reference: "registry.example.org/" + fmt.Sprintf(storeImages[engine], u.step)}
 }
 
 // addDatabase attaches the store, as kontiki db add does. It reuses a volume that was restored from the trash.
