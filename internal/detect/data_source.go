@@ -30,7 +30,7 @@ const (
 	// jdbcFile matches the path of a database that runs inside a Java process.
 	jdbcFile = `jdbc:(?:h2|hsqldb|derby):(?:file:([\w~./-]+)|([~./][\w./-]+))`
 	// dataFile matches the path of a file whose format is used for records.
-	dataFile = `["'\x60]([\w./-]{0,100}\w\.(?:json|txt|csv|xml|dat|pkl|pickle))["'\x60]`
+	dataFile = `["'\x60]((?:\w:)?[\w./\\-]{0,100}\w\.(?:json|txt|csv|xml|dat|pkl|pickle))["'\x60]`
 	// fileWrite matches a call that writes a file, from its name to the end of the line.
 	fileWrite = `\b((?:file_put_contents|(?:[wW]rite|append)(?:File|JSON|Json)\w*|File\.write|JSONFile\w*|FileSync|TinyDB)\(.*|f?open\(.*,\s*(?:mode=)?["'][wa]b?\+?["'].*)`
 	// localDatabase matches the address of a database server on the loopback interface: a URL, or the host among a driver's options.
@@ -72,7 +72,7 @@ func (p *project) searchSources() {
 		}
 		p.reportDataFiles(sources)
 	}
-	if len(p.existing("migrations", "db/migrations", "db/migrate", "prisma/migrations", "alembic", "drizzle")) > 0 && !slices.ContainsFunc(sources, func(s sourceFile) bool {
+	if len(p.existing("migrations", "db/migrations", "db/migrate", "prisma", "alembic", "drizzle")) > 0 && !slices.ContainsFunc(sources, func(s sourceFile) bool {
 		return find(`(migrate[!(]|embed_migrations!|AutoMigrate|goose\.Up|migrate\.(?:New|latest)|create_all\(|\bupgrade\()`, s.text) != ""
 	}) && find(`("[\w:-]*(?:build|start|install)[\w:-]*"\s*:.*(?:migrate|db push))`, p.read("package.json")) == "" {
 		p.noteMigrations()

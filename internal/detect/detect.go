@@ -72,7 +72,8 @@ func Unrecognized(err error) error {
 		return nil
 	}
 	e := errs.From(err)
-	return errs.New(e.Code, "%s. No supported language or framework was detected (looked for %s)", e.Message, markers).WithField(e.Field).WithHint("%s", e.Hint)
+	return errs.New(e.Code, "%s. No supported language or framework was detected (looked for %s)", e.Message, markers).WithField(e.Field).
+		WithHint("%s. If the application is in a subfolder, set build.context to it", e.Hint)
 }
 
 // errOtherStack is returned by a detector whose marker file turns out to belong to another tool.

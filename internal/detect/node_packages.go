@@ -100,6 +100,9 @@ func (p *project) installNode(root *project) (manager string, setup []string) {
 			}
 		}
 		deferred = deferred || manifest.uses("@prisma/client")
+		if manifest.uses("bower") { // it refuses to run as root
+			p.env = append(p.env, "bower_allow_root=true")
+		}
 		for _, hook := range []string{"preinstall", "install", "postinstall", "prepare"} {
 			script := manifest.Scripts[hook]
 			deferred = deferred || script != ""

@@ -106,7 +106,7 @@ var pythonSupport = map[string]string{
 func (p *project) pinnedPython() (r request) {
 	for _, pin := range findAll(`^([\w-]+==\d{1,4}(?:\.\d{1,4}){0,2})`, strings.ToLower(p.read("requirements.txt"))) {
 		name, version, _ := strings.Cut(pin, "==")
-		i := slices.IndexFunc(strings.Fields(pythonSupport[strings.TrimSuffix(name, "-binary")]), func(first string) bool {
+		i := slices.IndexFunc(strings.Fields(pythonSupport[strings.TrimSuffix(strings.ReplaceAll(name, "_", "-"), "-binary")]), func(first string) bool {
 			return slices.Compare(numbers(version), numbers(first)) < 0
 		})
 		if newest := "3." + strconv.Itoa(7+i); i >= 0 && (r.text == "" || 7+i < numbers(r.text)[1]) {

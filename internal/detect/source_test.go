@@ -1,6 +1,11 @@
 package detect
 
-import "testing"
+import (
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+)
 
 func expressWith(code string) string {
 	return nodeFiles("express", "start", "node app.js") + files("app.js", code)
@@ -23,6 +28,7 @@ func TestDataFilesGetAWarning(t *testing.T) {
 		"through a variable": {expressWith("const file = path.join(__dirname, 'db/pets.json')\nfs.readFileSync(file)\nfs.writeFileSync(file, text)"), []string{"in db/pets.json (app.js)"}},
 		"appended":           {flaskWith(`with open("signups.csv", "a") as f:`), []string{"in signups.csv ("}},
 		"after the fix":      {flaskWith(`with open("/data/signups.csv", "a") as f:`) + volume, []string{silent}},
+		"Windows path":       {files("index.php", `file_put_contents('C:\site\a.txt', $a, FILE_APPEND);`), []string{`in C:\site\a.txt (`, "visitors can also download"}},
 		"only read":          {flaskWith("open('a.json', 'r')\nopen('a.json')"), []string{silent}},
 		"only written":       {expressWith("fs.writeFileSync('public/feed.xml', feed)"), []string{silent}},
 		"log":                {expressWith("fs.appendFile('log.txt', line)"), []string{silent}},
@@ -76,7 +82,15 @@ func TestBuildHasWhatTheApplicationLoads(t *testing.T) {
 		"pinned gem":         {files("Gemfile", `gem "jekyll", "~> 4.2.0"`, "_config.yml", ""), []string{"FROM ruby:3.3 "}},
 		"range of a gem":     {files("Gemfile", `gem "jekyll", "~> 4.2"`, "_config.yml", ""), []string{"FROM ruby:3.4 "}},
 		"removed gem":        {railsFiles + files("Gemfile.lock", "    mimemagic (0.3.5)"), []string{"bundle update mimemagic", "shared-mime-info"}},
+		"Bower":              {nodeFiles("bower", "start", "node a", "postinstall", "bower install"), []string{"bower_allow_root=true"}},
+		"spelling of a pin":  {flaskWith("") + files("requirements.txt", "flask\nscikit_learn==1.2.2"), []string{"FROM python:3.11-slim"}},
 		"no requirements":    {files("manage.py", `"shop.settings"`, "shop/wsgi.py", ""), []string{"pip freeze"}},
 		"old Jinja":          {flaskWith("") + files("requirements.txt", "Flask==1.0.2\nJinja2==2.10\ngunicorn==19.9.0"), []string{"FROM python:3.9-slim"}},
 	})
+}
+
+func TestUnrecognizedSourceNamesTheContext(t *testing.T) {
+	if hint := errs.From(Unrecognized(errs.New(errs.NoIndex, "nothing").WithHint("add a file"))).Hint; !strings.Contains(hint, "build.context") {
+		t.Errorf("got %q", hint)
+	}
 }
