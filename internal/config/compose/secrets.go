@@ -176,11 +176,13 @@ func (c *converter) content(kind, name string, object types.FileObjectConfig) st
 		}
 		return value
 	case object.File != "":
-		read := c.readSecret
-		if kind == "configs" {
+		read, file := c.readSecret, path.Clean(object.File)
+		// In a promotion, the target's variables could select one of the other project's sealed secrets as a config.
+		_, sealed := c.Variables[SourceFileVariable(file)]
+		if kind == "configs" && !(sealed && len(c.origins[keyPath{kind, name, "file"}.id()].variables) > 0) {
 			read = c.readSealed
 		}
-		content, _ := read(at, path.Clean(object.File)) // the error is already in the list of problems
+		content, _ := read(at, file) // the error is already in the list of problems
 		return string(content)
 	}
 	return object.Content
