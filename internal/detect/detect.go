@@ -76,6 +76,9 @@ func Unrecognized(err error) error {
 		WithHint("%s. If the application is in a subfolder, set build.context to it", e.Hint)
 }
 
+// errNoStart is wrapped by the error for a project without a server, such as one whose manifest lists only tools.
+var errNoStart = errors.New("no start command")
+
 // errOtherStack is returned by a detector whose marker file turns out to belong to another tool.
 var errOtherStack = errors.New("not this stack")
 
@@ -289,7 +292,7 @@ func (p *Plan) Summary() []string {
 
 // noStart returns the error for a stack whose start command cannot be determined.
 func noStart(stack, looked string) error {
-	return errs.New(errs.NoIndex, "found a %s project, but no start command: looked for a Procfile and %s", stack, looked).
+	return errs.New(errs.NoIndex, "found a %s project, but %w: looked for a Procfile and %s", stack, errNoStart, looked).
 		WithHint("add a Procfile with a line such as \"web: COMMAND\", set build.start in kontiki.yaml, or add a Dockerfile")
 }
 

@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"path"
@@ -48,11 +49,13 @@ func Defaults(spec fsm.Spec) bool {
 // ComposeDoubt returns a doubt if tree holds an application. The caller has found that the compose file runs only images, which
 // is typical of a file that is meant for development.
 func ComposeDoubt(tree fs.FS, spec fsm.Spec, file string) *Doubt {
-	plan, err := Detect(tree, spec)
-	if err != nil {
+	application := "application" // it may need a setting before it can be built
+	if plan, err := Detect(tree, spec); err == nil {
+		application += " (" + plan.Stack + ")"
+	} else if errs.CodeOf(err) != errs.NoIndex || errors.Is(err, ErrUnrecognized) || errors.Is(err, errNoStart) {
 		return nil
 	}
-	return &Doubt{fsm.ShapeCompose, fmt.Sprintf("the application (%s) does not run, because no service in %s builds or mounts it", plan.Stack, file),
+	return &Doubt{fsm.ShapeCompose, fmt.Sprintf("the %s does not run, because no service in %s builds or mounts it", application, file),
 		fmt.Sprintf("to deploy the application without those services, %s. To deploy only the services, pass -f %s or set compose in kontiki.yaml", useAuto, file)}
 }
 

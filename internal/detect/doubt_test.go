@@ -1,0 +1,26 @@
+package detect
+
+import (
+	"testing"
+	"testing/fstest"
+
+	"kontiki/fsm"
+)
+
+func TestComposeDoubtCoversApplicationsThatNeedASetting(t *testing.T) {
+	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
+	server := file(`{"scripts": {"start": "node server.js"}}`)
+	for name, c := range map[string]struct {
+		tree  fstest.MapFS
+		doubt bool
+	}{
+		"nothing":     {tree: fstest.MapFS{"README.md": {}}},
+		"only tools":  {tree: fstest.MapFS{"package.json": file(`{"devDependencies": {"prettier": "3"}}`)}},
+		"a server":    {fstest.MapFS{"package.json": server}, true},
+		"a workspace": {fstest.MapFS{"package.json": file(`{"workspaces": ["apps/*"]}`), "apps/a/package.json": server, "apps/b/package.json": server}, true},
+	} {
+		if got := ComposeDoubt(c.tree, fsm.DefaultSpec(), "compose.yaml"); (got != nil) != c.doubt {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
