@@ -302,8 +302,9 @@ func (v view) updateStandbys() fsm.Body {
 func (p peer) caughtUp() bool { return p.report.Ready && p.report.Lag <= fsm.MaxSwitchoverLag }
 
 func (v view) protect() fsm.Body {
-	// Replacing a member later would interrupt writes, so wait for that.
-	if v.Phase != fsm.GroupUnprotected || v.Synchronous || len(v.Members) < fsm.DatabaseGroupSize || len(v.wishes.Join) > 0 ||
+	// Replacing a standby later would interrupt writes, so wait for that. The primary can leave only a protected group.
+	joins := slices.ContainsFunc(v.wishes.Join, func(j Join) bool { return j.Replaces != v.Primary })
+	if v.Phase != fsm.GroupUnprotected || v.Synchronous || len(v.Members) < fsm.DatabaseGroupSize || joins ||
 		!slices.ContainsFunc(v.standbys, peer.caughtUp) {
 		return nil
 	}

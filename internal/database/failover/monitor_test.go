@@ -20,6 +20,10 @@ func TestDecisions(t *testing.T) {
 	diverged := &failover.Report{Role: failover.Standby, Diverged: true, Position: at(8)}
 	fencing := func(g *fsm.DatabaseGroup) { g.Phase, g.Avoid = fsm.GroupFencing, "m1" }
 	switching := func(g *fsm.DatabaseGroup) { g.Phase, g.Reason = fsm.GroupSwitching, "a drain" }
+	unprotected := func(g *fsm.DatabaseGroup) {
+		g.Phase, g.Synchronous, g.Members[1].State, g.Members[2].State = fsm.GroupUnprotected, false, fsm.MemberJoining, fsm.MemberJoining
+	}
+	drained := failover.Wishes{Leave: []string{"n1"}, Join: []failover.Join{{Replaces: "m1", Node: "n4"}}}
 	replace := failover.Wishes{Join: []failover.Join{{Replaces: "m2", Node: "n2", Generation: 1}}}
 	for name, c := range map[string]struct {
 		edit    func(*fsm.DatabaseGroup)
@@ -51,6 +55,8 @@ func TestDecisions(t *testing.T) {
 		"but not for the primary's archive": {edit: switching, reports: [3]*failover.Report{primary, silent(0), silent(0)}, want: "DatabaseFence"},
 		"nor for a standby that is down":    {edit: switching, reports: [3]*failover.Report{primary, silent(0), nil}, want: "DatabaseFence"},
 		"a drain":                           {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: failover.Wishes{Leave: []string{"n1", "n2"}}, want: "DatabaseSwitchover m3"},
+		"a drain before the protection":     {edit: unprotected, reports: [3]*failover.Report{primary, streaming, streaming}, wishes: drained, want: "DatabaseProtect"},
+		"a replacement precedes protection": {edit: unprotected, reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
 		"a replacement":                     {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
 		"the only working standby stays":    {reports: [3]*failover.Report{primary, streaming, nil}, wishes: replace},
 		"rebuilds back off":                 {edit: func(g *fsm.DatabaseGroup) { g.Members[1].State, g.Rebuilds = fsm.MemberDiscarded, 4 }, reports: [3]*failover.Report{primary, nil, streaming}, wishes: replace},
