@@ -41,7 +41,6 @@ func applyNodeRemove(t *tx, _ Command, b NodeRemove) (any, error) {
 		return nil, err
 	}
 	t.failMovesOn(n.ID, "is being removed")
-	t.dissolveGroupsOn(n.ID)
 	for _, p := range collect(s.Projects("")) {
 		t.orphanVolumes(p, n.ID)
 	}
@@ -55,8 +54,8 @@ func applyNodeRemove(t *tx, _ Command, b NodeRemove) (any, error) {
 	return nil, nil
 }
 
-// CheckLast returns an error if removing the node would leave the cluster empty. Nodes that are already being removed are
-// not counted.
+// CheckLast returns an error if removing the node would leave the cluster empty, or without a replicated database's data. Nodes
+// that are already being removed are not counted.
 func (s *State) CheckLast(id string) error {
 	staying := 0
 	for other := range s.Nodes() {
@@ -67,7 +66,7 @@ func (s *State) CheckLast(id string) error {
 	if staying == 1 {
 		return errs.New(errs.QuorumLoss, "cannot remove %q: it is the last node", id)
 	}
-	return nil
+	return s.checkLastMember(id)
 }
 
 func applyNodeLeft(t *tx, _ Command, b NodeLeft) (any, error) {

@@ -202,6 +202,9 @@ func applyDatabaseDissolve(t *tx, _ Command, b DatabaseDissolve) (any, error) {
 	case g.Routed() == nil && g.Phase != GroupAdopting:
 		return nil, errs.New(errs.Conflict, "the replication of service %s cannot end while it has no primary", g.Service).
 			WithHint("wait for the failover, and deploy again; check it with: kontiki db members %s %s", g.Project, g.Service)
+	case d.mounts(g.Volume) && !s.staying(g.PrimaryNode()):
+		return nil, errs.New(errs.Conflict, "the replication of service %s cannot end while the primary's node %s is being removed", g.Service, g.PrimaryNode()).
+			WithHint("wait for the switchover, and deploy again; check it with: kontiki db members %s %s", g.Project, g.Service)
 	}
 	t.dropGroup(g)
 	return nil, nil
@@ -225,21 +228,31 @@ func (t *tx) dissolveUnusedGroups(project string) {
 	}
 }
 
-// dissolveGroupsOn dissolves the groups whose last member is on a node that is being removed.
-func (t *tx) dissolveGroupsOn(node string) {
-	s := t.state()
-	for _, g := range collect(s.DatabaseGroups()) {
-		if !slices.ContainsFunc(g.Members, func(m DatabaseMember) bool { return m.Node != node && s.staying(m.Node) }) {
-			t.dropGroup(g)
-		}
-	}
+// Copies returns the eligible members whose node is in the cluster, and has not lost the volume.
+func (s *State) Copies(g *DatabaseGroup) []DatabaseMember {
+	p := cmp.Or(s.Project(g.Project), &Project{})
+	return slices.DeleteFunc(slices.Clone(g.Members), func(m DatabaseMember) bool {
+		i := p.volume(g.Volume, m.Node)
+		return m.State != MemberEligible || s.Node(m.Node) == nil || i >= 0 && p.Volumes[i].Missing != ""
+	})
 }
 
-// hasStandby reports whether a standby that stays in the cluster has the group's data.
+// checkLastMember refuses to remove the last ready node that has a group's data. A leaving node is no safe place for that data,
+// because it is removed as soon as it is unreachable.
+func (s *State) checkLastMember(node string) error {
+	for g := range s.DatabaseGroups() {
+		ready := slices.DeleteFunc(s.Copies(g), func(m DatabaseMember) bool { return !s.isReady(m.Node) })
+		if len(ready) == 1 && ready[0].Node == node {
+			return errs.New(errs.Conflict, "cannot remove %q: it has the last available copy of database %s", node, g.Key()).
+				WithHint("run the database until a member on another node is eligible, which may require more nodes (see kontiki db members %s %s); or turn replication off and move the volume", g.Project, g.Service)
+		}
+	}
+	return nil
+}
+
+// hasStandby reports whether a standby in the cluster has the group's data. A leaving node stays while its member is needed.
 func (s *State) hasStandby(g *DatabaseGroup) bool {
-	return slices.ContainsFunc(g.Members, func(m DatabaseMember) bool {
-		return m.Name != g.Primary && m.State == MemberEligible && s.staying(m.Node)
-	})
+	return slices.ContainsFunc(s.Copies(g), func(m DatabaseMember) bool { return m.Name != g.Primary })
 }
 
 // stranded reports whether the primary's node has left the cluster, and no standby can take over.
@@ -247,10 +260,13 @@ func (s *State) stranded(g *DatabaseGroup) bool {
 	return s.Node(g.PrimaryNode()) == nil && !s.hasStandby(g)
 }
 
-// orphanGroups marks the volumes of stranded groups as missing. The groups remain, because a joining member may have a usable copy.
+// orphanGroups dissolves the groups that have no member in the cluster, and marks the volumes of stranded groups as missing. Those
+// remain, because a joining member may have a usable copy.
 func (t *tx) orphanGroups() {
 	for _, g := range collect(t.state().DatabaseGroups()) {
-		if t.state().stranded(g) {
+		if !slices.ContainsFunc(g.Members, func(m DatabaseMember) bool { return t.state().Node(m.Node) != nil }) {
+			t.dropGroup(g)
+		} else if t.state().stranded(g) {
 			t.orphanVolumes(t.state().Project(g.Project), g.PrimaryNode())
 		}
 	}

@@ -1,0 +1,70 @@
+package groups
+
+import (
+	"slices"
+	"testing"
+
+	"kontiki/fsm"
+)
+
+// stop stops the project. Its blobs get a copy on every node, so that they delay no removal.
+func (c cluster) stop() {
+	c.t.Helper()
+	c.spreadBlobs()
+	c.Must(c.t, fsm.ProjectStop{Project: "shop"})
+	c.Repair()
+}
+
+func (c cluster) spreadBlobs() {
+	c.t.Helper()
+	for b := range c.State().Blobs() {
+		for n := range c.State().Nodes() {
+			c.Must(c.t, fsm.BlobHeld{Digest: b.Digest, Size: b.Size, Node: n.ID})
+		}
+	}
+}
+
+// lose removes nodes as the recovery of a cluster does.
+func (c cluster) lose(nodes ...string) {
+	c.t.Helper()
+	for _, node := range nodes {
+		c.Must(c.t, fsm.NodeStatus{ID: node, State: fsm.NodeLost}, fsm.NodeRemove{ID: node})
+	}
+}
+
+func TestTheLastCopyStaysInTheCluster(t *testing.T) {
+	c := failedOver(t, 4)
+	c.stop()
+	c.Must(t, fsm.NodeRemove{ID: "n1"}, fsm.NodeLeft{ID: "n1"}, fsm.NodeRemove{ID: "n2"})
+	c.refuses(fsm.NodeRemove{ID: "n3"}, "last available copy")
+	if left := plan[fsm.NodeLeft](c); len(left) > 0 || c.Group() == nil {
+		t.Errorf("%+v leave, and the group is %+v", left, c.Group())
+	}
+}
+
+func TestALeavingNodeKeepsTheLastCopy(t *testing.T) {
+	for _, held := range []string{"n2", "n3"} { // the primary and a standby
+		c := failedOver(t, 4)
+		c.stop()
+		c.Must(t, fsm.NodeRemove{ID: held})
+		c.lose(slices.DeleteFunc([]string{"n1", "n2", "n3"}, func(node string) bool { return node == held })...)
+		if left := plan[fsm.NodeLeft](c); len(left) > 0 || c.Group() == nil {
+			t.Fatalf("%+v leave, and the group is %+v", left, c.Group())
+		}
+		c.want("", "n2", "")
+		c.Must(t, fsm.NodeLeft{ID: held}) // it has become unreachable
+		if c.want("", "n2!", ""); c.Group() != nil {
+			t.Errorf("the group outlives its members: %+v", c.Group())
+		}
+	}
+}
+
+func TestReplicationDoesNotEndOnALeavingNode(t *testing.T) {
+	c := failedOver(t, 4)
+	id := c.Create()
+	services := replicated("1", "2")
+	services[1].Spec.Container.Postgres = ""
+	c.Advance(id, services, func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseCopyingFiles })
+	c.Must(t, fsm.NodeRemove{ID: "n2"})
+	c.refuses(fsm.DatabaseDissolve{Deployment: fsm.ChildID(id, "db"), Node: "n2"}, "is being removed")
+}
