@@ -100,20 +100,21 @@ func (p *planner) groupHealth(g *fsm.DatabaseGroup, instances []fsm.Instance) (f
 	return fsm.HealthHealthy, ""
 }
 
-// databaseNeeds reports whether a leaving node has the primary of a running database, or one of a database's last two complete copies.
+// databaseNeeds reports whether a leaving node has the primary of a running database, a member of one that is being deployed, or a copy
+// of one that has fewer than two working copies elsewhere.
 func (p *planner) databaseNeeds(node string) bool {
 	for g := range p.s.DatabaseGroups() {
 		m := g.MemberOn(node)
 		if m == nil || m.State != fsm.MemberEligible {
 			continue
 		}
-		copies := 0
-		for _, other := range g.Members {
-			if n := p.node(other.Node); n != nil && n.State != fsm.NodeLeaving && other.State == fsm.MemberEligible {
-				copies++
-			}
-		}
-		if w, _ := p.s.GroupWorkloads(g); copies < fsm.DatabaseGroupSize-1 || w != nil && w.Live() && m.Name == g.Primary {
+		w, next := p.s.GroupWorkloads(g)
+		live := w != nil && w.Live()
+		working := slices.DeleteFunc(p.s.Copies(g), func(other fsm.DatabaseMember) bool {
+			healthy := func(i fsm.Instance) bool { return i.Node == other.Node && i.Status == fsm.HealthHealthy }
+			return !p.ready(other.Node) || p.unobservable(other.Node) != "" || live && !slices.ContainsFunc(w.Instances, healthy)
+		})
+		if len(working) < fsm.DatabaseGroupSize-1 || next != nil || live && m.Name == g.Primary {
 			return true
 		}
 	}

@@ -435,6 +435,7 @@ func TestANodeLeavesAfterTheSwitchover(t *testing.T) {
 	}
 	c.Fence()
 	c.Promote("n3")
+	c.noteHealth(fsm.HealthHealthy, "n1", "n3")
 	c.Must(t, plan[fsm.NodeLeft](c)[0])
 	c.want("n1 n3", "n3", "")
 }

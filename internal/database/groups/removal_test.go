@@ -3,8 +3,11 @@ package groups
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile"
+	"kontiki/internal/reconcile/placement"
 )
 
 // stop stops the project. Its blobs get a copy on every node, so that they delay no removal.
@@ -67,4 +70,37 @@ func TestReplicationDoesNotEndOnALeavingNode(t *testing.T) {
 	c.Advance(id, services, func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseCopyingFiles })
 	c.Must(t, fsm.NodeRemove{ID: "n2"})
 	c.refuses(fsm.DatabaseDissolve{Deployment: fsm.ChildID(id, "db"), Node: "n2"}, "is being removed")
+}
+
+// noteHealth records the health of the database's containers on the nodes.
+func (c cluster) noteHealth(status fsm.HealthStatus, nodes ...string) {
+	c.t.Helper()
+	note := fsm.HealthNote{Deployment: c.Workload("db").ID, Status: status}
+	for _, node := range nodes {
+		note.Instances = append(note.Instances, fsm.InstanceNote{Node: node, Status: status})
+	}
+	c.Must(c.t, note)
+}
+
+func TestOnlyWorkingMembersLetANodeLeave(t *testing.T) {
+	for _, problem := range []string{"", "away", "lost", "engine", "unhealthy"} {
+		c := failedOver(t, 5)
+		c.spreadBlobs()
+		c.noteHealth(fsm.HealthHealthy, "n1", "n2", "n3")
+		c.Must(t, fsm.NodeRemove{ID: "n3"})
+		o := reconcile.Observation{Silent: map[string]time.Duration{"n1": 0, "n2": 0, "n3": 0, "n4": 0, "n5": 0}, Leaving: map[string]time.Duration{"n3": time.Hour}}
+		switch problem {
+		case "away":
+			o.Silent["n1"] = 10 * time.Second
+		case "lost":
+			o.Silent["n1"] = time.Hour
+		case "engine":
+			o.Hosts = map[string]placement.Host{"n1": {Engine: "connection refused"}}
+		case "unhealthy":
+			c.noteHealth(fsm.HealthUnhealthy, "n1")
+		}
+		if leaves := slices.ContainsFunc(reconcile.Plan(c.State(), o), func(b fsm.Body) bool { return b == fsm.NodeLeft{ID: "n3"} }); leaves != (problem == "") {
+			t.Errorf("with the problem %q on the other standby, the node leaves: %t", problem, leaves)
+		}
+	}
 }
