@@ -135,12 +135,8 @@ func (t *tx) targetMembers(d *Deployment) {
 		return
 	}
 	var nodes []string
-	p := t.state().Project(d.Project)
-	for _, m := range g.Members {
-		i := p.volume(g.Volume, m.Node)
-		if lost := i >= 0 && p.Volumes[i].Missing != ""; !lost && m.State == MemberEligible && t.state().isReady(m.Node) { // the standbys replace a primary without data
-			nodes = with(nodes, m.Node)
-		}
+	for _, m := range t.state().reachableCopies(g) { // the standbys replace a primary without data
+		nodes = with(nodes, m.Node)
 	}
 	if len(nodes) > 0 {
 		d.Targets = nodes
@@ -235,6 +231,16 @@ func (s *State) Copies(g *DatabaseGroup) []DatabaseMember {
 		i := p.volume(g.Volume, m.Node)
 		return m.State != MemberEligible || s.Node(m.Node) == nil || i >= 0 && p.Volumes[i].Missing != ""
 	})
+}
+
+// reachableCopies returns those of Copies that can get a container.
+func (s *State) reachableCopies(g *DatabaseGroup) []DatabaseMember {
+	return slices.DeleteFunc(s.Copies(g), func(m DatabaseMember) bool { return !s.isReady(m.Node) && !g.Holds(s.Node(m.Node)) })
+}
+
+// Holds reports whether a node is leaving, and still runs a member of the group. g and n may be nil.
+func (g *DatabaseGroup) Holds(n *Node) bool {
+	return g != nil && n != nil && n.State == NodeLeaving && g.MemberOn(n.ID) != nil
 }
 
 // checkLastMember refuses to remove the last ready node that has a group's data. A leaving node is no safe place for that data,

@@ -95,5 +95,5 @@ func (p *planner) waitsForEngine(step *fsm.Step) bool {
 // step is waiting for an engine that has been down for the node-lost timeout.
 func (p *planner) canContinue(d *fsm.Deployment, node string) bool {
 	step := d.Step(d.Phase, node)
-	return p.ready(node) && (step == nil || !p.waitsForEngine(step) || !p.o.Hosts[node].EngineDownFor(p.settings.NodeLost.Std()))
+	return (p.ready(node) || p.s.GroupOf(d).Holds(p.node(node))) && (step == nil || !p.waitsForEngine(step) || !p.o.Hosts[node].EngineDownFor(p.settings.NodeLost.Std()))
 }

@@ -11,11 +11,19 @@ import (
 
 // The reconciler does not choose the nodes of a replicated database. It keeps a container on the node of each member of the group.
 
+// polled reports whether the leader polls a node and repairs its containers. A leaving node's member may be needed for a long time.
+func polled(s *fsm.State, n *fsm.Node) bool {
+	if n == nil || n.State != fsm.NodeLeaving {
+		return n != nil && n.State == fsm.NodeReady
+	}
+	return slices.ContainsFunc(slices.Collect(s.DatabaseGroups()), func(g *fsm.DatabaseGroup) bool { return g.Holds(n) })
+}
+
 // placeMembers starts the missing containers of a live workload's members, and retires those on other nodes.
 func (p *planner) placeMembers(d *fsm.Deployment, g *fsm.DatabaseGroup) {
 	for _, n := range p.nodes {
 		switch m := g.MemberOn(n.ID); {
-		case n.State != fsm.NodeReady || p.repairing(n.ID, d.ID):
+		case n.State != fsm.NodeReady && !g.Holds(n) || p.repairing(n.ID, d.ID):
 		case m != nil && !d.Serves(n.ID) && n.Runs(d):
 			p.start(d, n.ID, "the node has member "+m.Name+" of the database")
 		case m == nil && d.Serves(n.ID) && p.servedElsewhere(d, n.ID):

@@ -32,3 +32,15 @@ func TestUpdateStopsAtTheFirstDamagedMember(t *testing.T) {
 		t.Errorf("the plan is %+v", plan)
 	}
 }
+
+func TestALeavingNodeIsPolledWhileItHasAMember(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 4)
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	r.Protect("n2", "n3")
+	r.Must(t, fsm.NodeRemove{ID: "n3"}, fsm.NodeRemove{ID: "n4"})
+	for node, want := range map[string]bool{"n2": true, "n3": true, "n4": false, "n5": false} {
+		if got := polled(r.State(), r.State().Node(node)); got != want {
+			t.Errorf("%s is polled: %t", node, got)
+		}
+	}
+}

@@ -157,7 +157,7 @@ func (p *planner) stays(d *fsm.Deployment, n *fsm.Node) bool {
 // until then the service's steps may be retried.
 func (p *planner) planImmovable(d *fsm.Deployment) {
 	for _, id := range d.Targets {
-		if placement.Retained(p.node(id)) || d.OneShot && d.WaitingFor != "" {
+		if placement.Retained(p.node(id)) || p.s.GroupOf(d).Holds(p.node(id)) || d.OneShot && d.WaitingFor != "" {
 			continue
 		}
 		why, hint := "the node stores the service's volumes", recoveryHint(id)

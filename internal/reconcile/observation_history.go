@@ -78,7 +78,7 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 	o.SinceRequest, o.LeaseSilent = w.sinceRequest(s, now), w.leaseSilence(s, now)
 	for n := range s.Nodes() {
 		// Forget what the node last reported, because that may no longer be true when it returns.
-		if n.State != fsm.NodeReady {
+		if !polled(s, n) {
 			delete(w.complete, n.ID)
 			delete(w.failing, n.ID)
 			if h, known := w.hosts[n.ID]; known {

@@ -59,7 +59,7 @@ func newPoller(cfg *Config) poller {
 // begin starts a full poll of every reachable node and returns their IDs.
 func (v *poller) begin(ctx context.Context, s *fsm.State) (asked []string) {
 	for n := range s.Nodes() {
-		if n.State == fsm.NodeReady && v.cfg.Inventory != nil {
+		if polled(s, n) && v.cfg.Inventory != nil {
 			asked = append(asked, n.ID)
 			if !v.poll(ctx, n.ID, laneFull, inventory.Query{}) {
 				v.due[n.ID] = true

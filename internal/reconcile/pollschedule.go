@@ -54,9 +54,8 @@ func (l *pollSchedule) engine(node, failing string, now time.Time) {
 // pollFailingEngines polls the nodes with failing engines to see whether they have recovered.
 func (l *Loop) pollFailingEngines(ctx context.Context, s *fsm.State, now time.Time) {
 	for node, at := range l.nextFullPoll {
-		n := s.Node(node)
 		switch {
-		case n == nil || n.State != fsm.NodeReady: // the node gets a full poll when it reconnects
+		case !polled(s, s.Node(node)): // the node gets a full poll when it reconnects
 			l.engine(node, "", now)
 		case !at.After(now) && l.poller.poll(ctx, node, laneAgain, inventory.Query{}):
 			delete(l.nextFullPoll, node)
@@ -82,8 +81,7 @@ func (l *pollSchedule) schedulePoll(node, project string, at time.Time) {
 func (l *Loop) duePolls(s *fsm.State, now time.Time) map[string][]string {
 	var out map[string][]string
 	for node, projects := range l.at {
-		n := s.Node(node)
-		if n == nil || n.State != fsm.NodeReady {
+		if !polled(s, s.Node(node)) {
 			delete(l.at, node) // the node gets a full poll when it reconnects
 			continue
 		}

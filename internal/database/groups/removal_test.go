@@ -104,3 +104,34 @@ func TestOnlyWorkingMembersLetANodeLeave(t *testing.T) {
 		}
 	}
 }
+
+func TestAHeldNodeRunsItsMember(t *testing.T) {
+	for _, held := range []string{"n2", "n3"} { // the primary and a standby
+		c := failedOver(t, 4)
+		c.stop()
+		c.Must(t, fsm.NodeRemove{ID: "n1"}, fsm.NodeLeft{ID: "n1"}, fsm.NodeRemove{ID: held})
+		for _, operation := range []string{"start", "restart"} {
+			id := fsm.NewID()
+			c.Must(t, map[string]fsm.Body{"start": fsm.ProjectStart{ID: id, Project: "shop"}, "restart": fsm.ProjectRestart{ID: id, Project: "shop", Services: []string{"db"}}}[operation])
+			c.Advance(id, nil, func(w *fsm.Deployment, _ fsm.StepReport) bool {
+				if assigned, failed := plan[fsm.DeploymentAssign](c), plan[fsm.DeploymentFail](c); len(assigned)+len(failed) > 0 {
+					t.Fatalf("the %s is interrupted in %s by %+v %+v", operation, w.Phase, assigned, failed)
+				}
+				return false
+			})
+			c.want("n2 n3", "n2", "")
+		}
+	}
+}
+
+func TestAHeldNodeGetsItsMissingContainer(t *testing.T) {
+	c := failedOver(t, 4)
+	c.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeAway})
+	c.mustDeploy(replicated("1", "2"))
+	c.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeReady})
+	c.Repair()
+	c.Must(t, fsm.NodeRemove{ID: "n3"})
+	if orders := plan[fsm.RepairOrder](c); !slices.ContainsFunc(orders, func(o fsm.RepairOrder) bool { return o.Repair == fsm.RepairPlace && o.Node == "n3" }) {
+		t.Errorf("the reconciler orders %+v", orders)
+	}
+}
