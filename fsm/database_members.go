@@ -413,7 +413,29 @@ func (s *State) checkPostgresNodes(d *Deployment) *errs.Error {
 	return s.CheckReplicationNodes(d)
 }
 
+// checkMembersCanStart refuses to start a stopped database whose only member would wait for a second one until the deadline.
+func (s *State) checkMembersCanStart(d *Deployment) *errs.Error {
+	g, live := s.GroupOf(d), s.ActiveFor(d)
+	if g == nil || !g.Synchronous || d.Stopped || live == nil || !live.Stopped || len(s.reachableCopies(g)) != 1 {
+		return nil
+	}
+	return errs.New(errs.Conflict, "%s cannot start: it requires two eligible members, and only the one on node %s is available", d.DisplayName(), s.reachableCopies(g)[0].Node).
+		WithHint("start the node of another eligible member. If there is none, run `kontiki db promote %s %s --accept-loss`, and start the database again", g.Project, g.Service)
+}
+
+// PlanStoppedPromotion returns the command that lets a stopped database start with its last member, or why that is refused.
+func (s *State) PlanStoppedPromotion(g *DatabaseGroup) (DatabaseAcceptLoss, error) {
+	switch copies := s.reachableCopies(g); {
+	case len(copies) == 0:
+		return DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no eligible member is available").WithHint("start one of the database's nodes, or restore a snapshot")
+	case len(copies) > 1 || !g.Synchronous:
+		return DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the database has enough members to start without losing commits").WithHint("start it: kontiki start %s %s", g.Project, g.Service)
+	default:
+		return DatabaseAcceptLoss{Group: g.Ref(), Member: copies[0].Name}, nil
+	}
+}
+
 // checkPostgres is the last check of a supervised workload before it is placed.
 func (s *State) checkPostgres(d *Deployment) *errs.Error {
-	return cmp.Or(d.checkPostgresImage(), s.checkPostgresNodes(d))
+	return cmp.Or(d.checkPostgresImage(), s.checkPostgresNodes(d), s.checkMembersCanStart(d))
 }

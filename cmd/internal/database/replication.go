@@ -124,7 +124,9 @@ If a node is only down, start it instead: writes then resume with every commit.`
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			project, service := target(args)
 			r, err := c.PromoteDatabase(ctx, project, service, in)
-			if err == nil {
+			if err == nil && r.Health.Status == fsm.HealthStopped {
+				a.Say("the database can now start with its remaining member: kontiki start %s %s", project, r.Service)
+			} else if err == nil {
 				r, err = awaitPrimary(ctx, c, r)
 			}
 			if err != nil {

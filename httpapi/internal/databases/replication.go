@@ -42,8 +42,8 @@ func (s *Handlers) GetReplication(c *rest.Call, state *fsm.State, p *fsm.Project
 	return c.Reply(http.StatusOK, s.Replication.Status(c.Request.Context(), state, g))
 }
 
-// changeGroup proposes the command that plan returns for a running database, and responds with the database's status.
-func (s *Handlers) changeGroup(c *rest.Call, plan func(*fsm.State, *fsm.DatabaseGroup) (fsm.Body, error)) error {
+// changeGroup proposes the command that plan returns, and responds with the database's status.
+func (s *Handlers) changeGroup(c *rest.Call, plan func(state *fsm.State, g *fsm.DatabaseGroup, stopped bool) (fsm.Body, error)) error {
 	state, p, err := c.ViewProject()
 	if err != nil {
 		return err
@@ -52,10 +52,8 @@ func (s *Handlers) changeGroup(c *rest.Call, plan func(*fsm.State, *fsm.Database
 	if err != nil {
 		return err
 	}
-	if active, next := state.GroupWorkloads(g); active.Stopped && next == nil {
-		return errs.New(errs.Conflict, "%s is stopped", active.DisplayName()).WithHint("start it and try again: kontiki start %s %s", p.Name, g.Service)
-	}
-	b, err := plan(state, g)
+	active, next := state.GroupWorkloads(g)
+	b, err := plan(state, g, active.Stopped && next == nil)
 	if err == nil {
 		_, err = c.Propose(b, c.Doc)
 	}
@@ -70,7 +68,10 @@ func (s *Handlers) changeGroup(c *rest.Call, plan func(*fsm.State, *fsm.Database
 }
 
 func (s *Handlers) SwitchOver(c *rest.Call, in api.Switchover) error {
-	return s.changeGroup(c, func(state *fsm.State, g *fsm.DatabaseGroup) (fsm.Body, error) {
+	return s.changeGroup(c, func(state *fsm.State, g *fsm.DatabaseGroup, stopped bool) (fsm.Body, error) {
+		if stopped {
+			return nil, errs.New(errs.Conflict, "service %s is stopped", g.Service).WithHint("start it and try again: kontiki start %s %s", g.Project, g.Service)
+		}
 		if in.To != "" && g.MemberOn(in.To) == nil {
 			return nil, errs.New(errs.Invalid, "node %q has no member of service %s", errs.Clip(in.To), g.Service).WithField("to").
 				WithHint("list the members: kontiki db members %s %s", g.Project, g.Service)
@@ -102,7 +103,10 @@ func (s *Handlers) PromoteDatabase(c *rest.Call, in api.Promote) error {
 		return errs.New(errs.Invalid, "a forced promotion can lose acknowledged commits").WithField("accept_loss").
 			WithHint("start one of the database's other nodes instead. If both are permanently lost, add --accept-loss")
 	}
-	return s.changeGroup(c, func(_ *fsm.State, g *fsm.DatabaseGroup) (fsm.Body, error) {
+	return s.changeGroup(c, func(state *fsm.State, g *fsm.DatabaseGroup, stopped bool) (fsm.Body, error) {
+		if stopped {
+			return state.PlanStoppedPromotion(g)
+		}
 		return s.Replication.PlanPromotion(c.Request.Context(), g)
 	})
 }

@@ -2,6 +2,7 @@ package groups
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -133,5 +134,33 @@ func TestAHeldNodeGetsItsMissingContainer(t *testing.T) {
 	c.Must(t, fsm.NodeRemove{ID: "n3"})
 	if orders := plan[fsm.RepairOrder](c); !slices.ContainsFunc(orders, func(o fsm.RepairOrder) bool { return o.Repair == fsm.RepairPlace && o.Node == "n3" }) {
 		t.Errorf("the reconciler orders %+v", orders)
+	}
+}
+
+func TestAStoppedDatabaseContinuesWithItsLastMember(t *testing.T) {
+	for last, others := range map[string][]string{"n2": {"n1", "n3"}, "n3": {"n1", "n2"}} { // the primary and a standby
+		c := failedOver(t, 4)
+		c.stop()
+		c.lose(others[0])
+		if b, err := c.State().PlanStoppedPromotion(c.Group()); err == nil {
+			t.Errorf("with two members, the plan is %+v", b)
+		}
+		c.lose(others[1])
+		start := func() *fsm.Deployment {
+			id := fsm.NewID()
+			c.Must(t, fsm.ProjectStart{ID: id, Project: "shop"})
+			return c.Advance(id, nil, nil)
+		}
+		if d := start(); d.Failure == nil || !strings.Contains(d.Failure.Hint, "kontiki db promote shop db --accept-loss") {
+			t.Fatalf("the start is %s: %+v", d.Status, d.Failure)
+		}
+		b, err := c.State().PlanStoppedPromotion(c.Group())
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Must(t, b)
+		start()
+		c.Promote(last)
+		c.want(last, last, "")
 	}
 }
