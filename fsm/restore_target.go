@@ -94,6 +94,13 @@ func (s *State) placeRestore(p *Project, r *Restore, v *VolumeSnapshot, to strin
 				WithHint("select a volume with --volume; list them with: kontiki volume list %s", p.Name)
 		}
 	}
+	// No snapshot of the current data precedes the restore of these.
+	lost := slices.DeleteFunc(slices.Clone(p.Volumes), func(x VolumeRecord) bool {
+		return !slices.Contains(r.Volumes, x.Name) || x.Missing == "" && s.Node(x.Node) != nil
+	})
+	if err := s.checkNoStandby(p.Name, lost); err != nil {
+		return err
+	}
 	if r.Node, err = s.restoreTarget(p, v, r.Volumes, to); err != nil {
 		return err
 	}

@@ -164,3 +164,19 @@ func TestAStoppedDatabaseContinuesWithItsLastMember(t *testing.T) {
 		c.want(last, last, "")
 	}
 }
+
+func TestASnapshotNeverReplacesAStandbysData(t *testing.T) {
+	for _, loss := range []string{"node", "volume"} {
+		c := failedOver(t, 3)
+		c.Must(t, fsm.SnapshotCreate{Project: "shop"})
+		v := c.State().VolumeSnapshots("shop")[0]
+		c.Must(t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64)}, fsm.SnapshotCopy{Ref: v.Ref(), Node: "n3"})
+		if loss == "node" {
+			c.lose("n1", "n2")
+		} else {
+			c.Must(t, fsm.VolumesReport{Project: "shop", Node: "n2", Volumes: []fsm.FoundVolume{{Name: "data", Generation: c.Group().MemberOn("n2").Generation}}})
+		}
+		c.refuses(fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1}, "a standby has its data")
+		c.Must(t, fsm.DatabaseAcceptLoss{Group: c.Group().Ref(), Member: "m3"}, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1})
+	}
+}
