@@ -86,7 +86,7 @@ func (w *world) unrepaired() string {
 func (w *world) apart() string {
 	first := w.nodes[0].fsm.Applied()
 	for _, n := range w.nodes[1:] {
-		if at := n.fsm.Applied(); at != first {
+		if at := n.fsm.Applied(); at != first && !n.removed.Load() {
 			return fmt.Sprintf("n1 is at %d, %s at %d", first, n.id, at)
 		}
 	}

@@ -35,6 +35,8 @@ type node struct {
 	paused bool      // used only by the fault schedule
 	gone   time.Time // do not restart before this time
 
+	removed atomic.Bool // it has left the cluster, and stays off
+
 	up        atomic.Bool
 	fsm       *fsm.FSM
 	cluster   *cluster.Cluster
@@ -58,6 +60,9 @@ var raftSnapshots = cluster.Snapshots{Threshold: 100, Trailing: 33, Interval: 5 
 
 // start starts the node's process, as node.Open and Run do.
 func (n *node) start() {
+	if n.removed.Load() {
+		return
+	}
 	n.w.book.logStep("%s starts", n.id)
 	n.fsm, n.wg = fsm.New(), &sync.WaitGroup{}
 	n.net, n.paused = n.w.net.Node(n.id), false

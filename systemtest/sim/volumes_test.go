@@ -180,7 +180,7 @@ func (w *world) volumesAsCommitted() string {
 	for _, v := range e.volumes {
 		d := s.Deployment(v.Deployment)
 		ofPreview := fsm.Volume{Name: v.Name}.OfPreview() && d != nil && !d.Collected && !d.Status.InVain()
-		if !ofPreview && !v.mayBeLost && !s.HasVolumeData(v.Project, v.Name, v.node, v.Generation) {
+		if !ofPreview && !v.mayBeLost && !s.Removed(v.node) && !s.HasVolumeData(v.Project, v.Name, v.node, v.Generation) {
 			return fmt.Sprintf("the state does not list %+v", v)
 		}
 	}
