@@ -48,6 +48,9 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	if live != nil && promotes {
 		d.keepFromLive(live, s.CurrentEnv(p, live))
 	}
+	if promotes && s.Has(feature.PreviewPromotion) {
+		d.Spec.Env = envOver(d.Spec.Env, s.projectValues(p))
+	}
 	return d, d.Spec.validateEnv(s.Level())
 }
 
@@ -92,21 +95,42 @@ func (s *State) Promotes(d *Deployment) bool {
 	return of != nil && of.Preview
 }
 
+// projectValues returns the project's variables as the live deployment would have them now. They replace a promoted preview's own
+// values, such as the URL of a test database.
+func (s *State) projectValues(p *Project) map[string]Sealed {
+	env := maps.Clone(p.Env)
+	if live := s.ActiveOf(p); live != nil {
+		for name, value := range s.CurrentEnv(p, live) {
+			if _, ofProject := env[name]; ofProject {
+				env[name] = value
+			}
+		}
+	}
+	return env
+}
+
 // keepFromLive copies the live deployment's access rules, volumes and variables to a promoted preview, because previews
 // usually omit them.
 func (d *Deployment) keepFromLive(live *Deployment, env map[string]Sealed) {
 	if !d.Spec.Edge.Access.Restricted() {
 		d.Spec.Edge.Access = live.Spec.Edge.Access
 	}
-	if volumes := live.Spec.Container.NamedVolumes(); d.IsImage() && len(volumes) > 0 && len(d.Spec.Container.Volumes) == 0 {
+	if d.IsImage() {
+		d.keepVolumes(live)
+	}
+	maps.DeleteFunc(env, func(name string, _ Sealed) bool { return live.SetBy[EnvKey(name)] == SetByFile })
+	d.Spec.Env = envOver(env, d.Spec.Env)
+}
+
+// keepVolumes copies the live deployment's volumes to a promoted preview that has none.
+func (d *Deployment) keepVolumes(live *Deployment) {
+	if volumes := live.Spec.Container.NamedVolumes(); len(volumes) > 0 && len(d.Spec.Container.Volumes) == 0 {
 		spec := d.Spec
 		spec.Container.Volumes, spec.Container.Overlap = volumes, live.Spec.Container.Overlap
 		if spec.validateAt(Level9) == nil { // if the spec is invalid with the live volumes, they are left out and the plan warns that they are removed
 			d.Spec = spec
 		}
 	}
-	maps.DeleteFunc(env, func(name string, _ Sealed) bool { return live.SetBy[EnvKey(name)] == SetByFile })
-	d.Spec.Env = envOver(env, d.Spec.Env)
 }
 
 // NamedVolumes returns the volumes that the project declares, without those for VOLUME paths of the image.

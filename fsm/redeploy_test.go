@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 	"testing"
+
+	"kontiki/errs"
 )
 
 // redeployMachine returns a machine with Docker nodes at the given level.
@@ -98,5 +100,60 @@ func TestPromotionKeepsVolumesVariablesAndAccess(t *testing.T) {
 	env := d.Spec.Env
 	if len(env) != 3 || !env["OWN"].equal(box("live")) || !env["BOTH"].equal(box("preview")) || !env["ROTATED"].equal(box("new")) {
 		t.Errorf("the variables are %v", env)
+	}
+}
+
+func TestPromotionUsesTheProjectsVariables(t *testing.T) {
+	m := redeployMachine(t, Level9)
+	m.serve(ofImage(1, "blog"), "n1")
+	m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"DATABASE_URL": box("production")}})
+	preview := ofImage(2, "blog")
+	preview.Preview, preview.Spec.Env = true, map[string]Sealed{"DATABASE_URL": box("scratch"), "FLAG": box("preview")}
+	m.serve(preview, "n1")
+	if env := m.redeploy(3, DeploymentRollback{Target: preview.ID}).Spec.Env; !env["DATABASE_URL"].equal(box("production")) || !env["FLAG"].equal(box("preview")) {
+		t.Errorf("the variables are %v", env)
+	}
+}
+
+func TestPromotionChecksVolumePaths(t *testing.T) {
+	for path, refused := range map[string]bool{"/data": false, "/var/lib/app": true} {
+		m, preview := redeployMachine(t, Level9), ofImage(2, "blog")
+		m.until(m.keeping(ofImage(1, "blog"), "/data").ID, PhaseActive)
+		preview.Preview = true
+		m.until(m.keeping(preview, path).ID, PhaseActive)
+		promote := func(n int) error {
+			id := creation(n, "blog").ID
+			m.ok(DeploymentRollback{ID: id, Project: "blog", Target: preview.ID})
+			m.ok(DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+			err := m.state().CheckVolumeChange(m.deployment(id))
+			m.ok(DeploymentFail{ID: id, Phase: m.deployment(id).Phase, Failure: Failure{Phase: m.deployment(id).Phase, Code: errs.Conflict, Message: "refused"}})
+			return err
+		}
+		if err := promote(3); (err != nil) != refused {
+			t.Fatalf("VOLUME %s: %v", path, err)
+		}
+		if refused {
+			m.ok(VolumeAcceptChange{Project: "blog", Deployment: creation(3, "blog").ID})
+			if err := promote(4); err != nil {
+				t.Errorf("after the change was accepted: %v", err)
+			}
+		}
+	}
+}
+
+func TestPromotedProcessesKeepVolumesAndSnapshots(t *testing.T) {
+	m := forServices(t)
+	m.ok(ClusterLevel{Level: Level9})
+	deploy := func(b DeploymentCreate) string {
+		id := m.declare(b, []Service{service("web", 1, func(s *Service) { s.Spec.Build.Auto, s.Spec.Container.Volumes = true, b.Spec.Container.Volumes })})
+		m.runServices(id)
+		return id
+	}
+	live, preview := creation(1, "shop"), creation(2, "shop")
+	live.Spec.Container.Volumes, live.Spec.Snapshots.Every, preview.Preview = []Volume{{Name: "uploads", Path: "/uploads"}}, 86_400_000, true
+	deploy(live)
+	got := m.deployment(m.rollBack(3, DeploymentRollback{Target: deploy(preview)})).Spec
+	if !slices.Equal(got.Container.Volumes, live.Spec.Container.Volumes) || got.Snapshots.Every != live.Spec.Snapshots.Every {
+		t.Errorf("the promotion has the volumes %v and the schedule %+v", got.Container.Volumes, got.Snapshots)
 	}
 }

@@ -29,6 +29,14 @@ func (s *State) rebuild(p *Project, target *Deployment, id string) (*Deployment,
 		if !d.Spec.Edge.Access.Restricted() {
 			d.Spec.Edge.Access = live.Spec.Edge.Access
 		}
+		if target.Preview && s.Has(feature.PreviewPromotion) {
+			if !d.Spec.Snapshots.Enabled() {
+				d.keepProtection(p, live)
+			}
+			if slices.ContainsFunc(s.Workloads(target), func(w *Deployment) bool { return w.Spec.Build.Auto }) { // a compose file declares its own
+				d.keepVolumes(live)
+			}
+		}
 	}
 	d.Spec.Env = withSourceFiles(d.Spec.Env, target)
 	return d, d.Spec.validateEnv(s.Level())

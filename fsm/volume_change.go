@@ -43,7 +43,7 @@ func applyVolumeAcceptChange(t *tx, _ Command, b VolumeAcceptChange) (any, error
 func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 	active := s.ActiveOf(p)
 	for d := range s.WorkloadsOf(p.Name) {
-		if active == nil || d.Number <= active.Number || d.Status != StatusFailed || d.isRedeployment() {
+		if active == nil || d.Number <= active.Number || d.Status != StatusFailed || s.returnsToVolumes(d) {
 			continue
 		}
 		if s.DescribeVolumeChange(d) != "" {
@@ -55,8 +55,8 @@ func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 
 // DescribeVolumeChange returns why the workload would not be able to use the live data, or "".
 func (s *State) DescribeVolumeChange(w *Deployment) string {
-	if live := s.Predecessor(w); live != nil && VolumeChange(live, w) != "" {
-		return VolumeChange(live, w)
+	if live := s.Predecessor(w); live != nil && VolumeChange(live, w.asRun()) != "" {
+		return VolumeChange(live, w.asRun())
 	}
 	if !s.Has(feature.Databases) || w.Attached != "" {
 		return ""
@@ -67,6 +67,19 @@ func (s *State) DescribeVolumeChange(w *Deployment) string {
 // isRedeployment reports whether the workload runs the image of an earlier deployment. The unnamed child of a new deployment
 // also has RollbackOf, which names its parent.
 func (d *Deployment) isRedeployment() bool { return d.RollbackOf != "" && d.RollbackOf != d.Parent }
+
+// returnsToVolumes reports whether the workload has volumes that were in use before. A preview's never were.
+func (s *State) returnsToVolumes(d *Deployment) bool {
+	return d.isRedeployment() && !(s.Has(feature.PreviewPromotion) && s.Promotes(d))
+}
+
+// asRun returns the workload with its image's volumes, which the spec of a promoted preview lacks until it is live.
+func (d *Deployment) asRun() *Deployment {
+	if d.isRedeployment() {
+		return d.Keeping()
+	}
+	return d
+}
 
 // acceptedChange returns the workload of w's service in the refused deployment that an operator has accepted since the last
 // deployment went live, or nil. Accepting a deployment's change covers all of its services.
@@ -85,14 +98,15 @@ func (s *State) acceptedChange(w *Deployment) *Deployment {
 func (s *State) CheckVolumeChange(d *Deployment) error {
 	p := s.Project(d.Project)
 	active, live := s.ActiveOf(p), s.Predecessor(d)
-	if live == nil || d.isRedeployment() {
+	if live == nil || s.returnsToVolumes(d) {
 		return nil
 	}
+	d = d.asRun()
 	change := VolumeChange(live, d)
 	if change == "" {
 		return nil
 	}
-	if ok := s.acceptedChange(d); ok != nil && ok.Number > active.Number && slices.Equal(ok.Spec.Container.Volumes, d.Spec.Container.Volumes) {
+	if ok := s.acceptedChange(d); ok != nil && ok.Number > active.Number && slices.Equal(ok.asRun().Spec.Container.Volumes, d.Spec.Container.Volumes) {
 		return nil
 	}
 	return errs.New(errs.Conflict, "the deployment would start without the existing data: %s", change).WithField("volumes").

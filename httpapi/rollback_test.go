@@ -401,3 +401,18 @@ func TestPlanOfARollback(t *testing.T) {
 		t.Errorf("it goes back to %s, %v", back.RollbackOf, err)
 	}
 }
+
+func TestPromotingAPreviewNamesWhatItReplaces(t *testing.T) {
+	g := current(t, 1, nil)
+	c := g.client(t, adminSecret, 0)
+	g.image(t, c, api.Deploy{Spec: api.Spec{Env: map[string]string{"DATABASE_URL": "production"}}}, "n1")
+	staging := g.image(t, c, api.Deploy{Preview: true, Environment: "staging"}, "n1")
+	if _, err := c.Rollback(t.Context(), "app", staging.ID); errs.CodeOf(err) != errs.Conflict || errs.From(err).Field != "environment" {
+		t.Errorf("promoting another environment: %v", err)
+	}
+	preview := g.image(t, c, api.Deploy{Preview: true, Spec: api.Spec{Env: map[string]string{"DATABASE_URL": "scratch"}}}, "n1")
+	plan, err := c.RollbackPlanWith(t.Context(), "app", api.Rollback{Deployment: preview.ID})
+	if err != nil || !slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return c.Warning && c.Name == "DATABASE_URL" }) {
+		t.Errorf("the plan has %+v: %v", plan.Changes, err)
+	}
+}

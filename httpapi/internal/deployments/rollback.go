@@ -41,7 +41,13 @@ func (s *Handlers) rollbackCommand(c *rest.Call, in api.Rollback) (b fsm.Deploym
 	b = fsm.DeploymentRollback{ID: fsm.NewID(), Project: c.Param("project"), Variables: in.Variables, ConfirmStateful: in.ConfirmStateful, KeepVariables: in.KeepVariables,
 		Reason: "rolled back by " + c.Actor()}
 	if !in.Variables {
-		b.Target, err = s.rollbackTarget(c, b.Project, in.Deployment)
+		if b.Target, err = s.rollbackTarget(c, b.Project, in.Deployment); err != nil {
+			return b, err
+		}
+		state := c.Replica.State()
+		if d := state.Deployment(b.Target); d != nil && d.Project == b.Project && d.Preview && d.Environment != "" {
+			err = deploy.CheckEnvironment(state, b.Project, api.Deploy{Environment: d.Environment})
+		}
 		return b, err
 	}
 	if in.Deployment != "" {
@@ -99,11 +105,12 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 }
 
 // restoredVariables turns the changes of variables in the rollback d into warnings, because an earlier value may be a revoked
-// secret. It drops those whose value stays the same.
+// secret, and a preview's may be meant for tests. It drops those whose value stays the same.
 func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, changes []api.PlanChange) (out []api.PlanChange) {
 	p := state.Project(d.Project)
 	live := state.ActiveOf(p)
-	if live == nil || !state.RollsBack(d) {
+	promotes := d.RollbackOf != "" && state.Promotes(d)
+	if live == nil || !state.RollsBack(d) && !promotes {
 		return changes
 	}
 	current := state.CurrentEnv(p, live)
@@ -118,13 +125,18 @@ func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, change
 		case change.Kind != api.ChangeVariable || change.Action == api.PlanRemove:
 		case same(name, restored, live.Spec.Env[name]):
 			continue
-		case !same(name, restored, current[name]):
+		case same(name, restored, current[name]):
+		case promotes:
+			if _, replaces := current[name]; replaces {
+				change.Warning, change.Message = true, "replace variable "+name+" with the preview's value; to keep the live one, store it with kontiki env set"
+			}
+		default:
 			change.Warning, change.Message = true, "restore the earlier value of variable "+name+"; if it is a revoked secret, roll back with --keep-variables"
 		}
 		out = append(out, change)
 	}
 	for name, restored := range d.Spec.Env {
-		if now, has := live.Spec.Env[name]; has && strings.HasPrefix(name, fsm.PrivateVariable("")) && !same(name, restored, now) {
+		if now, has := live.Spec.Env[name]; has && !promotes && strings.HasPrefix(name, fsm.PrivateVariable("")) && !same(name, restored, now) {
 			return append(out, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVariable, Warning: true,
 				Message: "restore the earlier content of an env file, config or secret; if it has a revoked secret, deploy the earlier code with the current file instead"})
 		}

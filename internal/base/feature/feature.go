@@ -77,5 +77,6 @@ const (
 	Databases          Feature = 9 // attached databases, and PostgreSQL is not started on the data of another major version
 	SlowHeartbeats     Feature = 9 // non-voters receive one heartbeat per second
 	SmallSubnets       Feature = 9 // nodes beyond the 47th get part of another node's subnet
+	PreviewPromotion   Feature = 9 // a promoted preview gets the project's variables, volumes and snapshots, and its volume paths are checked
 	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project
 )
