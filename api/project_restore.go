@@ -31,7 +31,7 @@ type ImportedProject struct {
 	Snapshots int    `json:"snapshots"` // the number of snapshots in S3
 	// Volumes are the missing volumes.
 	Volumes []VolumeSource `json:"volumes,omitempty"`
-	// Warnings lists the newer snapshots that are skipped, and the migrations that the chosen ones predate.
+	// Warnings lists the snapshots that are skipped, and the migrations that the chosen ones predate.
 	Warnings []string `json:"warnings,omitempty"`
 }
 

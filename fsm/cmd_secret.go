@@ -132,7 +132,10 @@ func applySecretReseal(t *tx, _ Command, b SecretReseal) (any, error) {
 	case "trash":
 		if e := s.TrashEntry(name); e != nil {
 			c := *e
-			if env, changed := b.env(e.Env); changed {
+			if e.SnapshotKey != nil {
+				c.SnapshotKey = new(*e.SnapshotKey)
+			}
+			if env, changed := b.env(e.Env); c.SnapshotKey != nil && b.only(c.SnapshotKey) || changed {
 				c.Env = env
 				put(t, tableTrash, &c, &c.Indexes)
 			}

@@ -168,6 +168,7 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	var nodes []string
 	restored := map[string][]string{}
 	for _, e := range entries {
+		t.inheritSnapshotKey(e)
 		t.followRestored(e)
 		nodes, restored[e.Node] = with(nodes, e.Node), append(restored[e.Node], e.Name)
 	}
@@ -177,6 +178,14 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 		}
 	}
 	return nil, nil
+}
+
+// inheritSnapshotKey makes a project that has no snapshots yet continue those of the entry's deleted project.
+func (t *tx) inheritSnapshotKey(e *TrashEntry) {
+	if p := *t.state().Project(e.Project); p.SnapshotKey == nil && e.SnapshotKey != nil {
+		p.SnapshotKey, p.LastSnapshot = e.SnapshotKey, max(p.LastSnapshot, e.LastSnapshot)
+		put(t, tableProjects, &p, &p.Indexes)
+	}
 }
 
 // mayHaveUnrecorded reports whether a failed deployment may have created the volume without its node having recorded it yet.

@@ -40,6 +40,9 @@ type TrashEntry struct {
 	Purging   bool  `json:"purging,omitempty"` // the node has yet to remove the data
 	// Env holds the variables that the project had when it was deleted, because its data may be useless without them.
 	Env map[string]Sealed `json:"-" cbor:"env,omitempty"`
+	// SnapshotKey and LastSnapshot are those of the deleted project. A backup finds its project's later snapshots by that key.
+	SnapshotKey  *Sealed `json:"-" cbor:"snapshot_key,omitempty"`
+	LastSnapshot uint64  `json:"-" cbor:"last_snapshot,omitempty"`
 	// Uptime is the cluster's uptime when the retention began.
 	Uptime Millis `json:"-" cbor:"uptime,omitempty"`
 	Indexes
@@ -138,7 +141,7 @@ func (t *tx) trashVolume(project, name, node, reason string) {
 func (s *State) UsesTrash(p *Project) bool { return s.Has(feature.Trash) && !IsPreviewName(p.Name) }
 
 // trashProject adds entries for the recorded and stale volumes of a project that is being deleted, and keeps its variables
-// with its entries. The nodes add any other volumes that they find. A preview's entries are purged instead, because the nodes
+// and snapshot key with its entries. The nodes add any other volumes that they find. A preview's entries are purged instead, because the nodes
 // remove all of its volumes.
 func (t *tx) trashProject(p *Project) {
 	if !t.state().UsesTrash(p) {
@@ -155,7 +158,7 @@ func (t *tx) trashProject(p *Project) {
 	}
 	for _, old := range t.state().trashOf(p.Name) {
 		if e := *old; e.ProjectIndex == p.CreateIndex && !e.Purging {
-			e.Env = p.Env
+			e.Env, e.SnapshotKey, e.LastSnapshot = p.Env, p.SnapshotKey, p.LastSnapshot
 			put(t, tableTrash, &e, &e.Indexes)
 		}
 	}
@@ -163,7 +166,7 @@ func (t *tx) trashProject(p *Project) {
 
 // purgeTrash orders an entry's node to remove its data.
 func (t *tx) purgeTrash(e TrashEntry) {
-	e.Purging, e.Env = true, nil
+	e.Purging, e.Env, e.SnapshotKey = true, nil, nil
 	put(t, tableTrash, &e, &e.Indexes)
 }
 

@@ -64,6 +64,9 @@ func sealedObjects(s *fsm.State) func(yield func(sealedObject) bool) {
 			if len(e.Env) > 0 && !yield(sealedObject{"trash:" + e.ID, e.Env, scopeEnv}) {
 				return
 			}
+			if e.SnapshotKey != nil && !yield(single("trash:"+e.ID, ScopeSnapshots(e.Project), *e.SnapshotKey)) {
+				return
+			}
 		}
 		for g := range s.DatabaseGroups() {
 			if !yield(single("group:"+g.Key(), ScopeDatabaseGroup(g.Project), g.Secret)) {

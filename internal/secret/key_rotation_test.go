@@ -29,13 +29,17 @@ func TestRotationResealsThePreviewsVariables(t *testing.T) {
 	}
 }
 
-func TestRotationResealsTheVariablesInTheTrash(t *testing.T) {
+func TestRotationResealsTheSecretsInTheTrash(t *testing.T) {
 	l := newLone(t, true)
 	env, err := l.SealEnv(t.Context(), map[string]string{"KEY": "value"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.f.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.ProjectCreate{Name: "p"}, fsm.ProjectEnv{Project: "p", Set: env},
+	key, err := l.SealSecret(t.Context(), ScopeSnapshots("p"), "key")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.f.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.ProjectCreate{Name: "p"}, fsm.ProjectEnv{Project: "p", Set: env}, fsm.SnapshotKey{Project: "p", Key: key},
 		fsm.TrashAdd{Project: "p", Name: "data", Node: "n1", Index: 1 << 40, Reason: "test"}, fsm.ProjectDelete{Name: "p"})
 	r, err := l.Rotate(t.Context(), "root")
 	if err != nil {
@@ -45,6 +49,13 @@ func TestRotationResealsTheVariablesInTheTrash(t *testing.T) {
 	env = l.f.State().Project("p").Env
 	if got, err := l.Env(t.Context(), env); err != nil || got["KEY"] != "value" || env["KEY"].Key != r.Key {
 		t.Errorf("restored %v, encrypted with %s instead of %s: %v", got, env["KEY"].Key, r.Key, err)
+	}
+	restored := l.f.State().Project("p").SnapshotKey
+	if restored == nil || restored.Key != r.Key {
+		t.Fatalf("the snapshot key is %+v, want one that is encrypted with %s", restored, r.Key)
+	}
+	if got, err := l.OpenSecret(t.Context(), ScopeSnapshots("p"), *restored); err != nil || got != "key" {
+		t.Errorf("restored the snapshot key %q: %v", got, err)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // Imports reads projects from backups and snapshots from S3.
 type Imports interface {
 	// Import stores the content of a project archive, and calls commit with the commands that create the project.
-	Import(ctx context.Context, project string, archive io.Reader, commit func(fsm.ProjectImport, []fsm.SnapshotsImport) error) error
+	Import(ctx context.Context, project string, archive io.Reader, commit func(b fsm.ProjectImport, older []fsm.SnapshotsImport, warnings []string) error) error
 	// Remaining returns the commands that finish the project's UnfinishedImport, given the archive that it was restored from.
 	Remaining(ctx context.Context, p *fsm.Project, archive io.Reader) ([]fsm.SnapshotsImport, error)
 	// ImportSnapshots reads the snapshot catalogs in S3, and calls commit for each command that imports them.
@@ -44,7 +44,8 @@ func (s *Handlers) RestoreProject(c *rest.Call) error {
 		return err
 	}
 	project := c.Param("project")
-	if err := s.importProject(c, project); err != nil {
+	warnings, err := s.importProject(c, project)
+	if err != nil {
 		return err
 	}
 	state := c.Replica.State()
@@ -52,10 +53,12 @@ func (s *Handlers) RestoreProject(c *rest.Call) error {
 	if p == nil {
 		return fsm.NotFound("project", project)
 	}
-	return c.Reply(http.StatusCreated, api.ImportedProjectOf(state, p))
+	out := api.ImportedProjectOf(state, p)
+	out.Warnings = append(out.Warnings, warnings...)
+	return c.Reply(http.StatusCreated, out)
 }
 
-func (s *Handlers) importProject(c *rest.Call, project string) (err error) {
+func (s *Handlers) importProject(c *rest.Call, project string) (warnings []string, err error) {
 	body := c.LimitedBody(c.Request.Body, math.MaxInt64, nil) // the store rejects data that does not fit on the disk
 	var older []fsm.SnapshotsImport
 	p := c.Replica.State().Project(project)
@@ -65,10 +68,10 @@ func (s *Handlers) importProject(c *rest.Call, project string) (err error) {
 	}
 	switch {
 	case p == nil:
-		err = s.Imports.Import(c.Request.Context(), project, body, func(b fsm.ProjectImport, rest []fsm.SnapshotsImport) error {
+		err = s.Imports.Import(c.Request.Context(), project, body, func(b fsm.ProjectImport, rest []fsm.SnapshotsImport, skipped []string) error {
 			c.Uploaded()
 			_, err := c.Propose(b, project)
-			older = rest
+			older, warnings = rest, skipped
 			return err
 		})
 	case err == nil && len(older) == 0:
@@ -79,9 +82,9 @@ func (s *Handlers) importProject(c *rest.Call, project string) (err error) {
 		_, err = c.Commit(c.Command(older[i]))
 	}
 	if err != nil && body.Err != nil {
-		return body.Err
+		return nil, body.Err
 	}
-	return err
+	return warnings, err
 }
 
 func (s *Handlers) ImportSnapshots(c *rest.Call, in api.ImportSnapshots) error {

@@ -57,7 +57,7 @@ func TestDatabaseIsRestoredWithoutTheApplicationsContent(t *testing.T) {
 			target, _, sealer := newCluster(t)
 			target.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
 			im := &Importer{State: target.State, Secrets: sealer}
-			must(t, im.Import(t.Context(), "shop", bytes.NewReader(sent), func(b fsm.ProjectImport, _ []fsm.SnapshotsImport) error {
+			must(t, im.Import(t.Context(), "shop", bytes.NewReader(sent), func(b fsm.ProjectImport, _ []fsm.SnapshotsImport, _ []string) error {
 				if len(b.Digests()) > 0 {
 					t.Errorf("the project needs the blobs %v", b.Digests())
 				}

@@ -77,7 +77,7 @@ func readHead(in *tar.Reader) (c contents, b fsm.ProjectImport, err error) {
 
 // Import stores the content of a project's archive, and calls commit with the commands that create the project. It
 // checks what it can before it stores anything.
-func (im *Importer) Import(ctx context.Context, name string, archive io.Reader, commit func(fsm.ProjectImport, []fsm.SnapshotsImport) error) error {
+func (im *Importer) Import(ctx context.Context, name string, archive io.Reader, commit func(b fsm.ProjectImport, older []fsm.SnapshotsImport, warnings []string) error) error {
 	in := tar.NewReader(archive)
 	c, b, err := readHead(in)
 	if err != nil {
@@ -96,7 +96,7 @@ func (im *Importer) Import(ctx context.Context, name string, archive io.Reader, 
 	if err := im.State().CheckProjectImport(b); err != nil {
 		return err
 	}
-	if _, _, err := im.commands(ctx, c, b); err != nil {
+	if _, _, _, err := im.commands(ctx, c, b); err != nil {
 		return err
 	}
 	for _, d := range c.Data {
@@ -125,50 +125,53 @@ func (im *Importer) Import(ctx context.Context, name string, archive io.Reader, 
 		b.Blobs = append(b.Blobs, held)
 	}
 	// During a long upload, the cluster's key may have been rotated and deleted, and snapshots may have expired.
-	sealed, older, err := im.commands(ctx, c, b)
+	sealed, older, warnings, err := im.commands(ctx, c, b)
 	if err != nil {
 		return err
 	}
 	if err := fault.Point("project.import.before"); err != nil {
 		return err
 	}
-	return commit(sealed, older)
+	return commit(sealed, older, warnings)
 }
 
-// commands returns b with encrypted secrets and its newest snapshots, and the commands that import the older ones.
-func (im *Importer) commands(ctx context.Context, c contents, b fsm.ProjectImport) (fsm.ProjectImport, []fsm.SnapshotsImport, error) {
+// commands returns b with encrypted secrets and its newest snapshots, the commands that import the older ones, and warnings.
+func (im *Importer) commands(ctx context.Context, c contents, b fsm.ProjectImport) (fsm.ProjectImport, []fsm.SnapshotsImport, []string, error) {
 	if err := im.Secrets.SealProject(ctx, &b); err != nil {
-		return b, nil, err
+		return b, nil, nil, err
 	}
-	snapshots, err := im.findSnapshots(ctx, c, &b.Project)
+	snapshots, warnings, err := im.findSnapshots(ctx, c, &b.Project)
 	if err != nil {
-		return b, nil, errs.New(errs.Conflict, "cannot read the project's snapshots: %w", err).
+		return b, nil, nil, errs.New(errs.Conflict, "cannot read the project's snapshots: %w", err).
 			WithHint("%s; or use --no-snapshots to restore only the data in the backup", cmp.Or(errs.From(err).Hint, "try again"))
 	}
 	if len(snapshots) > 0 {
 		b.Snapshots, snapshots = &snapshots[0], snapshots[1:]
 	}
-	return b, snapshots, nil
+	return b, snapshots, warnings, nil
 }
 
 // findSnapshots returns the commands that import the project's snapshots. If the backup is of this cluster, its
 // current generation has the newest ones.
-func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Project) ([]fsm.SnapshotsImport, error) {
+func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Project) (_ []fsm.SnapshotsImport, warnings []string, _ error) {
 	s, generations := im.State(), []string{c.Snapshots}
 	if s.Cluster().ID == c.Cluster {
 		generations = remote.GenerationsSince(s, c.Snapshots)
 	}
 	if c.CatalogKey == nil {
-		return nil, nil
+		return nil, nil, nil
 	}
-	b, err := im.Snapshots.FindProject(ctx, p, c.CatalogKey, slices.DeleteFunc(generations, func(url string) bool { return url == "" })...)
+	b, skipped, err := im.Snapshots.FindProject(ctx, p, c.CatalogKey, slices.DeleteFunc(generations, func(url string) bool { return url == "" })...)
 	if err == nil && b == nil && c.InS3 {
 		err = errs.New(errs.NotFound, "the snapshots are no longer in %s", c.Snapshots).
 			WithHint("check the backup_endpoint setting (snapshots are removed seven days after their project is deleted)")
 	}
+	if skipped {
+		warnings = append(warnings, fmt.Sprintf("skipped the snapshots of a different project named %s in S3; to use them, restore a backup of that project", p.Name))
+	}
 	if err != nil || b == nil {
-		return nil, err
+		return nil, warnings, err
 	}
 	b.Recover, b.BackupAt = true, c.BackupAt
-	return b.Split(), nil
+	return b.Split(), warnings, nil
 }

@@ -98,7 +98,7 @@ func TestOneProjectMovesToAClusterWithOtherKeys(t *testing.T) {
 		content, err := io.ReadAll(r)
 		return fsm.KeptVolumes{Digest: digestOf(content), Size: int64(len(content)), Names: names, Holder: "n1"}, func() {}, err
 	}}
-	commit := func(b fsm.ProjectImport, _ []fsm.SnapshotsImport) error {
+	commit := func(b fsm.ProjectImport, _ []fsm.SnapshotsImport, _ []string) error {
 		if b.Project.Hook.Secret.Key != target.State().Cluster().SecretKey {
 			t.Error("a secret is encrypted with a retired key")
 		}
@@ -138,7 +138,7 @@ func TestSnapshotsThatTheBackupListsMustBeFound(t *testing.T) {
 	target, _, sealer := newCluster(t)
 	im := &Importer{State: target.State, Secrets: sealer, Snapshots: &remote.Storage{State: target.State}}
 	for _, inS3 := range []bool{false, true} {
-		_, _, err := im.commands(t.Context(), contents{CatalogKey: []byte("key"), InS3: inS3}, fsm.ProjectImport{})
+		_, _, _, err := im.commands(t.Context(), contents{CatalogKey: []byte("key"), InS3: inS3}, fsm.ProjectImport{})
 		if (err != nil) != inS3 || inS3 && !strings.Contains(errs.From(err).Hint, "--no-snapshots") {
 			t.Errorf("in S3 %t: %v", inS3, err)
 		}

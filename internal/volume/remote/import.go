@@ -95,22 +95,24 @@ func (r *Storage) find(ctx context.Context, generation string, out *api.Imported
 }
 
 // FindProject returns the command that imports the snapshots of a project from a backup, or nil if there are none. It
-// searches the generations at the given URLs in order. key is the project's catalog key.
-func (r *Storage) FindProject(ctx context.Context, p *fsm.Project, key []byte, generations ...string) (*fsm.SnapshotsImport, error) {
+// searches the generations at the given URLs in order. key is the project's catalog key. skipped reports whether it passed
+// over the snapshots of a different project with the same name.
+func (r *Storage) FindProject(ctx context.Context, p *fsm.Project, key []byte, generations ...string) (_ *fsm.SnapshotsImport, skipped bool, _ error) {
 	for _, url := range generations {
 		dir, err := r.open(ctx, url)
 		if err != nil {
-			return nil, err
+			return nil, false, err
 		}
 		byProject, err := projectDirs(ctx, dir)
 		if err != nil {
-			return nil, err
+			return nil, false, err
 		}
-		if b, _, err := r.importOf(ctx, dir, byProject[p.Name], key, p, false); err != nil || b != nil {
-			return b, err
+		b, other, err := r.importOf(ctx, dir, byProject[p.Name], key, p, false)
+		if skipped = skipped || other; err != nil || b != nil {
+			return b, skipped, err
 		}
 	}
-	return nil, nil
+	return nil, skipped, nil
 }
 
 // FindRemaining returns the command that finishes the project's UnfinishedImport. It changes no volumes, and omits the snapshots
@@ -162,8 +164,8 @@ func (r *Storage) keyOf(ctx context.Context, generation directory, catalogKey []
 }
 
 // importOf chooses among the directories of projects with one name. It prefers the newest that has p's key, which a
-// restored project inherits. If adopt is set and p is nil or has no key, it also accepts a project that has not been
-// deleted. other reports whether it passed over such a project.
+// restored project inherits, and lists snapshots. If adopt is set and p is nil or has no key, it also accepts a project that
+// has not been deleted. other reports whether it passed over such a project.
 func (r *Storage) importOf(ctx context.Context, generation directory, names []string, catalogKey []byte, p *fsm.Project, adopt bool) (b *fsm.SnapshotsImport, other bool, err error) {
 	key, err := r.keyOf(ctx, generation, catalogKey, p)
 	if err != nil {
@@ -202,9 +204,11 @@ func (r *Storage) importOf(ctx context.Context, generation directory, names []st
 		} else if b.Key, err = r.Secrets.SealSecret(ctx, secret.ScopeSnapshots(c.Project), c.Key); err != nil {
 			return nil, false, err
 		}
-		return b, other, nil
+		if key = c.Key; len(b.Snapshots)+len(b.Expired) > 0 { // a project that was restored from the trash starts without any
+			break
+		}
 	}
-	return nil, other, nil
+	return b, other, nil
 }
 
 // chooseGeneration returns the generation to import from, or "" if there is none. A later generation than the one that

@@ -392,7 +392,7 @@ func TestADeletedProjectExpiresAfterAWeek(t *testing.T) {
 
 	key, err := c.uploader.Key.Project("db")
 	must(t, err)
-	b, err := c.uploader.FindProject(t.Context(), deleted, key, layout.OwnGeneration(c.State()))
+	b, _, err := c.uploader.FindProject(t.Context(), deleted, key, layout.OwnGeneration(c.State()))
 	must(t, err)
 	later := fsm.NewCommand(*b, "test")
 	later.Time += 60_000 // so that the new project has another directory
@@ -418,7 +418,7 @@ func TestAnInterruptedImportIsFinished(t *testing.T) {
 	c.Must(t, fsm.ProjectDelete{Name: "db"})
 	key, err := c.uploader.Key.Project("db")
 	must(t, err)
-	b, err := c.uploader.FindProject(t.Context(), deleted, key, layout.OwnGeneration(c.State()))
+	b, _, err := c.uploader.FindProject(t.Context(), deleted, key, layout.OwnGeneration(c.State()))
 	must(t, err)
 	b.Snapshots, b.More = b.Snapshots[1:], true
 	later := fsm.NewCommand(*b, "test")
@@ -625,15 +625,50 @@ func TestABackupFindsItsProjectAmongThoseWithItsName(t *testing.T) {
 		catalogKey, err := c.uploader.Key.Project("db")
 		must(t, err)
 		next := c.restored(backup)
-		b, err := next.uploader.FindProject(t.Context(), project, catalogKey, GenerationsSince(next.State(), "")[:2]...)
-		if err != nil || b == nil || (b.Snapshots[0].Root == newer) != restored {
-			t.Errorf("restored %t: found %+v: %v", restored, b, err)
+		b, skipped, err := next.uploader.FindProject(t.Context(), project, catalogKey, GenerationsSince(next.State(), "")[:2]...)
+		if err != nil || b == nil || (b.Snapshots[0].Root == newer) != restored || skipped == restored {
+			t.Errorf("restored %t: found %+v, skipped %t: %v", restored, b, skipped, err)
 		}
 		imported, err := next.importSnapshots("")
 		if err != nil || (next.State().VolumeSnapshot("db", 1).Root == newer) != restored || (len(imported.Skipped) == 0) != restored {
 			t.Errorf("restored %t: imported %+v: %v", restored, imported, err)
 		}
 	}
+}
+
+func TestABackupFindsTheSnapshotsAfterATrashRestore(t *testing.T) {
+	c := newCluster(t)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	c.snapshot("db", "before the backup")
+	must(t, c.sync("db"))
+	backup, project := c.Applied(), c.State().Project("db")
+	c.snapshot("db", "before the deletion")
+	must(t, c.sync("db"))
+	c.Must(t, fsm.ProjectDelete{Name: "db"})
+	must(t, c.uploader.expire(t.Context(), time.Now()))
+	restore := fsm.NewCommand(fsm.TrashRestore{Project: "db", IDs: []string{c.State().Trash()[0].ID}}, "test")
+	restore.Time += 60_000 // so that the new project has another directory
+	if r := c.Append(restore)[0]; r.Err != nil {
+		t.Fatal(r.Err)
+	}
+	key, err := c.uploader.Key.Project("db")
+	must(t, err)
+	want := func(number uint64) {
+		t.Helper()
+		must(t, c.sync("db"))
+		b, skipped, err := c.uploader.FindProject(t.Context(), project, key, layout.OwnGeneration(c.State()))
+		if err != nil || skipped || b == nil || len(b.Snapshots) == 0 || b.Snapshots[len(b.Snapshots)-1].Number != number {
+			t.Errorf("found %+v, skipped %t, want snapshot %d: %v", b, skipped, number, err)
+		}
+		imported, err := c.restored(backup).importSnapshots("")
+		if err != nil || len(imported.Skipped) > 0 || imported.Projects[0].Volumes[0].Snapshot != number {
+			t.Errorf("imported %+v, want snapshot %d: %v", imported, number, err)
+		}
+	}
+	want(2) // the new directory has no snapshot yet
+	c.deploy("db")
+	c.snapshot("db", "after the restore")
+	want(3)
 }
 
 func FuzzCatalog(f *testing.F) {
