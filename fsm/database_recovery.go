@@ -67,6 +67,7 @@ type ArchiveProblem struct {
 	Node    string `json:"node"`
 	Failing string `json:"failing,omitempty"` // why WAL does not reach one of its destinations
 	Gap     string `json:"gap,omitempty"`     // why WAL was recently dropped
+	Unsent  bool   `json:"unsent,omitempty"`  // the node is leaving, and has WAL that no destination has
 }
 
 // ArchiveStatus replaces a node's entry in Project.ArchiveProblems. A node commits it only when that changes.

@@ -22,7 +22,7 @@ func (p *planner) planLeaving() {
 }
 
 // canLeave reports whether a leaving node can be removed. The node must not have the only replica of a deployment or
-// the only copy of a blob or snapshot, no database may need it, its traffic must have moved, and it must no longer be a voter. (A cluster of two would
+// the only copy of a blob, snapshot or WAL file, no database may need it, its traffic must have moved, and it must no longer be a voter. (A cluster of two would
 // otherwise lose the quorum that it needs to demote the node.) An unreachable node can be removed at once. If no other
 // node is ready to take over, the node's replicas and copies do not delay the removal.
 func (p *planner) canLeave(n *fsm.Node) bool {
@@ -46,7 +46,7 @@ func (p *planner) canLeave(n *fsm.Node) bool {
 			return false
 		}
 	}
-	return !p.awaitsBlobCopies(n) && !p.holdsOnlySnapshot(n)
+	return !p.awaitsBlobCopies(n) && !p.holdsOnlyData(n)
 }
 
 // placeable reports whether any ready node could run the deployment.
@@ -83,11 +83,18 @@ func (p *planner) awaitsBlobCopies(n *fsm.Node) bool {
 	return false
 }
 
-// holdsOnlySnapshot reports whether the node has a snapshot that is neither in S3 nor on a ready node. The ready nodes copy it
-// without an order, if one of them has disk space.
-func (p *planner) holdsOnlySnapshot(n *fsm.Node) bool {
-	room := slices.ContainsFunc(p.nodes, func(other *fsm.Node) bool { return p.ready(other.ID) && !p.o.Hosts[other.ID].Full() })
-	return room && slices.ContainsFunc(p.s.VolumeSnapshots(""), func(v *fsm.VolumeSnapshot) bool {
+// holdsOnlyData reports whether the node has a snapshot or WAL that is neither in S3 nor on a ready node. It is copied
+// without an order, if a ready node has disk space.
+func (p *planner) holdsOnlyData(n *fsm.Node) bool {
+	if !slices.ContainsFunc(p.nodes, func(other *fsm.Node) bool { return p.ready(other.ID) && !p.o.Hosts[other.ID].Full() }) {
+		return false
+	}
+	for project := range p.s.Projects("") {
+		if project.ArchiveProblem(n.ID).Unsent {
+			return true
+		}
+	}
+	return slices.ContainsFunc(p.s.VolumeSnapshots(""), func(v *fsm.VolumeSnapshot) bool {
 		return v.S3 == "" && slices.Contains(v.Copies, n.ID) && !slices.ContainsFunc(v.Copies, p.ready)
 	})
 }

@@ -96,6 +96,9 @@ func (s *script) appVerbs() map[string]func(args []string) error {
 		"copied": func(a []string) error { // copied <project> <node>: the node has stored the project's first snapshot
 			return w.try(fsm.SnapshotCopy{Ref: w.f.State().VolumeSnapshot(a[0], 1).Ref(), Node: a[1]})
 		},
+		"unsent": func(a []string) error { // unsent <project> <node>: the node reports WAL that no destination has
+			return errors.Join(w.try(fsm.ClusterLevel{Level: fsm.Level9}), w.try(fsm.ArchiveStatus{Project: a[0], Problem: fsm.ArchiveProblem{Node: a[1], Unsent: true}}))
+		},
 		"trial": func(a []string) error { // trial <deployment>: its rollback window is open
 			s.o.InWindow = map[string]bool{w.id(a[0]): true}
 			return nil

@@ -175,7 +175,8 @@ func (a *Archive) supervised(s *fsm.State, p *fsm.Project) (out []*fsm.Deploymen
 // maintain starts a project's tasks.
 func (a *Archive) maintain(ctx context.Context, s *fsm.State, p *fsm.Project) {
 	own, workloads, destinations := a.project(dirName(p)), a.supervised(s, p), a.destinations(s, p)
-	current := map[string]bool{}
+	current, self := map[string]bool{}, s.Node(a.Node)
+	leaving := self != nil && self.State == fsm.NodeLeaving
 	attempt := func(what string, task func() error) {
 		current[what] = true
 		a.start(what+" "+dirName(p), func() {
@@ -188,12 +189,13 @@ func (a *Archive) maintain(ctx context.Context, s *fsm.State, p *fsm.Project) {
 		attempt(w.ID, func() error { return a.drain(ctx, own, w) })
 	}
 	for _, to := range destinations {
-		attempt(to.String(), func() error { return own.send(ctx, to) })
+		attempt(to.String(), func() error { return own.send(ctx, to, leaving) })
 	}
 	if len(destinations) == 0 && own.isSource() && len(slices.Collect(s.Nodes())) > 1 {
 		attempt("peers", func() error { return errs.New(errs.Unavailable, "no other node is ready to store WAL") })
 	}
 	problem := own.review(a.Node, current, destinations)
+	problem.Unsent = leaving && own.unsent()
 	if problem != p.ArchiveProblem(a.Node) {
 		a.start("report "+dirName(p), func() {
 			_ = a.commit(ctx, fsm.ArchiveStatus{Project: p.Name, Problem: problem}) // the next pass retries

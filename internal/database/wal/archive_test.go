@@ -288,6 +288,34 @@ func TestUnreachableStoreIsReportedAndCatchesUp(t *testing.T) {
 	}
 }
 
+func TestLeavingNodeReportsUnsentWAL(t *testing.T) {
+	c := newCluster(t, "n1", "n2", "n3", "n4")
+	want := func(node string, unsent bool) {
+		t.Helper()
+		if c.settle(node); c.project().ArchiveProblem(node).Unsent != unsent {
+			t.Errorf("%s reports %+v", node, c.project().ArchiveProblem(node))
+		}
+	}
+	c.Must(t, fsm.NodeRemove{ID: "n4"})
+	want("n4", false) // it has no WAL
+
+	// n2 has no primary, so it would keep its new files until its next listing.
+	files := segments(first, 1, 1, 2)
+	must(t, c.own("n2").put(files[0], content(files[0])))
+	want("n2", false)
+	must(t, c.own("n2").put(files[1], content(files[1])))
+	c.down.Store("n1", true)
+	c.down.Store("n3", true)
+	want("n2", false)
+	c.Must(t, fsm.NodeRemove{ID: "n2"})
+	want("n2", true)
+	c.down.Delete("n3") // one copy is enough
+	want("n2", false)
+	if got, _, err := c.own("n3").list(); err != nil || !slices.Equal(got, files) {
+		t.Errorf("n3 has %v: %v", got, err)
+	}
+}
+
 func TestGapsAndNewDataGetASnapshot(t *testing.T) {
 	c := newCluster(t, "n1")
 	c.write(1)

@@ -23,26 +23,26 @@ const (
 	maxRetry       = 20 * time.Second
 )
 
-// target is a node's state for a destination. Only one send uses it at a time.
+// target is a node's state for a destination. Only one send uses it at a time, and holds project.state to change has.
 type target struct {
 	has      map[spool.File]bool // nil until it has been listed
 	listed   time.Time
-	source   bool   // whether this node had a primary at that time
+	source   bool   // whether this node had a primary or was leaving at that time
 	sent     uint64 // local.changes when everything had last been sent
 	failures int
 	retryAt  time.Time
 	err      error
 }
 
-// send copies the files that a destination lacks.
-func (p *project) send(ctx context.Context, to store) error {
+// send copies the files that a destination lacks. A leaving node sends them at once, like the primary's.
+func (p *project) send(ctx context.Context, to store, leaving bool) error {
 	p.state.Lock()
 	if p.targets[to] == nil {
 		p.targets[to] = &target{}
 	}
 	t := p.targets[to]
 	p.state.Unlock()
-	source, version := p.isSource(), p.changes()
+	source, version := p.isSource() || leaving, p.changes()
 	current := t.has != nil && time.Since(t.listed) < relistInterval && (t.source || !source)
 	if time.Now().Before(t.retryAt) || t.err == nil && t.has != nil && (t.sent == version || !source && current) {
 		return t.err
@@ -68,7 +68,10 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, relist, so
 				return err
 			}
 		}
-		t.has, t.listed, t.source = holdings(l, files), time.Now(), source
+		has := holdings(l, files)
+		p.state.Lock()
+		t.has, t.listed, t.source = has, time.Now(), source
+		p.state.Unlock()
 	}
 	for _, f := range files {
 		if t.has[f] {
@@ -90,9 +93,22 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, relist, so
 		if err != nil {
 			return err
 		}
+		p.state.Lock()
 		t.has[f] = true
+		p.state.Unlock()
 	}
 	return nil
+}
+
+// unsent reports whether this node may have a file that no destination has.
+func (p *project) unsent() bool {
+	files, _, err := p.list()
+	p.state.Lock()
+	defer p.state.Unlock()
+	for _, t := range p.targets {
+		files = slices.DeleteFunc(files, func(f spool.File) bool { return t.has[f] })
+	}
+	return err != nil || len(files) > 0
 }
 
 // holdings returns the files that need not be sent to a store: those that it has, and those that it would evict at once.
