@@ -64,5 +64,6 @@ func snapshotsHint(err *errs.Error) string {
 	if err.Field == "generation" {
 		return err.Hint
 	}
-	return cmp.Or(err.Hint, "try again") + ". Alternatively, pass --no-snapshots now, and run kontiki volume import-snapshots --restore when the bucket is accessible"
+	return cmp.Or(err.Hint, "try again") + ". Alternatively, pass --no-snapshots: services then start on the backup's volume data, even if S3 has newer snapshots. " +
+		"When the bucket is accessible, run kontiki volume import-snapshots --restore, which prints the commands that restore those"
 }

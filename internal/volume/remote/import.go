@@ -38,10 +38,33 @@ func (r *Storage) ImportSnapshots(ctx context.Context, in api.ImportSnapshots, b
 		}
 		s := r.State()
 		if p := s.Project(b.Project); p != nil {
-			out.Projects = append(out.Projects, api.ImportedProjectOf(s, p))
+			imported := api.ImportedProjectOf(s, p)
+			imported.Warnings = append(imported.Warnings, unusedSnapshots(s, p, b)...)
+			out.Projects = append(out.Projects, imported)
 		}
 	}
 	return out, nil
+}
+
+// unusedSnapshots returns a warning for each volume that keeps other data than that of its newest snapshot in an import.
+func unusedSnapshots(s *fsm.State, p *fsm.Project, b fsm.SnapshotsImport) (warnings []string) {
+	for _, r := range p.Volumes {
+		var newest fsm.VolumeSnapshot
+		for _, v := range b.Snapshots {
+			if slices.Contains(v.Volumes, r.Name) && !slices.Contains(v.Discarded, r.Name) && v.Instant() >= newest.Instant() {
+				newest = v
+			}
+		}
+		for _, v := range s.VolumeSnapshots(p.Name) { // the import may have renumbered it
+			// Without the backup's time, the import cannot replace backup data that is waiting to be restored.
+			unused := r.Missing == "" && slices.Contains(v.Discarded, r.Name) || b.BackupAt == 0 && p.Restoring(r)
+			if unused && v.Root == newest.Root && v.CreatedAt == newest.CreatedAt {
+				warnings = append(warnings, fmt.Sprintf("volume %s: not restored from its newest snapshot in S3, which was created at %s. To use that snapshot, run kontiki volume restore %s --snapshot %d",
+					r.Name, v.Instant().Std().UTC().Format(time.RFC3339), p.Name, v.Number))
+			}
+		}
+	}
+	return slices.Compact(warnings) // each replica has a record
 }
 
 // withoutCatalog returns the projects that have snapshots below url according to the state, but no import.

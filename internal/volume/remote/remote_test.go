@@ -338,6 +338,35 @@ func TestAnOlderBackupFindsNewerSnapshots(t *testing.T) {
 	}
 }
 
+func TestAnImportNamesTheSnapshotThatAVolumeDoesNotUse(t *testing.T) {
+	c := newCluster(t)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	c.snapshot("db", "first")
+	must(t, c.sync("db"))
+	backup := c.Applied()
+	c.snapshot("db", "second")
+	c.snapshot("db", "third")
+	must(t, c.sync("db"))
+
+	existing := c.cluster(c.Until(backup)) // its volume has the data of the backup
+	existing.Must(t, fsm.SnapshotsDisown{})
+	existing.snapshot("db", "uses number 2 again")
+	for range 2 {
+		imported, err := existing.importSnapshots("")
+		must(t, err)
+		if w := imported.Projects[0].Warnings; len(w) != 1 || !strings.HasSuffix(w[0], "kontiki volume restore db --snapshot 3") {
+			t.Errorf("with an existing volume, the warnings are %q", w)
+		}
+	}
+	current := c.cluster(c.Until(c.Applied()))
+	current.Must(t, fsm.SnapshotsDisown{})
+	for _, next := range []*cluster{current, c.restored(backup)} {
+		if imported, err := next.importSnapshots(""); err != nil || len(imported.Projects[0].Warnings) > 0 {
+			t.Errorf("imported %+v: %v", imported, err)
+		}
+	}
+}
+
 func TestARestoredClusterDeletesNothingOfTheFormerOne(t *testing.T) {
 	c := newCluster(t)
 	c.snapshot("db", "first")
