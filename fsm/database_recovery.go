@@ -31,9 +31,17 @@ func (b DatabaseBase) Valid() bool {
 	return len(text) <= maxPath && Printable(text) && b.Archive != "" && b.Timeline > 0 && b.Time > 0 && (b.S3 == "" || validS3(b.S3))
 }
 
-// Base returns the snapshot's base of a service's database.
-func (v *VolumeSnapshot) Base(service string) (DatabaseBase, bool) {
-	if i := slices.IndexFunc(v.Bases, func(b DatabaseBase) bool { return b.Service == service }); i >= 0 {
+// SameDatabase reports whether w runs the database that a service had in a volume. The volume identifies it, because a service
+// can be renamed. The name decides only between databases that mount the same volume.
+func (s *State) SameDatabase(w *Deployment, service, volume string) bool {
+	p := s.Project(w.Project)
+	return p != nil && w.mounts(volume) && (w.Service == service ||
+		!slices.ContainsFunc(s.Databases(p), func(o Database) bool { return o.Service == service && o.Workload.mounts(volume) }))
+}
+
+// Base returns a snapshot's base of the database that w runs.
+func (s *State) Base(v *VolumeSnapshot, w *Deployment) (DatabaseBase, bool) {
+	if i := slices.IndexFunc(v.Bases, func(b DatabaseBase) bool { return s.SameDatabase(w, b.Service, b.Volume) }); i >= 0 {
 		return v.Bases[i], true
 	}
 	return DatabaseBase{}, false
@@ -94,13 +102,13 @@ func applyDatabaseRecover(t *tx, _ Command, b DatabaseRecover) (any, error) {
 	if err = cmp.Or(err, CheckVolumeName(b.Volume)); err != nil {
 		return nil, err
 	}
-	if base, found := from.Base(b.Target.Service); !found || b.Target.Time < base.Time {
-		return nil, errs.New(errs.Conflict, "snapshot %d cannot be recovered to that time", from.Number).WithHint("see the recoverable range: kontiki db status %s", b.Project)
-	}
 	p := s.Project(b.Project)
 	db, err := s.Database(p, b.Target.Service, EnginePostgres)
 	if err = cmp.Or(err, s.checkRestoreBlocks(p)); err != nil {
 		return nil, err
+	}
+	if base, found := s.Base(from, db.Workload); !found || b.Target.Time < base.Time {
+		return nil, errs.New(errs.Conflict, "snapshot %d cannot be recovered to that time", from.Number).WithHint("see the recoverable range: kontiki db status %s", b.Project)
 	}
 	for _, v := range s.VolumeSnapshots(p.Name) {
 		if v.Recovered != nil && v.Status == SnapshotPending {

@@ -57,3 +57,31 @@ func TestRecoveredSnapshot(t *testing.T) {
 	}
 	log.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 11})
 }
+
+func TestADatabaseIsIdentifiedByItsVolume(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	database := func(name string, volumes ...string) fsm.Service {
+		x := fsmtest.Service(name, name)
+		x.Spec.Container.Postgres = fsm.PostgresArchived
+		for _, v := range volumes {
+			x.Spec.Container.Volumes = append(x.Spec.Container.Volumes, fsm.Volume{Name: v, Path: "/" + v})
+		}
+		return x
+	}
+	log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), database("orders", "orders"), database("reports", "reports", "orders"), fsmtest.Service("web", "1", fsm.Route{}))
+	s := log.State()
+	for _, x := range []struct {
+		now, service, volume string
+		want                 bool
+	}{
+		{"orders", "orders", "orders", true},
+		{"orders", "former-name", "orders", true},
+		{"orders", "orders", "reports", false},
+		{"reports", "orders", "orders", false},
+	} {
+		if got := s.SameDatabase(s.Workload(s.ActiveOf(s.Project("shop")), x.now), x.service, x.volume); got != x.want {
+			t.Errorf("%+v: got %t", x, got)
+		}
+	}
+}

@@ -31,7 +31,7 @@ func (s *Handlers) GetDatabaseStatus(c *rest.Call, state *fsm.State, p *fsm.Proj
 		out.Recovery = new(s.Archive.Status(c.Request.Context(), state, p, db))
 	}
 	for _, v := range state.VolumeSnapshots(p.Name) {
-		if r := v.Recovered; r != nil && r.Service == db.Service && !r.Clone {
+		if r := v.Recovered; r != nil && !r.Clone && state.SameDatabase(db.Workload, r.Service, v.Volumes[0]) {
 			out.Recovered = append(out.Recovered, *v)
 		}
 	}

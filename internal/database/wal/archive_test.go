@@ -342,6 +342,18 @@ func TestGapsAndNewDataGetASnapshot(t *testing.T) {
 	c.want("n1", "[{100 201} {600 601} {800 801}] gaps [{201 600} {601 800}], node n1: 6")
 }
 
+func TestRenamedServiceKeepsItsRange(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1)
+	b := base(first, 1, 1).DatabaseBase
+	b.Service, b.Volume = "former-name", "data"
+	c.Must(t, fsm.SnapshotReport{Ref: c.State().VolumeSnapshot("shop", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64), Bases: []fsm.DatabaseBase{b}})
+	c.write(2)
+	c.want("n1", "[{100 201}] gaps [], node n1: 2")
+	must(t, c.recoverTo("n1", 150))
+	c.Must(t, fsm.DatabaseRecover{Project: "shop", Volume: "data", Target: fsm.PointInTime{Base: 1, Time: 150}})
+}
+
 func TestSnapshotWithoutABaseIsReportedAndNotRepeated(t *testing.T) {
 	c := newCluster(t, "n1")
 	c.write(1)

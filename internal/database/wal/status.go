@@ -22,7 +22,7 @@ import (
 func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database) api.DatabaseRecovery {
 	v := a.survey(ctx, s, p)
 	_, primary := v.primary(db.Workload)
-	all := v.reaches(db.Service)
+	all := v.reaches(db)
 	for i, r := range all { // an idle database adds nothing to its archive
 		if idle := primary.Idle; idle != nil && slices.ContainsFunc(r.segments, idle.Within) {
 			all[i].until = max(r.until, fsm.Time(idle.Time.UnixMilli()))
@@ -113,9 +113,9 @@ func rangesOf(all []reach) []api.TimeRange {
 
 const timeFormat = "2006-01-02 15:04:05.000 MST"
 
-func (v survey) outOfRange(p *fsm.Project, service string, t fsm.Time) error {
+func (v survey) outOfRange(p *fsm.Project, db fsm.Database, t fsm.Time) error {
 	var ranges, unread []string
-	for _, r := range rangesOf(v.reaches(service)) {
+	for _, r := range rangesOf(v.reaches(db)) {
 		ranges = append(ranges, fmt.Sprintf("from %s to %s", r.From.Std().UTC().Format(timeFormat), r.Until.Std().UTC().Format(timeFormat)))
 	}
 	for i, err := range v.failures {
@@ -134,7 +134,7 @@ func (v survey) outOfRange(p *fsm.Project, service string, t fsm.Time) error {
 // t is 0, it first has a running primary archive its latest commits. For 0, it returns the latest recoverable time.
 func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database, t fsm.Time) (point fsm.PointInTime, base fsm.DatabaseBase, err error) {
 	v := a.survey(ctx, s, p)
-	end := latest(v.reaches(db.Service)) // in the future if a clock was wrong, which the next commit reveals
+	end := latest(v.reaches(db)) // in the future if a clock was wrong, which the next commit reveals
 	if node, _ := v.primary(db.Workload); node != "" && (t == 0 || t >= end || end.Std().After(time.Now())) {
 		if node == a.Node {
 			err = a.flushHere(ctx, db.Workload.ID)
@@ -147,7 +147,7 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 		s = a.Replica.State()
 		v = a.survey(ctx, s, p)
 	}
-	all := v.reaches(db.Service)
+	all := v.reaches(db)
 	if _, primary := v.primary(db.Workload); t == 0 && primary.Archive != "" { // not the data that a restore has replaced
 		all = slices.DeleteFunc(all, func(r reach) bool { return r.Archive != primary.Archive || r.broken })
 		if latest(all) == 0 {
@@ -161,7 +161,7 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 			return fsm.PointInTime{Service: db.Service, Base: r.Snapshot, Time: t}, r.DatabaseBase, nil
 		}
 	}
-	return point, base, v.outOfRange(p, db.Service, t)
+	return point, base, v.outOfRange(p, db, t)
 }
 
 func latest(all []reach) (t fsm.Time) {

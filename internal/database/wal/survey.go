@@ -15,6 +15,7 @@ import (
 
 // survey describes a project's WAL on all nodes and in S3.
 type survey struct {
+	state    *fsm.State
 	stores   []store // this node first, and S3 last
 	listings []listing
 	failures []error
@@ -23,7 +24,7 @@ type survey struct {
 }
 
 func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) survey {
-	v := survey{stores: []store{nodeStore{a, a.Node, dirName(p)}}, bases: basesOf(s, p.Name)}
+	v := survey{state: s, stores: []store{nodeStore{a, a.Node, dirName(p)}}, bases: basesOf(s, p.Name)}
 	for n := range s.Nodes() {
 		if n.ID != a.Node {
 			v.stores = append(v.stores, nodeStore{a, n.ID, dirName(p)})
@@ -61,9 +62,9 @@ func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) surv
 	return v
 }
 
-// reaches returns the reach of each base of a service, oldest first.
-func (v survey) reaches(service string) []reach {
-	return slices.DeleteFunc(reaches(v.bases, v.files), func(r reach) bool { return r.Service != service })
+// reaches returns the reach of each base of a database, oldest first.
+func (v survey) reaches(db fsm.Database) []reach {
+	return slices.DeleteFunc(reaches(v.bases, v.files), func(r reach) bool { return !v.state.SameDatabase(db.Workload, r.Service, r.Volume) })
 }
 
 // primary returns the node and the status of a workload's primary. node is "" if none is known to run.
@@ -97,11 +98,15 @@ func (a *Archive) Recovery(ctx context.Context, project string, target fsm.Point
 	} else if p == nil {
 		return Recovery{}, fsm.NotFound("project", project)
 	}
+	db, err := s.Database(p, target.Service, fsm.EnginePostgres)
+	if err != nil {
+		return Recovery{}, err
+	}
 	v := a.survey(ctx, s, p)
-	all := v.reaches(target.Service)
+	all := v.reaches(db)
 	i := slices.IndexFunc(all, func(r reach) bool { return r.Snapshot == target.Base && r.covers(target.Time) })
 	if i < 0 {
-		return Recovery{}, v.outOfRange(p, target.Service, target.Time)
+		return Recovery{}, v.outOfRange(p, db, target.Time)
 	}
 	return Recovery{Base: all[i].Base, Files: all[i].files(target.Time), Read: func(ctx context.Context, f spool.File) (content []byte, failed error) {
 		for i, from := range v.stores {

@@ -114,12 +114,13 @@ func (m *Snapshotter) replay(ctx context.Context, w *fsm.Deployment, stage engin
 
 // Inspect starts psql on a temporary copy of a database in a snapshot. c has psql's arguments.
 func (m *Snapshotter) Inspect(ctx context.Context, w *fsm.Deployment, number uint64, c api.ExecCommand) (engine.Process, error) {
-	v, err := m.Replica.State().FindSnapshot(w.Project, number)
+	s := m.Replica.State()
+	v, err := s.FindSnapshot(w.Project, number)
 	if err != nil {
 		return nil, err
 	}
-	base, found := v.Base(w.Service)
-	if v.Recovered != nil && v.Recovered.Service == w.Service {
+	base, found := s.Base(v, w)
+	if r := v.Recovered; r != nil && (r.Service == w.Service || !r.Clone && s.SameDatabase(w, r.Service, v.Volumes[0])) {
 		base.Volume, found = v.Volumes[0], true
 	}
 	if !found || !v.Restorable() || m.Databases == nil {
