@@ -107,7 +107,7 @@ func Open(o Options) (*Archive, error) {
 	c := contents{Cluster: m.Cluster, BackupAt: m.CreatedAt,
 		Blobs: slices.DeleteFunc(slices.Clone(m.Blobs), func(x backup.Blob) bool { return !slices.Contains(digests, x.Digest) }),
 		Data:  slices.DeleteFunc(slices.Clone(m.Data), func(d backup.VolumeData) bool { return d.Project != o.Project })}
-	if !o.NoSnapshots && len(b.Project.Volumes) > 0 {
+	if !o.NoSnapshots { // even without volumes, because the project may have got one since
 		if c.CatalogKey, err = catalogKey(keys, o.Project); err != nil {
 			return nil, err
 		}

@@ -48,7 +48,9 @@ func backUp(t *testing.T, log *fsmtest.Log, keys *secret.Keyring, data map[strin
 	var state, file bytes.Buffer
 	_, err = log.Snapshot().(*fsm.Snapshot).WriteTo(&state)
 	must(t, err)
-	c := backup.Content{Manifest: backup.Manifest{Cluster: "source", Level: fsm.Level8}, Keys: backup.Keys{Secrets: keys.Keys()}, State: &state, StateSize: int64(state.Len())}
+	ca, err := pki.NewCA("source")
+	must(t, err)
+	c := backup.Content{Manifest: backup.Manifest{Cluster: "source", Level: fsm.Level8}, Keys: backup.Keys{CACert: ca.Cert, CAKey: ca.Key, Secrets: keys.Keys()}, State: &state, StateSize: int64(state.Len())}
 	byDigest := map[string]string{}
 	for project, content := range data {
 		byDigest[digestOf([]byte(content))] = content
@@ -138,11 +140,37 @@ func TestSnapshotsThatTheBackupListsMustBeFound(t *testing.T) {
 	target, _, sealer := newCluster(t)
 	im := &Importer{State: target.State, Secrets: sealer, Snapshots: &remote.Storage{State: target.State}}
 	for _, inS3 := range []bool{false, true} {
-		_, _, _, err := im.commands(t.Context(), contents{CatalogKey: []byte("key"), InS3: inS3}, fsm.ProjectImport{})
+		_, _, _, err := im.commands(t.Context(), contents{CatalogKey: []byte("key"), InS3: inS3}, fsm.ProjectImport{Project: fsm.Project{Volumes: []fsm.VolumeRecord{{Name: "data"}}}})
 		if (err != nil) != inS3 || inS3 && !strings.Contains(errs.From(err).Hint, "--no-snapshots") {
 			t.Errorf("in S3 %t: %v", inS3, err)
 		}
 	}
+}
+
+func TestABackupWithoutVolumesLooksForSnapshots(t *testing.T) {
+	source, keys, sealer := newCluster(t)
+	sealed, err := sealer.SealSecret(t.Context(), "credential/s3", "secret")
+	must(t, err)
+	source.Must(t, fsm.ProjectCreate{Name: "shop"}, fsm.CredentialSet{Name: "s3", Type: fsm.CredentialS3, Server: "s3.example.org", Username: "access", Secret: sealed})
+	settings := source.State().Settings()
+	settings.BackupCredential, settings.SnapshotsTo = "s3", "s3://bucket/snapshots/"
+	source.Must(t, fsm.SettingsPut{From: source.State().Cluster().ModifyIndex, Settings: settings})
+	o := backUp(t, source, keys, nil)
+	o.Project, o.NoSnapshots = "shop", false
+	a, err := Open(o)
+	must(t, err)
+	defer a.Stop()
+	_, err = a.Seek(0, io.SeekStart)
+	must(t, err)
+
+	target, _, sealer := newCluster(t) // it has no credential for the bucket
+	im := &Importer{State: target.State, Secrets: sealer, Snapshots: &remote.Storage{State: target.State}}
+	must(t, im.Import(t.Context(), "shop", a, func(b fsm.ProjectImport, _ []fsm.SnapshotsImport, warnings []string) error {
+		if len(warnings) != 1 || !strings.Contains(warnings[0], "backup_credential is not set") {
+			t.Errorf("the warnings are %q", warnings)
+		}
+		return target.Try(b)
+	}))
 }
 
 func TestADeploymentNeedsItsArtifactButNotItsSource(t *testing.T) {
