@@ -98,7 +98,7 @@ func (r *Storage) find(ctx context.Context, generation string, out *api.Imported
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range slices.Sorted(maps.Keys(byProject)) {
+	for _, name := range slices.DeleteFunc(slices.Sorted(maps.Keys(byProject)), fsm.IsPreviewName) { // their data is disposable
 		key, err := r.Key.Project(name)
 		if err != nil {
 			return nil, err
@@ -158,12 +158,12 @@ func (r *Storage) FindRemaining(ctx context.Context, p *fsm.Project, key []byte)
 	return b, nil
 }
 
-// projectDirs returns the directories of a generation by project, oldest first.
+// projectDirs returns the directories of a generation by project, oldest first. It includes those of previews.
 func projectDirs(ctx context.Context, generation directory) (map[string][]string, error) {
 	entries, err := generation.list(ctx)
 	out := map[string][]string{}
 	for _, e := range entries {
-		if project, _, ok := strings.Cut(e.Name, "."); ok && e.Dir && fsm.CheckName("project", project) == nil {
+		if project, _, ok := strings.Cut(e.Name, "."); ok && e.Dir && fsm.CheckProjectName(project) == nil {
 			out[project] = append(out[project], e.Name)
 		}
 	}

@@ -438,6 +438,25 @@ func TestADeletedProjectExpiresAfterAWeek(t *testing.T) {
 	}
 }
 
+func TestARemovedPreviewExpiresAndIsNotImported(t *testing.T) {
+	c := newCluster(t)
+	c.snapshot("db", "pack")
+	must(t, c.sync("db"))
+	name := fsm.PreviewName("db", 7)
+	for _, key := range c.objects("/db.") { // an import that read this catalog would fail
+		c.overwrite(strings.Replace(key, "/db.", "/"+name+".", 1), "data of the preview")
+	}
+	if imported, err := c.restored(c.Applied()).importSnapshots(""); err != nil || len(imported.Projects) != 1 {
+		t.Errorf("imported %+v: %v", imported, err)
+	}
+	must(t, c.uploader.expire(t.Context(), time.Now()))
+	must(t, c.uploader.expire(t.Context(), time.Now().Add(2*keepDeleted)))
+	if left := c.objects(name); len(left) > 0 {
+		t.Errorf("the bucket still has %q", left)
+	}
+	c.want("db", 3, 1)
+}
+
 func TestAnInterruptedImportIsFinished(t *testing.T) {
 	c := newCluster(t)
 	c.snapshot("db", "first")
