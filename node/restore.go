@@ -31,6 +31,8 @@ type RestoreOptions struct {
 	// NoSnapshots skips the import of the snapshots in S3, and Generation selects them; see api.ImportSnapshots.
 	NoSnapshots bool
 	Generation  string
+	// S3AccessKey and S3Secret, if set, replace the key of the backup_credential before that import.
+	S3AccessKey, S3Secret string
 	// Imported, if not nil, is called with the result of that import.
 	Imported func(api.ImportedSnapshots)
 }

@@ -37,19 +37,22 @@ func (n *Node) apiImports() imports {
 
 // importSnapshots adds the snapshots in S3 to a cluster that is being restored, before it runs any service.
 func (o RestoreOptions) importSnapshots(ctx context.Context, c *cluster.Cluster, machine *fsm.FSM, id Identity, bundle *pki.Bundle, m backup.Manifest) error {
-	if o.NoSnapshots || o.Generation == "" && machine.State().Settings().SnapshotsTo == "" {
-		return nil
-	}
 	keys, err := secret.Open(o.path(secretsDir))
 	if err != nil {
 		return err
 	}
+	commit := func(b fsm.Body) error { return proposeAll(ctx, c, id, []fsm.Body{b}) }
 	storage := &remote.Storage{State: machine.State, Secrets: secret.NewSealer(secret.Config{Node: id.NodeID, Keys: keys, State: machine.State})}
+	if err := o.replaceAccessKey(ctx, storage, commit); err != nil {
+		return err
+	}
+	if o.NoSnapshots || o.Generation == "" && machine.State().Settings().SnapshotsTo == "" {
+		return nil
+	}
 	if storage.Key, err = layout.KeyOf(bundle.CA); err != nil {
 		return err
 	}
-	imported, err := storage.ImportSnapshots(ctx, api.ImportSnapshots{Generation: o.Generation, Restore: true}, m.CreatedAt,
-		func(b fsm.Body) error { return proposeAll(ctx, c, id, []fsm.Body{b}) })
+	imported, err := storage.ImportSnapshots(ctx, api.ImportSnapshots{Generation: o.Generation, Restore: true}, m.CreatedAt, commit)
 	if err != nil {
 		cause := errs.From(err)
 		return errs.New(cause.Code, "failed to read the snapshots in S3: %w", err).WithHint("%s", snapshotsHint(cause))
@@ -60,10 +63,28 @@ func (o RestoreOptions) importSnapshots(ctx context.Context, c *cluster.Cluster,
 	return nil
 }
 
+// replaceAccessKey stores the S3 access key of the options, if there is one.
+func (o RestoreOptions) replaceAccessKey(ctx context.Context, storage *remote.Storage, commit func(fsm.Body) error) error {
+	if o.S3AccessKey == "" {
+		return nil
+	}
+	s := storage.State()
+	old := s.Credential(s.Settings().BackupCredential)
+	if old == nil {
+		return errs.New(errs.Invalid, "cannot replace the S3 access key: the backup has no backup_credential setting").WithHint("restore without --s3-access-key, and configure S3 afterwards")
+	}
+	sealed, err := storage.Secrets.SealSecret(ctx, "credential/"+old.Name, o.S3Secret)
+	if err != nil {
+		return err
+	}
+	return commit(fsm.CredentialSet{Name: old.Name, Type: old.Kind, Server: old.Server, Username: o.S3AccessKey, Secret: sealed})
+}
+
 func snapshotsHint(err *errs.Error) string {
 	if err.Field == "generation" {
 		return err.Hint
 	}
-	return cmp.Or(err.Hint, "try again") + ". Alternatively, pass --no-snapshots: services then start on the backup's volume data, even if S3 has newer snapshots. " +
+	return cmp.Or(err.Hint, "try again") + ". If the access key has changed since the backup, pass --s3-access-key and --s3-secret-file. " +
+		"Alternatively, pass --no-snapshots: services then start on the backup's volume data, even if S3 has newer snapshots. " +
 		"When the bucket is accessible, run kontiki volume import-snapshots --restore, which prints the commands that restore those"
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,6 +25,8 @@ type restoreCmd struct {
 
 	noSnapshots bool
 	generation  string
+
+	s3AccessKey, s3SecretFile string
 }
 
 func newRestore(a *cli.App) *cobra.Command {
@@ -50,6 +53,9 @@ a password are not saved; the command lists those that you must pass to kontiki 
 	r.key.Add(c)
 	c.Flags().BoolVar(&r.noSnapshots, "no-snapshots", false, "do not import volume snapshots from S3")
 	c.Flags().StringVar(&r.generation, "generation", "", volume.GenerationUsage)
+	c.Flags().StringVar(&r.s3AccessKey, "s3-access-key", "", "`ID` of an S3 access key that replaces the one in the backup")
+	c.Flags().StringVar(&r.s3SecretFile, "s3-secret-file", "", "`file` with the secret of that access key, - for standard input")
+	c.MarkFlagsRequiredTogether("s3-access-key", "s3-secret-file")
 	c.MarkFlagsMutuallyExclusive("no-snapshots", "generation")
 	return c
 }
@@ -67,10 +73,16 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 	if err != nil {
 		return err
 	}
+	var s3Secret string
+	if r.s3AccessKey != "" {
+		if s3Secret, err = r.app.Secret(r.s3SecretFile, "S3 secret key", false); err != nil {
+			return err
+		}
+	}
 	owner := r.node.Owner()
 	var imported *api.ImportedSnapshots
 	m, err := node.Restore(ctx, node.RestoreOptions{Config: cfg, NodeID: r.node.Text("node"), With: with, Open: func() (io.ReadCloser, error) { return os.Open(file) },
-		NoSnapshots: r.noSnapshots, Generation: r.generation, Imported: func(x api.ImportedSnapshots) { imported = &x }})
+		S3AccessKey: r.s3AccessKey, S3Secret: strings.TrimSpace(s3Secret), NoSnapshots: r.noSnapshots, Generation: r.generation, Imported: func(x api.ImportedSnapshots) { imported = &x }})
 	if err != nil {
 		return cli.ConfigError(err)
 	}
