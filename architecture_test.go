@@ -134,7 +134,7 @@ var arrows = map[string][]string{
 	"internal/jobs/cron":                  {"errs", "fsm"},
 	"internal/leader":                     {"api", "errs", "fsm", "internal/base/backoff", "internal/base/feature", "internal/peer", "internal/reconcile", "internal/reconcile/placement", "inventory", "pki"},
 	"internal/logs":                       {"api", "errs", "fsm", "internal/base/disk", "internal/base/fault", "internal/base/loop", "internal/engine", "internal/peer", "internal/secret", "inventory"},
-	"internal/member":                     {"api", "cluster", "errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/base/loop", "internal/peer", "pki"},
+	"internal/member":                     {"api", "cluster", "errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/base/feature", "internal/base/loop", "internal/peer", "pki"},
 	"internal/member/readiness":           {"cluster", "errs", "fsm", "internal/base/backoff", "internal/base/loop"},
 	"internal/member/statecheck":          {"api", "errs", "fsm", "internal/base/backoff", "internal/base/feature", "internal/peer", "pki"},
 	"internal/mirror":                     {"api", "errs", "fsm", "internal/base/fault", "internal/base/loop"},
