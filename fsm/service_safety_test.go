@@ -170,3 +170,27 @@ func TestAReassignedServiceSaysThatItWaitsForItsMigration(t *testing.T) {
 		t.Errorf("the last event is %q", got)
 	}
 }
+
+func TestAMigrationWaitsForADatabaseThatAFailedDeploymentReplaced(t *testing.T) {
+	m := forServices(t)
+	services := func(db, web int) []Service {
+		return []Service{service("db", db, withVolume("data")), service("web", web, after("db", ServiceHealthy))}
+	}
+	m.deployServices(1, services(1, 1))
+	failed := m.declare(creation(2, "shop"), services(2, 2))
+	m.runServices(failed, "web")
+	m.ok(DeploymentCancel{ID: failed})
+	next := m.declare(creation(3, "shop"), services(1, 3))
+	m.runServices(next, "web")
+	web := m.member(next, "web")
+	if got := m.state().RestartingDependency(web); got != "db" {
+		t.Fatalf("it waits for %q", got)
+	}
+	db := m.member(next, "db")
+	for _, r := range collect(m.state().PendingRepairs(db.Instances[0].Node)) {
+		m.ok(RepairReport{ID: r.ID, Attempt: r.Attempt, Node: r.Node})
+	}
+	if got := m.state().RestartingDependency(web); got != "" {
+		t.Errorf("after the repairs, it waits for %q", got)
+	}
+}

@@ -165,3 +165,26 @@ func applyTaskReport(t *tx, _ Command, b TaskReport) (any, error) {
 	put(t, tableDeployments, c, &c.Indexes)
 	return nil, nil
 }
+
+// RestartingDependency returns an unchanged service with volumes that the workload d depends on, and that is being started again,
+// as after a failed deployment that had replaced it. It returns "" if there is none.
+func (s *State) RestartingDependency(d *Deployment) string {
+	parent := s.Deployment(d.Parent)
+	if parent == nil || parent.Member(d.Service) == nil {
+		return ""
+	}
+	for _, dep := range parent.Member(d.Service).DependsOn {
+		w := s.Workload(parent, dep.Service)
+		if w == nil || !w.Live() || !w.HasVolumes() || w.Replicated() {
+			continue
+		}
+		for _, i := range w.Instances {
+			for r := range s.PendingRepairs(i.Node) {
+				if r.Kind == RepairPlace && r.Deployment == w.ID {
+					return dep.Service
+				}
+			}
+		}
+	}
+	return ""
+}

@@ -35,6 +35,9 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 		return inst, nil, err
 	}
 	if d.Status == fsm.StatusRunning && d.Tasks.Done < s.TaskCount(d) {
+		if err := a.awaitDependencies(ctx, d, log); err != nil {
+			return inst, nil, err
+		}
 		// Wait for the task lock before calling whenReady, which may stop the live container.
 		if _, _, err := a.awaitTaskLock(ctx, d, log); err != nil {
 			return inst, nil, err

@@ -173,3 +173,16 @@ func (a *Agent) releaseTaskLock(ctx context.Context, d *fsm.Deployment) error {
 	}
 	return a.propose(ctx, fsm.TaskReport{Deployment: d.ID, Node: a.cfg.Node, Done: d.Tasks.Done})
 }
+
+// awaitDependencies keeps a task from running against the container of a failed deployment, or against none.
+func (a *Agent) awaitDependencies(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
+	announced := ""
+	return a.awaitState(ctx, func(s *fsm.State) bool {
+		service := s.RestartingDependency(d)
+		if service != "" && service != announced {
+			announced = service
+			log.line("info", "waiting for service "+service+" to start again")
+		}
+		return service == ""
+	})
+}

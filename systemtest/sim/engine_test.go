@@ -257,7 +257,7 @@ func (e nodeEngine) WaitTask(ctx context.Context, _, deployment string, _ func(s
 		db := e.database()
 		reachable := db != nil && e.ledger.state.Node(db.node).State == fsm.NodeReady
 		if c.stopped || c.hasVersion(failsToMigrate) || c.d.OneShot && !c.d.Preview && !reachable {
-			return exitError{errs.New(errs.Unhealthy, "exited with code 1")}
+			return exitError{errs.New(errs.Unhealthy, "exited with code 1 (stopped: %t, database: %v)", c.stopped, db)}
 		}
 		e.ledger.migrated[c.d.Number] = fsm.TimeOf(c.started)
 		return nil
