@@ -21,10 +21,10 @@ func (p *planner) planLeaving() {
 	}
 }
 
-// canLeave reports whether a leaving node can be removed. The node must not have the only replica of a deployment or
-// the only copy of a blob, snapshot or WAL file, no database may need it, its traffic must have moved, and it must no longer be a voter. (A cluster of two would
-// otherwise lose the quorum that it needs to demote the node.) An unreachable node can be removed at once. If no other
-// node is ready to take over, the node's replicas and copies do not delay the removal.
+// canLeave reports whether a leaving node can be removed. The node must not have the only replica of a deployment or the only
+// copy of a blob, snapshot or WAL file, no database may need it, its traffic must have moved, and it must no longer be a voter.
+// (A cluster of two would otherwise lose the quorum that it needs to demote the node.) An unreachable node can be removed at
+// once. If no other node is ready, the node's replicas and copies do not delay the removal.
 func (p *planner) canLeave(n *fsm.Node) bool {
 	if silent, known := p.o.Silent[n.ID]; known && silent >= p.settings.NodeAway.Std() {
 		return true
@@ -32,13 +32,7 @@ func (p *planner) canLeave(n *fsm.Node) bool {
 	if slices.Contains(p.o.Voters, n.ID) || p.o.Leaving[n.ID] < leaveTime || p.databaseNeeds(n.ID) {
 		return false
 	}
-	ready := 0
-	for _, other := range p.nodes {
-		if other.TakesWork() {
-			ready++
-		}
-	}
-	if ready == 0 {
+	if !slices.ContainsFunc(p.nodes, func(other *fsm.Node) bool { return p.ready(other.ID) }) {
 		return true
 	}
 	for d := range p.s.DeploymentsIn(fsm.StatusActive) {
@@ -83,12 +77,9 @@ func (p *planner) awaitsBlobCopies(n *fsm.Node) bool {
 	return false
 }
 
-// holdsOnlyData reports whether the node has a snapshot or WAL that is neither in S3 nor on a ready node. It is copied
-// without an order, if a ready node has disk space.
+// holdsOnlyData reports whether the node has a snapshot or WAL that is neither in S3 nor on a ready node. The nodes copy it
+// without an order.
 func (p *planner) holdsOnlyData(n *fsm.Node) bool {
-	if !slices.ContainsFunc(p.nodes, func(other *fsm.Node) bool { return p.ready(other.ID) && !p.o.Hosts[other.ID].Full() }) {
-		return false
-	}
 	for project := range p.s.Projects("") {
 		if project.ArchiveProblem(n.ID).Unsent {
 			return true
