@@ -45,8 +45,8 @@ func (s *Handlers) rollbackCommand(c *rest.Call, in api.Rollback) (b fsm.Deploym
 			return b, err
 		}
 		state := c.Replica.State()
-		if d := state.Deployment(b.Target); d != nil && d.Project == b.Project && d.Preview && d.Environment != "" {
-			err = deploy.CheckEnvironment(state, b.Project, api.Deploy{Environment: d.Environment})
+		if d := state.Deployment(b.Target); d != nil && d.Project == b.Project && d.Preview {
+			err = deploy.CheckEnvironment(state, b.Project, api.Deploy{Environment: d.Environment, Image: d.Source.Image})
 		}
 		return b, err
 	}
