@@ -92,6 +92,9 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 			r.app.Say("  then: node %s will stop because it is no longer in the cluster; rejoin its machine with a new ID and an empty data directory", other.Node)
 		}
 	}
+	if len(done.Kept) > 0 {
+		r.app.Say("  then: keep the removed nodes off until kontiki peers shows the kept nodes as ready, or those may rejoin the old cluster")
+	}
 	for _, project := range done.Databases {
 		r.app.Say("  then: if the replicated database of project %s is unavailable, continue with its remaining member: kontiki db promote %[1]s --accept-loss", project)
 	}
@@ -147,6 +150,9 @@ func describeLoss(found node.Recovery) string {
 	}
 	if len(projects) > 0 {
 		text += " These projects will also lose their volumes on other nodes: " + strings.Join(projects, ", ") + "."
+	}
+	if len(found.Kept) > 0 {
+		text += " The removed nodes must stay off until the recovered cluster is running."
 	}
 	return text
 }
