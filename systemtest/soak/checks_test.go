@@ -148,6 +148,13 @@ func (r *run) projectIdle(a *application) error {
 			return fmt.Errorf("snapshot %d is pending", s.Number)
 		}
 	}
+	if !a.live.replicated() {
+		return nil
+	}
+	// The request fails if the step has removed the database or its replication.
+	if db, err := c.Replication(r.ctx, a.name, "db"); err == nil && db.Primary == "" && db.Health.Status != fsm.HealthStopped {
+		return fmt.Errorf("the database is %s", db.Phase)
+	}
 	return nil
 }
 
