@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"path"
 	"slices"
 	"strings"
 
@@ -89,9 +90,9 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 	var snapshot uint64
 	protect := func(context.Context) error { return nil }
 	if !o.NoSnapshot && !w.Preview && !fsm.IsPreviewName(w.Project) {
-		server.CheckProtect = func() error {
+		server.CheckProtect = func(directory string) error {
 			_, err := snapshotRequest(x.cfg.State(), w)
-			return snapshotError(err)
+			return snapshotError(cmp.Or(err, checkInVolume(w.Spec.Container, directory)))
 		}
 		protect = func(ctx context.Context) error {
 			request, err := snapshotRequest(x.cfg.State(), w)
@@ -109,9 +110,7 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 		return withRestoreHint(err, w, snapshot)
 	}
 	if result.Snapshot = snapshot; snapshot != 0 {
-		for _, v := range w.Spec.Container.Volumes {
-			result.Volumes = append(result.Volumes, v.Name)
-		}
+		result.Volumes = writableVolumes(w)
 	}
 	return json.NewEncoder(x.conn.Writer(api.ExecStdout)).Encode(result)
 }
@@ -125,6 +124,28 @@ func snapshotRequest(s *fsm.State, w *fsm.Deployment) (fsm.SnapshotCreate, error
 	request := fsm.SnapshotCreate{Project: w.Project, NoHook: true, Volume: w.Spec.Container.Volumes[0].Name}
 	_, err := request.Nodes(s)
 	return request, err
+}
+
+// checkInVolume returns an error unless the innermost mount that contains the directory is a volume, which a snapshot includes.
+func checkInVolume(c fsm.Container, directory string) error {
+	for dir := path.Clean("/" + directory); dir != "/"; dir = path.Dir(dir) {
+		if slices.ContainsFunc(c.Volumes, func(v fsm.Volume) bool { return v.Path == dir }) {
+			return nil
+		}
+		if slices.Contains(c.Runtime.Tmpfs, dir) || slices.ContainsFunc(c.Options().Mounts, func(m fsm.Mount) bool { return m.Target == dir }) {
+			break
+		}
+	}
+	return errs.New(errs.Conflict, "the data directory %s is not in a volume that Kontiki manages", errs.Clip(directory))
+}
+
+func writableVolumes(w *fsm.Deployment) (names []string) {
+	for _, v := range w.Spec.Container.Volumes {
+		if !v.ReadOnly {
+			names = append(names, v.Name)
+		}
+	}
+	return names
 }
 
 func snapshotError(err error) error {
@@ -142,11 +163,11 @@ func withRestoreHint(err error, w *fsm.Deployment, snapshot uint64) error {
 	}
 	e := *errs.From(err)
 	hint := strings.TrimPrefix(e.Hint+"; if data is missing, restore it:", "; ")
-	for i, v := range w.Spec.Container.Volumes {
+	for i, name := range writableVolumes(w) {
 		if i > 0 {
 			hint += " &&"
 		}
-		hint += fmt.Sprintf(" kontiki volume restore %s --snapshot %d --volume %s", w.Project, snapshot, v.Name)
+		hint += fmt.Sprintf(" kontiki volume restore %s --snapshot %d --volume %s", w.Project, snapshot, name)
 	}
 	return e.WithHint("%s", hint)
 }

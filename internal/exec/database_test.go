@@ -21,3 +21,13 @@ func TestFailedImportNamesItsSnapshot(t *testing.T) {
 		t.Errorf("without a snapshot, the hint is %q", hint)
 	}
 }
+
+func TestASnapshotMustIncludeTheDataDirectory(t *testing.T) {
+	c := fsm.Container{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}},
+		Compose: &fsm.Compose{Mounts: []fsm.Mount{{Type: fsm.MountHost, Source: "/srv", Target: "/data/host"}}}}
+	for directory, included := range map[string]bool{"/data/": true, "/data/18/docker": true, "/data/host/db": false, "/database": false, "": false} {
+		if err := checkInVolume(c, directory); (err == nil) != included {
+			t.Errorf("%q: %v", directory, err)
+		}
+	}
+}

@@ -137,6 +137,10 @@ func TestMariaDBDumpsAndImports(t *testing.T) {
 	if got := s.sh(t, root+"mariadb -NBe 'SELECT id FROM kontiki_replaced.orders; DROP DATABASE kontiki_replaced'"); got != "100\n" {
 		t.Errorf("the previous table has %q", got)
 	}
+	s.CheckProtect = func(directory string) error {
+		s.sh(t, "test -d "+directory+"/mysql")
+		return nil
+	}
 	s.imports(t, own, 4)
 
 	withoutRoot := s.withVariables("MARIADB_ROOT_PASSWORD=wrong")
@@ -173,7 +177,15 @@ func TestRedisDumpsAndImports(t *testing.T) {
 			}
 			s.want(t, "GET a", "2")
 
-			s.imports(t, gzipped(own), 4)
+			var directory string
+			s.CheckProtect = func(d string) error { directory = d; return nil }
+			result, err := s.Import(t.Context(), true, func() (io.Reader, error) { return strings.NewReader(gzipped(own)), nil }, func(context.Context) error {
+				s.sh(t, "grep -rq later "+directory) // a snapshot would have the newest key
+				return nil
+			})
+			if err != nil || result.Count != 4 {
+				t.Fatalf("got %+v, %v", result, err)
+			}
 			s.want(t, "CONFIG GET masterauth\nROLE", "masterauth kept master 0")
 			s.await(t, "! redis-cli -p 16380 ping && [ ! -e /tmp/kontiki-import ]")
 			harness.DockerFields(t, "kill", s.container)

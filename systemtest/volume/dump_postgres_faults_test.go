@@ -139,7 +139,10 @@ func TestFailedPostgresImportsChangeNothing(t *testing.T) {
 		t.Errorf("got %v, want a request for confirmation", err)
 	}
 	broken := errors.New("broken connection")
-	s.CheckProtect = func() error { return broken }
+	s.CheckProtect = func(directory string) error {
+		s.sh(t, "test -f "+directory+"/PG_VERSION")
+		return broken
+	}
 	if _, err := s.Import(t.Context(), true, nil, nil); !errors.Is(err, broken) {
 		t.Errorf("got %v, want a refusal before the dump is opened", err)
 	}

@@ -31,8 +31,9 @@ type Server struct {
 	Start func(context.Context, api.ExecCommand) (engine.Process, error)
 	// Log receives warnings and progress, in lines.
 	Log io.Writer
-	// CheckProtect, if set, returns an error if Import could not protect existing data. It is called before the dump is read.
-	CheckProtect func() error
+	// CheckProtect, if set, returns an error if Import could not protect the data in the server's directory. It is called before the
+	// dump is read.
+	CheckProtect func(directory string) error
 }
 
 // The databases that exist during an import. One that a killed import leaves behind is removed by the next, unless
@@ -100,7 +101,7 @@ func (s Server) Import(ctx context.Context, replace bool, open func() (io.Reader
 	}
 	before, err := check()
 	if err == nil && !before.empty && s.CheckProtect != nil {
-		err = s.CheckProtect()
+		err = s.checkProtect(ctx)
 	}
 	if err != nil {
 		return out, err
@@ -131,7 +132,15 @@ func (s Server) Import(ctx context.Context, replace bool, open func() (io.Reader
 		if loaded.empty {
 			return out, errs.New(errs.InvalidArchive, "the dump is empty, so the database's data was not replaced").WithHint("check that the dump was taken from the right database")
 		}
-		err = protect(ctx)
+		if s.CheckProtect != nil && before.empty {
+			err = s.checkProtect(ctx)
+		}
+		if s.CheckProtect != nil && err == nil {
+			err = s.run(ctx, step{name: "flush", what: "write the current data to disk"})
+		}
+		if err == nil {
+			err = protect(ctx)
+		}
 	}
 	if err = cmp.Or(err, ctx.Err(), fault.Point("database.import.switch.before")); err != nil {
 		return out, unchanged(err)
@@ -142,6 +151,14 @@ func (s Server) Import(ctx context.Context, replace bool, open func() (io.Reader
 		return out, err
 	}
 	return api.DatabaseImport{Engine: s.Engine, Format: f.String(), Count: loaded.count}, fault.Point("database.import.switch.after")
+}
+
+func (s Server) checkProtect(ctx context.Context) error {
+	var directory strings.Builder
+	if err := s.run(ctx, step{name: "directory", what: "find the data directory", output: &directory}); err != nil {
+		return err
+	}
+	return s.CheckProtect(strings.TrimSpace(directory.String()))
 }
 
 // cleanUp removes the loaded data after a failure, or the replaced data after a success.

@@ -43,6 +43,11 @@ SQL
 	dump --routines --events --triggers --hex-blob --comments -- "$live"
 }
 
+step_directory() {
+	require_root
+	sql -e 'SELECT @@datadir'
+}
+
 step_list() {
 	require_root
 	sql --database="${1:-$live}" <<'SQL'

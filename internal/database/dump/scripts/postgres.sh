@@ -29,6 +29,8 @@ step_shell() {
 
 step_dump() { exec pg_dump --no-password --format=custom; }
 
+step_directory() { echo 'SHOW data_directory' | admin; }
+
 # Objects that belong to an extension do not count, because some images install extensions in every database.
 step_count() {
 	sql "${1:-$live}" <<'SQL'

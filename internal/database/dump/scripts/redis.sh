@@ -44,6 +44,8 @@ step_count() {
 	echo "$keys $keys"
 }
 
+step_directory() { config dir; }
+
 step_clean() { rm -rf "$work"; }
 
 step_load() {
@@ -75,6 +77,20 @@ replicated() {
 }
 idle() { [ "$(cli info persistence | grep -cE '^(aof_rewrite_in_progress|aof_rewrite_scheduled|rdb_bgsave_in_progress):0')" = 3 ]; }
 
+await_idle() {
+	until idle; do
+		cli ping >/dev/null
+		sleep 0.1
+	done
+}
+
+step_flush() {
+	if [ "$(config appendonly)" = no ]; then
+		await_idle
+		ok save
+	fi
+}
+
 detach() {
 	ok replicaof no one
 	printf %s "$masterauth" | ok -x config set masterauth
@@ -100,10 +116,7 @@ step_switch() {
 	trap - EXIT
 	temporary shutdown nosave || true
 	detach
-	until idle; do
-		cli ping >/dev/null
-		sleep 0.1
-	done
+	await_idle
 	if [ "$(config appendonly)" = no ]; then
 		ok save
 	elif [ "$(info persistence aof_last_bgrewrite_status)" != ok ]; then
