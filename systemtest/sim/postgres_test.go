@@ -198,13 +198,17 @@ func (e nodeEngine) FindSupervisor(_ context.Context, d *fsm.Deployment) (engine
 	if c == nil {
 		return engine.Supervisor{}, errs.New(errs.Unavailable, "no such container")
 	}
-	process := e.n.seam
+	process, life := e.n.seam, e.n.ctx
 	dial := func(context.Context) (net.Conn, error) {
 		if _, err := process.net.Hold(); err != nil {
 			return nil, err
 		}
 		client, server := net.Pipe()
-		go e.serveOrder(c, server)
+		stop := context.AfterFunc(life, func() { _ = server.Close() }) // a process's sockets close with it
+		go func() {
+			defer stop()
+			e.serveOrder(c, server)
+		}()
 		return client, nil
 	}
 	return engine.Supervisor{Client: supervisor.NewClient(dial, "token"), Generation: c.mounts[0].Generation}, nil

@@ -180,3 +180,15 @@ func TestASnapshotNeverReplacesAStandbysData(t *testing.T) {
 		c.Must(t, fsm.DatabaseAcceptLoss{Group: c.Group().Ref(), Member: "m3"}, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1})
 	}
 }
+
+func TestAHeldNodeMayRestart(t *testing.T) {
+	c := failedOver(t, 4)
+	c.stop()
+	c.Must(t, fsm.NodeRemove{ID: "n1"}, fsm.NodeLeft{ID: "n1"}, fsm.NodeRemove{ID: "n2"})
+	for silent, want := range map[time.Duration]bool{10 * time.Second: false, time.Hour: true} {
+		o := reconcile.Observation{Silent: map[string]time.Duration{"n2": silent, "n3": 0, "n4": 0}, Leaving: map[string]time.Duration{"n2": time.Hour}}
+		if leaves := slices.ContainsFunc(reconcile.Plan(c.State(), o), func(b fsm.Body) bool { return b == fsm.NodeLeft{ID: "n2"} }); leaves != want {
+			t.Errorf("after %s, the node leaves: %t", silent, leaves)
+		}
+	}
+}
