@@ -16,7 +16,7 @@ import (
 
 var (
 	commandLine = regexp.MustCompile(`^  ([a-z][a-z-]*) +\S`)
-	flagLine    = regexp.MustCompile(`^ +(?:(-\w), )?(--[a-z-]+)(?: (\S+))?(?:   .*)?$`)
+	flagLine    = regexp.MustCompile(`^ +(?:(-\w), )?(--[a-z0-9-]+)(?: (\S+))?(?:   .*)?$`)
 	defaultText = regexp.MustCompile(`\(default ([^ )]+)\)$`) // a value, not a description of one
 	exitCode    = regexp.MustCompile(`^ +(\d+)  \S`)
 	keyLine     = regexp.MustCompile(`^( *)([a-z_]+): <(.+)>$`)
