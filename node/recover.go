@@ -125,7 +125,7 @@ func describeRecovery(s *fsm.State, self string, kept ...string) Recovery {
 		r.Projects++
 		replicated := map[string]bool{} // volumes with a copy that stays
 		for g := range s.DatabaseGroupsOf(p.Name) {
-			replicated[g.Volume] = slices.ContainsFunc(g.Members, func(m fsm.DatabaseMember) bool { return m.State == fsm.MemberEligible && stays(m.Node) })
+			replicated[g.Volume] = slices.ContainsFunc(s.Copies(g), func(m fsm.DatabaseMember) bool { return stays(m.Node) })
 			if replicated[g.Volume] && slices.ContainsFunc(g.Members, func(m fsm.DatabaseMember) bool { return !stays(m.Node) }) {
 				r.Databases = append(r.Databases, p.Name)
 			}
@@ -141,7 +141,8 @@ func describeRecovery(s *fsm.State, self string, kept ...string) Recovery {
 }
 
 // Recover makes a node its cluster's only voter after the quorum is permanently lost. It does not start the node, which then
-// adds the kept nodes to its Raft group like new ones. It copies the log first, and repeats the checks of PreviewRecovery, because other nodes may have been started since.
+// adds the kept nodes to its Raft group like new ones. It copies the log first, and repeats the checks of PreviewRecovery, because
+// other nodes may have been started since.
 func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 	r, lc, err := previewRecovery(ctx, o)
 	if err != nil {
@@ -179,7 +180,7 @@ func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 	})
 }
 
-// recoveryCommands returns the commands that remove all nodes but the recovered one and the kept ones. They may return as a majority
+// recoveryCommands returns the commands that remove all nodes but the recovered one and the kept ones. The removed nodes may return as a majority
 // and continue as the former cluster. The recovered cluster therefore marks the existing backups as belonging to the former
 // cluster and does not delete them, as after a restore.
 func recoveryCommands(s *fsm.State, id string, kept ...string) (out []fsm.Body) {

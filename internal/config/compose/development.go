@@ -26,7 +26,7 @@ var (
 	lineBreak       = regexp.MustCompile(`\\[ \t\r]*\n`)
 )
 
-// stage is what a Dockerfile says about the image of one of its stages.
+// stage holds the name, ENTRYPOINT and CMD of a Dockerfile's build stage.
 type stage struct{ name, entrypoint, command string }
 
 // stage returns the stage that the service builds. It is empty if there is none, or if the Dockerfile cannot be read.
