@@ -32,7 +32,8 @@ func (a *Agent) sweepFiles(ctx context.Context, s *fsm.State) {
 		}
 	}
 	for d := range s.DeploymentsSince(a.filesSeen) {
-		if a.filesSeen = d.ModifyIndex; d.Status == fsm.StatusSuperseded && len(keptCopies(d)) > 0 {
+		// A deployment that fails may have been the last to need a copy on a node where it never ran.
+		if a.filesSeen = d.ModifyIndex; (d.Status == fsm.StatusSuperseded || d.Status.InVain()) && len(keptCopies(d)) > 0 {
 			a.start(ctx, jobKey{kind: jobOldFiles, id: d.ID}, func(ctx context.Context) { a.releaseLeftFiles(ctx, ctx, d) })
 		}
 	}

@@ -182,3 +182,31 @@ func TestSourceFolderIsSavedIfItsServiceWasSupersededMeanwhile(t *testing.T) {
 		}
 	})
 }
+
+func TestSourceFolderIsSavedOnceItsLastDeploymentHasFailedElsewhere(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.Level9})
+		s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+		s.must(fsm.NodeDrain{ID: "n1"})
+		web := fsmtest.Service("web", "1")
+		web.Spec.Container.Compose = &fsm.Compose{Files: digestOf([]byte("files")), Mounts: []fsm.Mount{{Type: fsm.MountTree, Source: "site", Target: "/www", Shared: id(9)}}}
+		s.must(fsm.DeploymentCreate{ID: id(1), Project: "shop", Create: true, Spec: fsm.DefaultSpec(), Nodes: []string{"n2"},
+			Source: fsm.Source{Type: fsm.SourceUpload, Digest: digestOf([]byte("source")), Size: 5, Format: "tar"}})
+		s.must(fsm.DeploymentStart{ID: id(1), Builder: "n2", Targets: []string{"n2"}})
+		for s.f.State().Workload(s.f.State().Deployment(id(1)), "web") == nil {
+			s.must(fsmtest.ServiceReports(s.f.State().Deployment(id(1)), []fsm.Service{web})[0])
+		}
+		s.disk.set(func() {
+			s.disk.copies, s.disk.copied = []engine.FilesCopy{{Project: "shop", Owner: id(9), Folders: map[int]fsm.SavedFolder{0: {Volume: "source-site"}}}}, 1
+		})
+		pass(time.Second)
+		if trash := s.f.State().Trash(); len(trash) != 0 {
+			t.Fatalf("the copy of a running deployment is in the trash: %v", trash)
+		}
+		s.must(fsm.DeploymentCancel{ID: id(1)})
+		pass(time.Second)
+		if trash := s.f.State().Trash(); len(trash) != 1 || trash[0].Node != "n1" {
+			t.Errorf("the trash has %v, want the copy on n1", trash)
+		}
+	})
+}
