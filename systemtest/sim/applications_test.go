@@ -131,13 +131,23 @@ func (u *user) finishOperations() {
 	w.until(patience, "the database runs", w.engines.databaseDown)
 	w.until(patience, "each shared folder is on one node", w.foldersAsCommitted) // before a deployment places its services again
 	u.deployUntilLive("last")
-	w.until(patience, "exactly the live services run", w.servicesAsCommitted)
+	w.until(patience+crashLoopMemory(w.latest()), "exactly the live services run", w.servicesAsCommitted)
 	w.until(patience, "each shared folder is on one node", w.foldersAsCommitted)
 	u.submit(fsm.SnapshotCreate{Project: "shop"})
 	w.until(patience, "the state lists exactly the data that exists", w.volumesAsCommitted)
 	w.until(patience, "every operation has ended", w.operating)
 	time.Sleep(2 * writeInterval) // the next write checks the final content
 	w.until(patience, "all nodes are at one index", w.apart)
+}
+
+// crashLoopMemory returns how long the project may stay degraded because faults have made a container fail five times.
+func crashLoopMemory(s *fsm.State) time.Duration {
+	for _, d := range s.ActiveWorkloads(s.Project("shop")) {
+		if slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool { return i.InCrashLoop() }) {
+			return 10 * time.Minute
+		}
+	}
+	return 0
 }
 
 // unfinished describes an operation that is in progress, or returns "".

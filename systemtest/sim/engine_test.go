@@ -143,6 +143,10 @@ func (e nodeEngine) create(id string, d *fsm.Deployment) *container {
 
 // run creates a deployment's container unless it exists, and starts it. A task starts only once.
 func (e nodeEngine) run(ctx context.Context, d *fsm.Deployment, task bool) error {
+	// The node's own state decides: a drain can start a service elsewhere at the moment when it finishes.
+	if now := e.n.fsm.State().Deployment(d.ID); now != nil && now.Live() && now.Health.Finished() {
+		e.w.fatalf("%q of #%d runs again on %s, although it has finished", d.Service, d.Number, e.n.id)
+	}
 	var c *container
 	err := e.do(ctx, func() error {
 		if old := e.container(e.n.id, containerID(d.ID)); old != nil && !old.started.IsZero() && (task || old.running() || old.finished()) {
@@ -162,9 +166,6 @@ func (e nodeEngine) run(ctx context.Context, d *fsm.Deployment, task bool) error
 			c.taskEnd = c.started.Add(2 * time.Second)
 			e.w.tally.count("migrations")
 		} else if d.Spec.Container.Options().MayFinish {
-			if now := e.ledger.state.Deployment(d.ID); now != nil && now.Live() && now.Health.Finished() && !e.w.recentlyFaulty() {
-				e.w.fatalf("%s runs again, although it has finished", c)
-			}
 			c.taskEnd = c.started.Add(3 * time.Second)
 			e.w.tally.count("services that finish")
 		}

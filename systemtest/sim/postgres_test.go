@@ -147,6 +147,14 @@ func (p *postgres) failOverFromSnapshot(before *fsm.State, f *fsm.Failover) {
 	}
 }
 
+// acceptLoss permits the loss of the commits that a standby lacks.
+func (p *postgres) acceptLoss(m *fsm.DatabaseMember) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.db.AcceptLoss(p.volume(m.Node, storeVolume, m.Generation).server)
+	p.holder = nil
+}
+
 func (p *postgres) describe() string {
 	text := "no group"
 	if g := p.ledger.state.DatabaseGroup("shop", store); g != nil {

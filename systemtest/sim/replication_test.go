@@ -117,7 +117,7 @@ func (w *world) stopRemovedNodes() (stop func()) {
 	return cancel
 }
 
-// startStore starts the store if it is stopped. If only the primary is eligible, it follows the hint of the start that fails.
+// startStore starts the store if it is stopped. If only one member is eligible, it follows the hint of the start that fails.
 func (u *user) startStore() {
 	w := u.w
 	w.until(10*ended, "every operation has ended", w.operating)
@@ -131,7 +131,10 @@ func (u *user) startStore() {
 	})
 	s := w.latest()
 	if g := s.GroupOf(storeOf(s)); g != nil && storeOf(s).Stopped {
-		if b, err := s.PlanStoppedPromotion(g); err == nil && b.Member == g.Primary {
+		if b, err := s.PlanStoppedPromotion(g); err == nil {
+			if b.Member != g.Primary {
+				w.engines.postgres.acceptLoss(g.Member(b.Member))
+			}
 			u.submit(b)
 		}
 	}

@@ -33,6 +33,11 @@ type record struct {
 // Acknowledged returns the commits that clients were told about, in order.
 func (d *Database) Acknowledged() []Commit { return d.acknowledged }
 
+// AcceptLoss forgets the acknowledged commits that a server lacks.
+func (d *Database) AcceptLoss(s *Server) {
+	d.acknowledged = slices.DeleteFunc(d.acknowledged, func(c Commit) bool { return !s.Has(c) })
+}
+
 // Server is a supervisor with its PostgreSQL and its volumes.
 type Server struct {
 	db *Database
