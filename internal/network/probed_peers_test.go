@@ -25,4 +25,7 @@ func TestARouterProbesThePeersThatItUses(t *testing.T) {
 	if want := []fsm.Subnet{1, 2, 3, 4, 5, 6, 7, 8, 12, 15, 20}; !slices.Equal(got, want) {
 		t.Errorf("it probes %v, want %v", got, want)
 	}
+	if p.Subnet = 30; p.ProbedPeers()[0].Subnet != 11 {
+		t.Errorf("another node also begins with subnet %d", p.ProbedPeers()[0].Subnet)
+	}
 }

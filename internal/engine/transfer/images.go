@@ -10,6 +10,8 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"slices"
+	"sync"
 	"time"
 
 	"kontiki/errs"
@@ -34,7 +36,13 @@ type Images struct {
 	// CheckLocal fails with errs.ImageMissing if this node can neither find nor pull the deployment's image.
 	CheckLocal func(ctx context.Context, d *fsm.Deployment) error
 	Logger     *slog.Logger
+
+	once    sync.Once
+	exports chan struct{} // has an element for each image that is being sent
 }
+
+// maxExports limits the images that a node sends at once, so that they leave bandwidth for Raft. Further requests wait.
+const maxExports = 4
 
 // Serve registers the handlers for other nodes' requests.
 func (t *Images) Serve(mux *http.ServeMux) {
@@ -85,20 +93,52 @@ func (t *Images) serveImage(w http.ResponseWriter, r *http.Request) {
 		t.Logger.Warn("failed to send an image to another node", "image", img.ID, "error", err)
 		panic(http.ErrAbortHandler)
 	}
+	t.once.Do(func() { t.exports = make(chan struct{}, maxExports) })
+	select {
+	case t.exports <- struct{}{}:
+		defer func() { <-t.exports }()
+	case <-r.Context().Done():
+		panic(http.ErrAbortHandler)
+	}
 	if err := t.Engine.Save(r.Context(), img, w); err != nil {
 		t.Logger.Warn("sending an image to another node was interrupted", "image", img.ID, "error", err)
 		panic(http.ErrAbortHandler) // ending the response normally would make a partial image look complete
 	}
 }
 
+// sources returns the nodes to ask for an image. Those that run it come first, in an order that differs between nodes.
+func sources(s *fsm.State, self, reference string) []*fsm.Node {
+	runs := map[string]bool{}
+	for _, status := range []fsm.Status{fsm.StatusRunning, fsm.StatusActive} {
+		for d := range s.DeploymentsIn(status) {
+			if d.Artifact != nil && d.Artifact.Image != nil && d.Artifact.Image.ID == reference {
+				runs[d.Builder] = true
+				for _, i := range d.Instances {
+					runs[i.Node] = true
+				}
+			}
+		}
+	}
+	var after, before, others []*fsm.Node
+	for n := range s.Nodes() {
+		switch {
+		case n.ID == self || n.State != fsm.NodeReady || !n.HasDocker():
+		case !runs[n.ID]:
+			others = append(others, n)
+		case n.ID > self:
+			after = append(after, n)
+		default:
+			before = append(before, n)
+		}
+	}
+	return slices.Concat(after, before, others)
+}
+
 // FetchImage implements agent.Peers. It tries each ready node that has a Docker engine in turn.
 func (t *Images) FetchImage(ctx context.Context, reference string) (engine.Image, io.ReadCloser, error) {
 	var failed []error
 	asked := false
-	for node := range t.State().Nodes() {
-		if node.ID == t.Node || node.State != fsm.NodeReady || !node.HasDocker() {
-			continue
-		}
+	for _, node := range sources(t.State(), t.Node, reference) {
 		img, archive, err := t.fetch(ctx, node, reference)
 		if err == nil {
 			return img, archive, nil

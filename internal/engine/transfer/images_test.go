@@ -5,10 +5,15 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker"
 	"kontiki/internal/engine/docker/dockertest"
@@ -68,5 +73,64 @@ func TestStalledImageTimesOut(t *testing.T) {
 	<-ctx.Done()
 	if err := s.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+// slowEngine counts its exports, which last until release is closed.
+type slowEngine struct {
+	engine.None
+	exports atomic.Int32
+	release chan struct{}
+}
+
+func (*slowEngine) FindImage(context.Context, string) (fsm.ImageRef, error) {
+	return fsm.ImageRef{}, nil
+}
+
+func (*slowEngine) Provenance(context.Context, fsm.ImageRef) (engine.Provenance, error) {
+	return engine.Provenance{}, nil
+}
+
+func (e *slowEngine) Save(context.Context, fsm.ImageRef, io.Writer) error {
+	e.exports.Add(1)
+	<-e.release
+	return nil
+}
+
+func TestOnlyAFewImagesAreSentAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &slowEngine{release: make(chan struct{})}
+		images := &Images{Engine: e}
+		for range 10 {
+			go images.serveImage(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/images", nil))
+		}
+		if synctest.Wait(); e.exports.Load() != maxExports {
+			t.Errorf("%d exports run at once", e.exports.Load())
+		}
+		close(e.release)
+		if synctest.Wait(); e.exports.Load() != 10 {
+			t.Errorf("%d of 10 requests were served", e.exports.Load())
+		}
+	})
+}
+
+func TestNodesThatRunAnImageAreAskedFirst(t *testing.T) {
+	var nodes []fsm.Node
+	for _, id := range []string{"n1", "n2", "n3", "n4"} {
+		nodes = append(nodes, fsm.Node{ID: id, ClusterAddr: id + ":1", Engine: fsm.EngineDocker})
+	}
+	log := fsmtest.New(t, fsm.DefaultSettings(), nodes...)
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	for _, n := range nodes[1:] {
+		log.Must(t, fsm.NodeStatus{ID: n.ID, State: fsm.NodeReady})
+	}
+	id := log.DeployServices(t, "shop", "n3", fsm.DefaultSpec(), fsmtest.Service("web", "1"))
+	s := log.State()
+	var got []string
+	for _, n := range sources(s, "n2", s.Workload(s.Deployment(id), "web").Artifact.Image.ID) {
+		got = append(got, n.ID)
+	}
+	if want := []string{"n3", "n1", "n4"}; !slices.Equal(got, want) {
+		t.Errorf("n2 asks %v, want %v", got, want)
 	}
 }

@@ -28,9 +28,12 @@ const (
 // they share their packs there.
 func assigned(s *fsm.State, v *fsm.VolumeSnapshot, node string) bool {
 	rank := func(id string) []byte { sum := sha256.Sum256([]byte(v.Project + "/" + id)); return sum[:] }
-	ahead := 0
+	own, ahead := rank(node), 0
 	for n := range s.Nodes() {
-		if n.ID != v.Node && n.State == fsm.NodeReady && bytes.Compare(rank(n.ID), rank(node)) < 0 {
+		if ahead == otherCopies {
+			break
+		}
+		if n.ID != v.Node && n.State == fsm.NodeReady && bytes.Compare(rank(n.ID), own) < 0 {
 			ahead++
 		}
 	}
