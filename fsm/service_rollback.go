@@ -98,6 +98,53 @@ func (s *State) CheckStateful(d *Deployment) error {
 		WithField("confirm_stateful").WithHint("back up the data, then confirm with: kontiki rollback %s --confirm-stateful", cmp.Or(d.RollbackOf, d.Reverts))
 }
 
+// ownVolumes returns the names of the volumes that the services of d write to, apart from attached databases.
+func (s *State) ownVolumes(d *Deployment) (names []string) {
+	for _, w := range s.Workloads(d) {
+		for _, v := range w.Keeping().Spec.Container.Volumes {
+			if w.Attached == "" && !w.OneShot && !v.ReadOnly {
+				names = with(names, v.Name)
+			}
+		}
+	}
+	return names
+}
+
+// EarlierVolumes returns the volumes that the rollback d would write to and the live deployment does not, and those of them that no longer
+// exist.
+func (s *State) EarlierVolumes(d *Deployment) (all, deleted []string) {
+	p, target := s.Project(d.Project), s.Deployment(cmp.Or(d.RollbackOf, d.Reverts))
+	if target == nil || target.Status != StatusSuperseded {
+		return nil, nil
+	}
+	live := s.ownVolumes(s.ActiveOf(p))
+	for _, name := range s.ownVolumes(target) {
+		if slices.Contains(live, name) {
+			continue
+		}
+		all = append(all, name)
+		if s.Has(feature.VolumeRecords) && !slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == name }) {
+			deleted = append(deleted, name)
+		}
+	}
+	return all, deleted
+}
+
+// CheckAutomatic returns why the rollback d needs a user's decision: it would run a service on other data than the live one does.
+func (s *State) CheckAutomatic(d *Deployment) error {
+	earlier, deleted := s.EarlierVolumes(d)
+	if len(deleted) > 0 {
+		return errs.New(errs.Conflict, "the rollback would start with an empty volume in place of %s, which has been deleted", join(deleted))
+	}
+	if len(earlier) > 0 {
+		kept := s.ownVolumes(s.Deployment(cmp.Or(d.RollbackOf, d.Reverts)))
+		if left := slices.DeleteFunc(s.ownVolumes(s.ActiveOf(s.Project(d.Project))), func(name string) bool { return slices.Contains(kept, name) }); len(left) > 0 {
+			return errs.New(errs.Conflict, "the rollback would replace the data in %s with the older data in %s", join(left), join(earlier))
+		}
+	}
+	return s.CheckStateful(d)
+}
+
 // startRollback starts a rollback or an operation of a multi-service project. d's members are still those of the deployment being
 // restored. One-shot services keep their completed children and do not run again.
 func (t *tx) startRollback(d *Deployment) {

@@ -159,9 +159,7 @@ func ExpandPrivate(text string, env map[string]string) string {
 
 // exclusive reports whether two containers of the service would compete for the node's ports or write to the same files.
 func (c Compose) exclusive() bool {
-	return c.HostNetwork || c.Handover || slices.ContainsFunc(c.Mounts, func(m Mount) bool {
-		return !m.ReadOnly && (m.Type == MountDriver || m.Type == MountHost && m.hostRight() != rightDockerSocket)
-	})
+	return c.HostNetwork || c.Handover || slices.ContainsFunc(c.Mounts, Mount.holdsData)
 }
 
 const maxComposeItems = 128 // limit on the entries of each list or map

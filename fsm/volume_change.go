@@ -55,8 +55,8 @@ func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 
 // DescribeVolumeChange returns why the workload would not be able to use the live data, or "".
 func (s *State) DescribeVolumeChange(w *Deployment) string {
-	if live := s.Predecessor(w); live != nil && VolumeChange(live, w.asRun()) != "" {
-		return VolumeChange(live, w.asRun())
+	if live := s.Predecessor(w); live != nil && s.DataChange(live, w.asRun()) != "" {
+		return s.DataChange(live, w.asRun())
 	}
 	if !s.Has(feature.Databases) || w.Attached != "" {
 		return ""
@@ -102,7 +102,7 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 		return nil
 	}
 	d = d.asRun()
-	change := VolumeChange(live, d)
+	change := s.DataChange(live, d)
 	if change == "" {
 		return nil
 	}
@@ -112,6 +112,21 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 	return errs.New(errs.Conflict, "the deployment would start without the existing data: %s", change).WithField("volumes").
 		WithHint("#%d is still live. Either keep its image and volume paths, or migrate the data: export it (for example with pg_dumpall), run "+
 			"`kontiki volume accept-change %s`, redeploy, and import it. The old volume is kept for rollbacks", active.Number, p.Name)
+}
+
+// DataChange is like VolumeChange, and also covers host paths, driver volumes, and a service that gets several replicas.
+func (s *State) DataChange(live, next *Deployment) string {
+	if change := VolumeChange(live, next); change != "" || !s.Has(feature.ReplacedData) || next.Preview || next.OneShot {
+		return change
+	}
+	if next.Service != "" && !next.KeepsImageData() && next.Spec.Container.ImageVolumes != ImageVolumesFresh {
+		for _, v := range live.Keeping().Spec.Container.ImageData() {
+			if !next.mounts(v.Name) && !next.Spec.Container.Runtime.hasTmpfs(v.Path) {
+				return fmt.Sprintf("the data is in the image's volume at %s, which is kept only for a service with one replica", v.Path)
+			}
+		}
+	}
+	return unmanagedChange(live, next)
 }
 
 // VolumeChange describes how next would lose access to data that live keeps in a volume, and names the paths. It returns ""

@@ -210,7 +210,7 @@ func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
 	if err := s.CheckVolumeChange(d); err != nil {
 		return err
 	}
-	if change := fsm.VolumeChange(active, d); change != "" {
+	if change := s.DataChange(active, d); change != "" {
 		log.line("info", fmt.Sprintf("%s: the data from deployment #%d still exists, but is not mounted in this deployment", change, active.Number))
 	}
 	return nil

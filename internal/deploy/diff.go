@@ -59,7 +59,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	if live == nil {
 		return changes
 	}
-	changes = slices.Concat(changes, serviceChanges(s, live, next), replacedFolders(s, next), earlierOperations(s, live, next), staleURLs(s, next))
+	changes = slices.Concat(changes, serviceChanges(s, live, next), replacedFolders(s, next), deletedVolumes(s, next), earlierOperations(s, live, next), staleURLs(s, next))
 	if next.ServicesKnown() {
 		changes = append(changes, ServiceVolumes(s, live, s.VolumeUses(next), nil)...)
 	}

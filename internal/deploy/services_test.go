@@ -117,3 +117,29 @@ func TestPlansDescribeSharedFolders(t *testing.T) {
 		}
 	}
 }
+
+func TestARollbackWarnsOfADeletedVolume(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	db := fsmtest.Service("db", "1")
+	db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), db, fsmtest.Service("web", "1"))
+	log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "1"))
+	for r := range log.State().PendingRepairs("n1") {
+		log.Must(t, fsm.RepairReport{ID: r.ID, Node: r.Node, Attempt: r.Attempt})
+	}
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	for _, deleted := range []bool{false, true} {
+		if deleted {
+			log.Must(t, fsm.VolumeDelete{Project: "shop", Name: "data"})
+		}
+		s := log.State()
+		next, err := s.Redeployment(s.Project("shop"), fsm.DeploymentRollback{Automatic: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if warnings := strings.Join(Warnings(Changes(s, next)), "\n"); strings.Contains(warnings, "volume data has been deleted") != deleted || (s.CheckAutomatic(next) != nil) != deleted {
+			t.Errorf("deleted: %t; the warnings are %q, and an automatic rollback gets %v", deleted, warnings, s.CheckAutomatic(next))
+		}
+	}
+}

@@ -57,6 +57,16 @@ func volumesOf(uses []fsm.VolumeUse, service string, fallback fsm.VolumeUserKind
 	return c, kind
 }
 
+// deletedVolumes warns about the volumes that a rollback would create again.
+func deletedVolumes(s *fsm.State, next *fsm.Deployment) (changes []api.PlanChange) {
+	_, deleted := s.EarlierVolumes(next)
+	for _, name := range deleted {
+		changes = append(changes, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVolume, Name: name, Warning: true,
+			Message: "volume " + name + " has been deleted, and starts empty; to restore it first, see kontiki volume trash list " + next.Project})
+	}
+	return changes
+}
+
 // replacedFolders warns about the writable source folders of the live services that next replaces or removes.
 func replacedFolders(s *fsm.State, next *fsm.Deployment) []api.PlanChange {
 	var l changeList

@@ -142,7 +142,7 @@ func (w *Watcher) rollBack(ctx context.Context, term uint64, d *fsm.Deployment, 
 	b := fsm.DeploymentRollback{ID: fsm.NewID(), Project: d.Project, Automatic: true, From: d.ID, Reason: fmt.Sprintf("queued to roll back from deployment %d: %s", d.Number, why)}
 	next, err := s.Redeployment(p, b)
 	if err == nil {
-		err = s.CheckStateful(next)
+		err = s.CheckAutomatic(next)
 	}
 	if err != nil { // checked first, so that each pass does not add a refusal to the audit log
 		return errs.From(err).Message

@@ -176,8 +176,8 @@ func (p *planner) rollbackTarget(d *fsm.Deployment) *fsm.Deployment {
 	}
 	project := p.s.Project(d.Project)
 	if next, err := p.s.Redeployment(project, fsm.DeploymentRollback{Automatic: true}); err == nil {
-		if p.s.CheckStateful(next) != nil || slices.Contains(p.s.StatefulChanges(next), d) {
-			return nil // changing the image of a stateful service requires confirmation
+		if p.s.CheckAutomatic(next) != nil || slices.Contains(p.s.StatefulChanges(next), d) {
+			return nil // changing the image or the volumes of a stateful service requires confirmation
 		}
 	}
 	return p.s.RollbackTarget(project)

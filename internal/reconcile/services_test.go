@@ -3,6 +3,7 @@ package reconcile
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -345,5 +346,62 @@ func TestAServiceFollowsItsLabel(t *testing.T) {
 	s.pass(Observation{Known: Known{Complete: map[string]map[string]bool{"n3": {}}}})
 	if got := s.live("web").Instances; len(got) != 1 || got[0].Node != "n3" {
 		t.Errorf("the service runs on %+v, want only n3", got)
+	}
+}
+
+func TestNoAutomaticRollbackToOlderData(t *testing.T) {
+	for volumes, want := range map[string]int{"data": 1, "data uploads": 1, "data18": 0} {
+		s := newShop(t, fsm.DefaultSettings())
+		s.queue(shopServices(1, 1), false)
+		s.settle()
+		next := shopServices(2, 1)
+		next[0].Input, next[0].Spec.Container.Volumes = volumes, nil
+		for name := range strings.FieldsSeq(volumes) {
+			next[0].Spec.Container.Volumes = append(next[0].Spec.Container.Volumes, fsm.Volume{Name: name, Path: "/" + name})
+		}
+		s.queue(next, false)
+		s.settle()
+		if plan := s.pass(Observation{Failing: map[string]string{s.live("web").ID: "stopped"}}); len(plan) != want {
+			t.Errorf("with the volumes %s, the plan is %+v, want %d rollbacks", volumes, plan, want)
+		}
+	}
+}
+
+func TestADatabaseInAHostPathStaysOnItsNode(t *testing.T) {
+	s := newShop(t, fsm.DefaultSettings())
+	s.must(fsm.ProjectCreate{Name: "shop"})
+	s.must(fsm.HostRightGrant{Project: "shop", Right: "path:/srv/pg"})
+	deploy := func(version int, constraints ...string) *fsm.Deployment {
+		db := fsmtest.Service("db", fmt.Sprint(version))
+		db.Image, db.Scheduling.Constraints = &fsm.Image{Reference: "postgres:17"}, constraints
+		db.Spec.Container.Compose = &fsm.Compose{Mounts: []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/pg", Target: "/var/lib/postgresql/data"}}}
+		id := s.queue([]fsm.Service{db}, false)
+		s.settle()
+		return s.f.State().Deployment(id)
+	}
+	deploy(1)
+	node := s.live("db").Instances[0].Node
+	stays := func(when string) {
+		t.Helper()
+		s.settle()
+		if db := s.live("db"); len(db.Instances) != 1 || !db.Serves(node) {
+			t.Fatalf("%s, the database runs on %v, want %s", when, db.Instances, node)
+		}
+	}
+	s.must(fsm.NodeDrain{ID: node})
+	stays("after a drain")
+	if d := deploy(2); d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Message, "host path") {
+		t.Errorf("a deployment during the drain is %s: %+v", d.Status, d.Failure)
+	}
+	s.must(fsm.NodeDrain{ID: node, Undrain: true})
+	deploy(3)
+	stays("after a deployment")
+	s.silent[node] = time.Hour
+	stays("after the node was lost")
+	if db := s.live("db"); !strings.Contains(db.Health.Reason, "constraint") {
+		t.Errorf("the database is %+v", db.Health)
+	}
+	if d := deploy(4, "node.id != "+node); d.Status != fsm.StatusActive || s.live("db").Serves(node) {
+		t.Errorf("with a constraint, the deployment is %s: %+v", d.Status, d.Failure)
 	}
 }

@@ -98,6 +98,8 @@ func (a *application) candidates(g fsm.PlacementGroup) (nodes []*fsm.Node, err *
 			continue
 		}
 		switch unfit, unavailable := unfit(n, a.loads[n.ID], g.Workloads...), a.unavailable(n); {
+		case slices.ContainsFunc(g.Workloads, func(w *fsm.Deployment) bool { return a.lacksData(w, n) }):
+			obstacles = append(obstacles, n.ID+": "+unmanagedElsewhere)
 		case unfit != "":
 			obstacles = append(obstacles, n.ID+": "+unfit)
 		case unavailable == "":

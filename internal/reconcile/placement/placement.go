@@ -58,14 +58,26 @@ func unfit(n *fsm.Node, l load, workloads ...*fsm.Deployment) string {
 	return ""
 }
 
+const unmanagedElsewhere = "the service's host path or driver volume is in use on another node"
+
 // Obstacle returns why a new replica of the workload cannot start on the node, or "".
 func (s *Scheduler) Obstacle(w *fsm.Deployment, n *fsm.Node) string {
+	if s.lacksData(w, n) {
+		return unmanagedElsewhere
+	}
 	return cmp.Or(s.unavailable(n), unfit(n, s.current().loads[n.ID], w))
 }
 
 // Eligible reports whether a new replica of the deployment may start on the node.
 func (s *Scheduler) Eligible(d *fsm.Deployment, n *fsm.Node) bool {
-	return s.Schedulable(n) && Fits(d, n)
+	return s.Schedulable(n) && Fits(d, n) && !s.lacksData(d, n)
+}
+
+// lacksData reports whether the workload has to stay on another node, which has its data in a host path or driver volume. A constraint
+// that excludes that node releases it.
+func (s *Scheduler) lacksData(w *fsm.Deployment, n *fsm.Node) bool {
+	homes := s.State.UnmanagedDataNodes(w)
+	return !slices.Contains(homes, n.ID) && slices.ContainsFunc(homes, func(id string) bool { return Fits(w, s.State.Node(id)) })
 }
 
 // Fits reports whether the node meets the deployment's requirements, regardless of its current status.
@@ -172,10 +184,10 @@ func Retained(n *fsm.Node) bool {
 	return n != nil && n.State != fsm.NodeLost && n.State != fsm.NodeLeaving
 }
 
-// Pinned reports whether the deployment has volumes on the node. Until they are reassigned, the instance stays for as long
+// Pinned reports whether the deployment has volumes or other data on the node. Until they are reassigned, the instance stays for as long
 // as the node is a member, even if it is lost or drained. On any other node it would start with empty volumes.
 func Pinned(d *fsm.Deployment, n *fsm.Node) bool {
-	return d.HasVolumes() && d.Serves(n.ID) && n.State != fsm.NodeLeaving
+	return (d.HasVolumes() || d.HasUnmanagedData()) && d.Serves(n.ID) && n.State != fsm.NodeLeaving
 }
 
 // Anchor returns a workload that cannot leave a draining node and with which d shares source files there, directly or through

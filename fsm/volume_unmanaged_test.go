@@ -1,0 +1,42 @@
+package fsm
+
+import "testing"
+
+func TestDataChange(t *testing.T) {
+	const at = "/var/lib/data"
+	workload := func(replicas Replicas, mounts ...Mount) *Deployment {
+		d := &Deployment{Spec: DefaultSpec()}
+		d.Service, d.Artifact = "db", &Artifact{Kind: ArtifactImage, Image: &ImageRef{Declares: Declared([]string{at})}}
+		d.Spec.Replicas, d.Spec.Container.Compose = replicas, &Compose{Mounts: mounts}
+		return d.Keeping()
+	}
+	host := func(source string) Mount { return Mount{Type: MountHost, Source: source, Target: at} }
+	driver := func(name, size string) Mount {
+		return Mount{Type: MountDriver, Source: "data", Target: at, Driver: name, Options: map[string]string{"size": size}}
+	}
+	fresh := workload(2)
+	fresh.Spec.Container.ImageVolumes = ImageVolumesFresh
+	old, now := atLevel(t, Level8).state(), atLevel(t, Level9).state()
+	for name, tt := range map[string]struct {
+		live, next *Deployment
+		refused    bool
+	}{
+		"a host path is kept":              {workload(1, host("/srv/a")), workload(1, host("/srv/a")), false},
+		"another host path":                {workload(1, host("/srv/a")), workload(1, host("/srv/b")), false},
+		"a host path becomes a volume":     {workload(1, host("/srv/a")), workload(1), true},
+		"a driver volume becomes a volume": {workload(1, driver("", "1")), workload(1), true},
+		"options of the local driver":      {workload(1, driver("", "1")), workload(1, driver("", "2")), false},
+		"a plugin's volume is kept":        {workload(1, driver("disk", "1")), workload(1, driver("disk", "1")), false},
+		"options of a plugin":              {workload(1, driver("disk", "1")), workload(1, driver("disk", "2")), true},
+		"more replicas":                    {workload(1), workload(2), true},
+		"more replicas with fresh volumes": {workload(1), fresh, false},
+		"several replicas already":         {workload(2), workload(3), false},
+	} {
+		if change := now.DataChange(tt.live, tt.next); (change != "") != tt.refused {
+			t.Errorf("%s: %q", name, change)
+		}
+		if change := old.DataChange(tt.live, tt.next); change != "" {
+			t.Errorf("%s, at level 8: %q", name, change)
+		}
+	}
+}
