@@ -22,6 +22,8 @@ type DrainMove struct {
 	To         []string         `json:"to,omitempty"`   // nodes on which replacement replicas are started first
 	Preview    bool             `json:"preview,omitempty"`
 	Volumes    bool             `json:"volumes,omitempty"` // the deployment has volumes on the node and moves only with them
+	// Unmanaged is set, together with Volumes, if a host path or driver volume keeps the replica on the node. It cannot be moved.
+	Unmanaged bool `json:"unmanaged,omitempty"`
 	// Role is set for a member of a replicated database. A primary first switches over. The member then is replaced on To, or stays if that is empty.
 	Role ReplicationRole `json:"role,omitempty"`
 	// StaysWith names a service that cannot leave the node and shares source files with this one. If volumes are the reason, Volumes is set.

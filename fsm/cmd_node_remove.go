@@ -54,8 +54,8 @@ func applyNodeRemove(t *tx, _ Command, b NodeRemove) (any, error) {
 	return nil, nil
 }
 
-// CheckLast returns an error if removing the node would leave the cluster empty, or without a replicated database's data. Nodes
-// that are already being removed are not counted.
+// CheckLast returns an error if removing the node would leave the cluster empty, or without a replicated database's data, or
+// give a service's data two writers. Nodes that are already being removed are not counted.
 func (s *State) CheckLast(id string) error {
 	staying := 0
 	for other := range s.Nodes() {
@@ -65,6 +65,9 @@ func (s *State) CheckLast(id string) error {
 	}
 	if staying == 1 {
 		return errs.New(errs.QuorumLoss, "cannot remove %q: it is the last node", id)
+	}
+	if err := s.checkUnmanagedData(id); err != nil {
+		return err
 	}
 	return s.checkLastMember(id)
 }

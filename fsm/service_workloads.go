@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"kontiki/internal/base/feature"
+)
 
 // A project with several services is deployed as a parent deployment, with one child deployment per service replica.
 // Any other deployment is a plain deployment. A workload is a deployment that runs something: a plain deployment or a
@@ -157,7 +161,8 @@ func (s *State) Displaced(w *Deployment) (out []*Deployment) {
 	for _, old := range s.ActiveWorkloads(s.Project(w.Project)) {
 		next := s.Workload(owner, old.Service)
 		handsOver := old.Spec.SharesVolume(w.Spec) && (next == nil || !next.Spec.SharesVolume(w.Spec))
-		if old.ID != w.ID && old.IsImage() && (old.Service == w.Service || handsOver) {
+		renamed := next == nil && s.Has(feature.ReplacedData) && w.takesUnmanagedData(old)
+		if old.ID != w.ID && old.IsImage() && (old.Service == w.Service || handsOver || renamed) {
 			out = append(out, old)
 		}
 	}

@@ -119,7 +119,7 @@ func (s *State) DataChange(live, next *Deployment) string {
 	if change := VolumeChange(live, next); change != "" || !s.Has(feature.ReplacedData) || next.Preview || next.OneShot {
 		return change
 	}
-	if next.Service != "" && !next.KeepsImageData() && next.Spec.Container.ImageVolumes != ImageVolumesFresh {
+	if next.Service != "" && (next.Scale > 1 || next.Spec.Replicas == ReplicasAll) {
 		for _, v := range live.Keeping().Spec.Container.ImageData() {
 			if !next.mounts(v.Name) && !next.Spec.Container.Runtime.hasTmpfs(v.Path) {
 				return fmt.Sprintf("the data is in the image's volume at %s, which is kept only for a service with one replica", v.Path)

@@ -5,6 +5,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // holdsData reports whether the mount is a writable host path or driver volume. Kontiki neither copies nor moves its content.
@@ -24,20 +27,49 @@ func (d *Deployment) HasUnmanagedData() bool {
 	})
 }
 
-// UnmanagedDataNodes returns the nodes, other than leaving ones, on which the workload's service has its data; see HasUnmanagedData.
-func (s *State) UnmanagedDataNodes(w *Deployment) []string {
+// takesUnmanagedData reports whether d mounts the host path or driver volume in which old keeps its data.
+func (d *Deployment) takesUnmanagedData(old *Deployment) bool {
+	return old.HasUnmanagedData() && slices.ContainsFunc(old.Spec.Container.Options().Mounts, func(m Mount) bool {
+		return m.holdsData() && slices.ContainsFunc(d.Spec.Container.Options().Mounts, func(o Mount) bool {
+			return o.holdsData() && o.Type == m.Type && o.Source == m.Source
+		})
+	})
+}
+
+// UnmanagedDataNodes returns the nodes on which the workload's service, also under an earlier name, has its data; see HasUnmanagedData.
+// A leaving node counts until its container is gone.
+func (s *State) UnmanagedDataNodes(w *Deployment) (nodes []string) {
 	if !w.HasUnmanagedData() {
 		return nil
 	}
-	live := s.ActiveFor(w)
-	if live == nil || !live.HasUnmanagedData() {
+	for _, live := range append(s.Displaced(w), s.ActiveFor(w)) {
+		if live == nil || !live.HasUnmanagedData() {
+			continue
+		}
+		for _, id := range live.nodes() {
+			nodes = with(nodes, id)
+		}
+		for _, id := range live.Targets {
+			if live.Stopped && s.staying(id) {
+				nodes = with(nodes, id)
+			}
+		}
+	}
+	return slices.DeleteFunc(nodes, func(id string) bool { return s.Node(id) == nil })
+}
+
+// checkUnmanagedData refuses to remove a ready node while a service uses such data there, because its replacement would start beside it.
+func (s *State) checkUnmanagedData(node string) error {
+	if !s.Has(feature.ReplacedData) || !s.isReady(node) {
 		return nil
 	}
-	nodes := live.nodes()
-	if len(nodes) == 0 && live.Stopped {
-		nodes = slices.Clone(live.Targets)
+	for d := range s.DeploymentsIn(StatusActive) {
+		if d.Serves(node) && d.HasUnmanagedData() {
+			return errs.New(errs.Conflict, "cannot remove %q: %s of project %s has its data in a host path or driver volume there", node, d.DisplayName(), d.Project).
+				WithHint("run `%s`, provide the data on the other nodes, remove the node, and start the service again", strings.TrimSpace("kontiki stop "+d.Project+" "+d.Service))
+		}
 	}
-	return slices.DeleteFunc(nodes, func(n string) bool { return !s.staying(n) })
+	return nil
 }
 
 // unmanagedChange is like VolumeChange for a host path or driver volume that next replaces with a new volume.

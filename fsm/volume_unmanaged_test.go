@@ -6,15 +6,17 @@ func TestDataChange(t *testing.T) {
 	const at = "/var/lib/data"
 	workload := func(replicas Replicas, mounts ...Mount) *Deployment {
 		d := &Deployment{Spec: DefaultSpec()}
-		d.Service, d.Artifact = "db", &Artifact{Kind: ArtifactImage, Image: &ImageRef{Declares: Declared([]string{at})}}
+		d.Artifact = &Artifact{Kind: ArtifactImage, Image: &ImageRef{Declares: Declared([]string{at})}}
 		d.Spec.Replicas, d.Spec.Container.Compose = replicas, &Compose{Mounts: mounts}
-		return d.Keeping()
+		c := d.newChild(Service{ServiceConfig: ServiceConfig{Name: "db"}, Spec: d.Spec})
+		c.Artifact = d.Artifact
+		return c.Keeping()
 	}
 	host := func(source string) Mount { return Mount{Type: MountHost, Source: source, Target: at} }
 	driver := func(name, size string) Mount {
 		return Mount{Type: MountDriver, Source: "data", Target: at, Driver: name, Options: map[string]string{"size": size}}
 	}
-	fresh := workload(2)
+	fresh := workload(1)
 	fresh.Spec.Container.ImageVolumes = ImageVolumesFresh
 	old, now := atLevel(t, Level8).state(), atLevel(t, Level9).state()
 	for name, tt := range map[string]struct {
@@ -29,7 +31,7 @@ func TestDataChange(t *testing.T) {
 		"a plugin's volume is kept":        {workload(1, driver("disk", "1")), workload(1, driver("disk", "1")), false},
 		"options of a plugin":              {workload(1, driver("disk", "1")), workload(1, driver("disk", "2")), true},
 		"more replicas":                    {workload(1), workload(2), true},
-		"more replicas with fresh volumes": {workload(1), fresh, false},
+		"fresh volumes":                    {workload(1), fresh, false},
 		"several replicas already":         {workload(2), workload(3), false},
 	} {
 		if change := now.DataChange(tt.live, tt.next); (change != "") != tt.refused {

@@ -144,6 +144,8 @@ func (v *request) destinations(plan api.DrainPlan) []destination {
 		switch {
 		case m.Role != "":
 			add(describeMemberMove(plan.Node, m), m)
+		case m.Unmanaged:
+			add(destination{Where: "Remain on " + plan.Node, Waits: "Blocking the drain:", Why: "these replicas have their data in a host path or driver volume, or share files with one that does."}, m)
 		case m.Volumes:
 			add(destination{Where: "Stay on " + plan.Node, Waits: "Blocking the drain:", Why: "these replicas have volumes on this node, or share files with one that does. To move the volumes, run: kontiki node drain " + plan.Node + " --move-volumes"}, m)
 		case len(m.To) > 0:

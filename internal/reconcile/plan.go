@@ -102,7 +102,7 @@ func (p *planner) planRunning() {
 		if p.dropAbsentMembers(d) {
 			continue
 		}
-		if d.Immovable() {
+		if d.Immovable() || d.HasUnmanagedData() && d.RoleIn(d.Phase) == fsm.RoleTarget && !d.AwaitsPlacement() {
 			p.planImmovable(d)
 		} else if !p.reassign(d) {
 			p.planSteps(d)

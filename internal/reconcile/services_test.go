@@ -367,20 +367,25 @@ func TestNoAutomaticRollbackToOlderData(t *testing.T) {
 	}
 }
 
-func TestADatabaseInAHostPathStaysOnItsNode(t *testing.T) {
-	s := newShop(t, fsm.DefaultSettings())
+// newHostPathShop returns a shop whose database is in a host path, the database's node, and a function that deploys it again.
+func newHostPathShop(t *testing.T) (s *shop, node string, deploy func(name string, constraints ...string) *fsm.Deployment) {
+	s = newShop(t, fsm.DefaultSettings())
 	s.must(fsm.ProjectCreate{Name: "shop"})
 	s.must(fsm.HostRightGrant{Project: "shop", Right: "path:/srv/pg"})
-	deploy := func(version int, constraints ...string) *fsm.Deployment {
-		db := fsmtest.Service("db", fmt.Sprint(version))
+	deploy = func(name string, constraints ...string) *fsm.Deployment {
+		db := fsmtest.Service(name, fmt.Sprint(s.count))
 		db.Image, db.Scheduling.Constraints = &fsm.Image{Reference: "postgres:17"}, constraints
 		db.Spec.Container.Compose = &fsm.Compose{Mounts: []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/pg", Target: "/var/lib/postgresql/data"}}}
 		id := s.queue([]fsm.Service{db}, false)
 		s.settle()
 		return s.f.State().Deployment(id)
 	}
-	deploy(1)
-	node := s.live("db").Instances[0].Node
+	deploy("db")
+	return s, s.live("db").Instances[0].Node, deploy
+}
+
+func TestADatabaseInAHostPathStaysOnItsNode(t *testing.T) {
+	s, node, deploy := newHostPathShop(t)
 	stays := func(when string) {
 		t.Helper()
 		s.settle()
@@ -390,18 +395,58 @@ func TestADatabaseInAHostPathStaysOnItsNode(t *testing.T) {
 	}
 	s.must(fsm.NodeDrain{ID: node})
 	stays("after a drain")
-	if d := deploy(2); d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Message, "host path") {
-		t.Errorf("a deployment during the drain is %s: %+v", d.Status, d.Failure)
+	for _, name := range []string{"db", "renamed"} {
+		if d := deploy(name); d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Message, "host path") {
+			t.Errorf("a deployment of %s during the drain is %s: %+v", name, d.Status, d.Failure)
+		}
 	}
 	s.must(fsm.NodeDrain{ID: node, Undrain: true})
-	deploy(3)
+	deploy("db")
 	stays("after a deployment")
 	s.silent[node] = time.Hour
 	stays("after the node was lost")
-	if db := s.live("db"); !strings.Contains(db.Health.Reason, "constraint") {
+	if db := s.live("db"); !strings.Contains(db.Health.Reason, "node remove") {
 		t.Errorf("the database is %+v", db.Health)
 	}
-	if d := deploy(4, "node.id != "+node); d.Status != fsm.StatusActive || s.live("db").Serves(node) {
+	if d := deploy("db", "node.id != "+node); d.Status != fsm.StatusActive || s.live("db").Serves(node) {
 		t.Errorf("with a constraint, the deployment is %s: %+v", d.Status, d.Failure)
+	}
+}
+
+func TestADatabaseInAHostPathStopsBeforeItsNodeLeaves(t *testing.T) {
+	s, node, _ := newHostPathShop(t)
+	if err := s.try(fsm.NodeRemove{ID: node}); err == nil || !strings.Contains(errs.From(err).Hint, "kontiki stop shop db") {
+		t.Fatalf("removing the node of the running database: %v", err)
+	}
+	s.must(fsm.ProjectStop{Project: "shop", Services: []string{"db"}})
+	s.settle()
+	s.must(fsm.NodeRemove{ID: node})
+	s.must(fsm.ProjectStart{ID: s.nextID(), Project: "shop"})
+	if s.settle(); len(s.live("db").Instances) != 1 || s.live("db").Serves(node) {
+		t.Errorf("the database runs on %v", s.live("db").Instances)
+	}
+}
+
+func TestASingleContainerInAHostPathFailsWhileItsNodeIsDrained(t *testing.T) {
+	s := newShop(t, fsm.DefaultSettings())
+	s.must(fsm.ProjectCreate{Name: "shop"})
+	s.must(fsm.HostRightGrant{Project: "shop", Right: "path:/srv/pg"})
+	queue := func() string {
+		b := fsm.DeploymentCreate{ID: s.nextID(), Project: "shop", Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "postgres:17"}}}
+		b.Spec.Container.Runtime.Mounts = []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/pg", Target: "/var/lib/postgresql/data"}}
+		s.must(b)
+		return b.ID
+	}
+	first := queue()
+	s.must(fsm.DeploymentStart{ID: first, Builder: "n1", Targets: []string{"n1"}})
+	image := s.digest("image")
+	s.must(fsm.StepReport{StepKey: fsm.StepKey{Deployment: first, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"}, Resolved: &fsm.Resolved{ImageDigest: image},
+		Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: image, Reference: "postgres@" + image}}})
+	s.settle()
+	s.must(fsm.NodeDrain{ID: "n1"})
+	next := queue()
+	s.pass(Observation{})
+	if d := s.f.State().Deployment(next); d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Hint, "undrain") {
+		t.Errorf("the deployment is %s: %+v", d.Status, d.Failure)
 	}
 }

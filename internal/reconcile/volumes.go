@@ -26,12 +26,24 @@ func recoveryHint(node string) string {
 	return "restart the node. To recover its services from snapshots instead, power it off and run: kontiki node failover " + node
 }
 
+// recoveryHintFor is like recoveryHint, and also covers data that has no snapshots.
+func recoveryHintFor(d *fsm.Deployment, node string) string {
+	if d.HasUnmanagedData() && !d.HasVolumes() {
+		return "restart the node. If another node has the data, power this one off instead and run: kontiki node remove " + node
+	}
+	return recoveryHint(node)
+}
+
 // volumesUnavailable returns a failure if the deployment's existing volumes are unavailable, and nil if they are available or may
 // be soon.
 func (p *planner) volumesUnavailable(d *fsm.Deployment) *fsm.Failure {
 	var first *fsm.Failure
-	for _, id := range p.s.VolumeNodes(d) {
-		n, hint := p.node(id), recoveryHint(id)
+	nodes, what := p.s.VolumeNodes(d), "the project's volumes"
+	if len(nodes) == 0 {
+		nodes, what = p.scheduler().UnmanagedDataNodes(d), "the service's host path or driver volume"
+	}
+	for _, id := range nodes {
+		n, hint := p.node(id), recoveryHintFor(d, id)
 		words, _ := p.engineProblem(n)
 		if words == "" && n.Drain != "" {
 			words, hint = "is drained", "resume scheduling on the node: kontiki node undrain "+id
@@ -40,7 +52,7 @@ func (p *planner) volumesUnavailable(d *fsm.Deployment) *fsm.Failure {
 			return nil
 		}
 		if first == nil {
-			first = &fsm.Failure{Phase: d.Phase, Node: id, Code: errs.NodeLost, Message: fmt.Sprintf("node %s stores the project's volumes, but %s", id, words), Hint: hint}
+			first = &fsm.Failure{Phase: d.Phase, Node: id, Code: errs.NodeLost, Message: fmt.Sprintf("node %s stores %s, but %s", id, what, words), Hint: hint}
 		}
 	}
 	return first

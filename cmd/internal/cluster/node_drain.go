@@ -85,8 +85,12 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 		if plan, err = d.await(ctx, c, plan); err != nil {
 			return err
 		}
-		if len(plan.Moves) > 0 && !slices.ContainsFunc(plan.Moves, func(m api.DrainMove) bool { return m.Volumes }) {
-			d.app.Say("node %s now runs only database standbys%s\n  next: after your maintenance, run kontiki node undrain %[1]s", id, remaining(plan.Moves))
+		if len(plan.Moves) > 0 && !slices.ContainsFunc(plan.Moves, func(m api.DrainMove) bool { return m.Volumes && !m.Unmanaged }) {
+			what := "database standbys"
+			if slices.ContainsFunc(plan.Moves, func(m api.DrainMove) bool { return m.Unmanaged }) {
+				what = "services that cannot move"
+			}
+			d.app.Say("node %s now runs only %s%s\n  next: after your maintenance, run kontiki node undrain %[1]s", id, what, remaining(plan.Moves))
 			return d.done(plan)
 		}
 		if len(plan.Moves) > 0 {
@@ -134,7 +138,9 @@ func renderDrain(plan api.DrainPlan, volumes ...volume.ProjectMove) string {
 			fmt.Fprintf(&b, "  ~ %s gets a new member on %s in place of this one\n", what, m.To[0])
 		case m.Role != "":
 			fmt.Fprintf(&b, "  ! %s keeps a member on this node, because no other node can take it\n", what)
-		case m.Volumes && slices.ContainsFunc(volumes, func(v volume.ProjectMove) bool { return v.Project == m.Project }):
+		case m.Unmanaged && m.StaysWith == "":
+			fmt.Fprintf(&b, "  ! %s has its data in a host path or driver volume, and stays on this node\n", what)
+		case m.Volumes && !m.Unmanaged && slices.ContainsFunc(volumes, func(v volume.ProjectMove) bool { return v.Project == m.Project }):
 			if m.StaysWith != "" {
 				fmt.Fprintf(&b, "  ~ %s moves with service %s\n", what, m.StaysWith)
 			} else if len(m.Folders) > 0 {

@@ -204,7 +204,7 @@ func PlanMoves(ctx context.Context, a *cli.App, c *client.Client, plan api.Drain
 		switch move, err := c.MovePlan(ctx, v.Project, api.MoveVolumes{From: plan.Node}); {
 		case err == nil:
 			moves = append(moves, ProjectMove{v.Project, move})
-		case slices.ContainsFunc(plan.Moves, func(d api.DrainMove) bool { return d.Project == v.Project && d.Volumes }):
+		case slices.ContainsFunc(plan.Moves, func(d api.DrainMove) bool { return d.Project == v.Project && d.Volumes && !d.Unmanaged }):
 			return nil, fmt.Errorf("cannot move the volumes of project %s: %w", v.Project, err)
 		case errs.CodeOf(err) != errs.NotFound: // not found means that the node has only a former replica's volumes
 			a.Warn(fmt.Sprintf("cannot move the volumes of project %s, so they stay on the node: %v", v.Project, err))

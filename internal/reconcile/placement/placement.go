@@ -73,11 +73,15 @@ func (s *Scheduler) Eligible(d *fsm.Deployment, n *fsm.Node) bool {
 	return s.Schedulable(n) && Fits(d, n) && !s.lacksData(d, n)
 }
 
-// lacksData reports whether the workload has to stay on another node, which has its data in a host path or driver volume. A constraint
-// that excludes that node releases it.
+// UnmanagedDataNodes is like fsm.State.UnmanagedDataNodes, without the nodes that the workload's constraints exclude.
+func (s *Scheduler) UnmanagedDataNodes(w *fsm.Deployment) []string {
+	return slices.DeleteFunc(s.State.UnmanagedDataNodes(w), func(id string) bool { return w.Scheduling.Unmet(s.State.Node(id)) != "" })
+}
+
+// lacksData reports whether the workload has to stay on another node, which has its host path or driver volume.
 func (s *Scheduler) lacksData(w *fsm.Deployment, n *fsm.Node) bool {
-	homes := s.State.UnmanagedDataNodes(w)
-	return !slices.Contains(homes, n.ID) && slices.ContainsFunc(homes, func(id string) bool { return Fits(w, s.State.Node(id)) })
+	nodes := s.UnmanagedDataNodes(w)
+	return len(nodes) > 0 && !slices.Contains(nodes, n.ID)
 }
 
 // Fits reports whether the node meets the deployment's requirements, regardless of its current status.
@@ -203,7 +207,7 @@ func Anchor(s *fsm.State, d *fsm.Deployment, n *fsm.Node) (anchor *fsm.Deploymen
 			if !here || w.ID == d.ID || slices.Contains(group, w) || !w.Spec.SharesFiles(group[i].Spec) {
 				continue
 			}
-			if w.HasVolumes() {
+			if w.HasVolumes() || w.HasUnmanagedData() {
 				return w
 			}
 			if !slices.ContainsFunc(nodes, func(o *fsm.Node) bool { return o.ID != n.ID && o.TakesWork() && Fits(w, o) }) {
