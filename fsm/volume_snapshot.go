@@ -78,6 +78,28 @@ type VolumeSnapshot struct {
 	Indexes
 }
 
+// ProjectSnapshots names some snapshots of a project.
+type ProjectSnapshots struct {
+	Project string   `json:"project"`
+	Numbers []uint64 `json:"numbers"` // ascending
+}
+
+// SnapshotsOnlyOn returns the snapshots of which a node has a copy, and which are neither in S3 nor on another ready node.
+func (s *State) SnapshotsOnlyOn(node string) (out []ProjectSnapshots) {
+	otherReady := func(id string) bool { return id != node && s.Node(id) != nil && s.Node(id).State == NodeReady }
+	for _, v := range s.VolumeSnapshots("") {
+		if v.S3 != "" || !slices.Contains(v.Copies, node) || slices.ContainsFunc(v.Copies, otherReady) {
+			continue
+		}
+		if len(out) == 0 || out[len(out)-1].Project != v.Project {
+			out = append(out, ProjectSnapshots{Project: v.Project})
+		}
+		last := &out[len(out)-1]
+		last.Numbers = append(last.Numbers, v.Number)
+	}
+	return out
+}
+
 // SnapshotRef names a snapshot in a node's report. Index distinguishes it from a snapshot of a deleted project with the same name.
 type SnapshotRef struct {
 	Project string `cbor:"project"`

@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -88,5 +89,24 @@ func TestKeptVolumesAreDiscardedWithTheirNode(t *testing.T) {
 	g.must(t, fsm.VolumesKeep{Project: "shop", Kept: []fsm.KeptVolumes{{Digest: waits("").Digest, Size: 3, Names: []string{"data"}, From: "old", Holder: "n1"}}})
 	if err := c.DiscardPeer(t.Context(), "n1"); errs.CodeOf(err) != errs.QuorumLoss || len(g.State().KeptOn("n1")) != 1 {
 		t.Errorf("the last node: %v, and %+v waits", err, g.State().KeptOn("n1"))
+	}
+}
+
+func TestRemovalPlanListsSnapshotsWithoutAnotherCopy(t *testing.T) {
+	g := current(t, 2, nil)
+	c := g.client(t, adminSecret, 0)
+	g.must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+	g.image(t, c, api.Deploy{Spec: api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}}, "n2")
+	var ref fsm.SnapshotRef
+	for number := range uint64(3) {
+		g.must(t, fsm.SnapshotCreate{Project: "app"})
+		ref = g.State().VolumeSnapshot("app", number+1).Ref()
+		g.must(t, fsm.SnapshotReport{Ref: ref, Root: "sha256:" + strings.Repeat("a", 64)})
+	}
+	g.must(t, fsm.SnapshotCopy{Ref: ref, Node: "n1"})
+	for node, want := range map[string]string{"n1": "[]", "n2": "[{app [1 2]}]"} {
+		if plan, err := c.PeerRemoval(t.Context(), node); err != nil || fmt.Sprint(plan.Snapshots) != want {
+			t.Errorf("only %s has %v, want %s: %v", node, plan.Snapshots, want, err)
+		}
 	}
 }

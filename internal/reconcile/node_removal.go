@@ -24,10 +24,11 @@ func (p *planner) planLeaving() {
 // canLeave reports whether a leaving node can be removed. The node must not have the only replica of a deployment or the only
 // copy of a blob, snapshot or WAL file, no database may need it, its traffic must have moved, and it must no longer be a voter.
 // (A cluster of two would otherwise lose the quorum that it needs to demote the node.) An unreachable node can be removed at
-// once or, if a database needs it, after node_lost. If no other node is ready, the node's replicas and copies do not delay the removal.
+// once or, if a database needs it or only it has a snapshot or WAL, after node_lost. If no other node is ready, a reachable node's
+// replicas and copies do not delay the removal.
 func (p *planner) canLeave(n *fsm.Node) bool {
 	if silent, known := p.o.Silent[n.ID]; known && silent >= p.settings.NodeAway.Std() {
-		return silent >= p.settings.NodeLost.Std() || !p.databaseNeeds(n.ID) // it may only be restarting
+		return silent >= p.settings.NodeLost.Std() || !p.databaseNeeds(n.ID) && !p.holdsOnlyData(n) // it may only be restarting
 	}
 	if slices.Contains(p.o.Voters, n.ID) || p.o.Leaving[n.ID] < leaveTime || p.databaseNeeds(n.ID) {
 		return false

@@ -34,6 +34,9 @@ This command does not move volumes. Move them first with kontiki volume move or,
 Otherwise, projects with volumes on this node stay stopped until you run kontiki node failover, kontiki volume restore or kontiki volume accept-empty.
 The old volumes stay on the node's Docker engine, and this command lists them.
 
+The plan lists the snapshots that only this node has. A ready node stays until they are copied, or until it has been unreachable for
+node_lost. A node that is away or lost is removed at once, and those snapshots are lost.
+
 After kontiki restore, the first node holds the backup's volume data until the volumes are restored. To remove that node before then and discard the data, pass
 --discard-kept-volumes. The command lists what is lost.
 
@@ -80,7 +83,7 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 		return err
 	}
 	if p.app.JSON {
-		out := peerRemoved{Volumes: has.Volumes, Engine: has.Engine, Cleanup: has.Cleanup, Discarded: has.Kept}
+		out := peerRemoved{Volumes: has.Volumes, Engine: has.Engine, Cleanup: has.Cleanup, Discarded: has.Kept, Snapshots: has.Snapshots}
 		if out.Leaving = id; gone {
 			out.Leaving, out.Removed = "", id
 		}
@@ -89,7 +92,7 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 	if gone {
 		p.app.Say("removed node %s", id)
 	} else {
-		p.app.Say("node %s is leaving: it will be removed once its replicas run on other nodes", id)
+		p.app.Say("node %s is leaving: it will be removed once other nodes have its replicas and data", id)
 	}
 	p.app.Say("%s  next: kontiki peers", describeLeftovers(has))
 	return nil
@@ -104,6 +107,8 @@ type peerRemoved struct {
 	Cleanup string                `json:"cleanup,omitempty"` // command to run on the node's machine
 	// Discarded is the volume data on the node that had not been restored yet.
 	Discarded []fsm.KeptData `json:"discarded,omitempty"`
+	// Snapshots are those that only the node had when its removal began.
+	Snapshots []fsm.ProjectSnapshots `json:"snapshots,omitempty"`
 }
 
 // removalPlanTimeout is the timeout for fetching the removal plan. After the timeout, the removal proceeds without a
@@ -129,6 +134,13 @@ func removalPlan(has api.PeerRemoval) string {
 	for _, k := range has.Kept {
 		fmt.Fprintf(&b, "\n  - discard the unrestored backup of project %s's volumes (originally on node %s): %s, %s", k.Project, k.From, strings.Join(k.Names, ", "), cli.Size(k.Size))
 	}
+	risk := "they are lost if it fails before a ready node has copied them"
+	if has.State == fsm.NodeAway || has.State == fsm.NodeLost {
+		risk = "they will be lost. To keep them, start the node before you remove it"
+	}
+	for _, s := range has.Snapshots {
+		fmt.Fprintf(&b, "\n  ! only this node has these snapshots of project %s: %s; %s", s.Project, joinNumbers(s.Numbers), risk)
+	}
 	switch {
 	case has.Cleanup != "":
 		b.WriteString("\n  ! the node is unreachable: its containers will keep running on its machine")
@@ -136,6 +148,14 @@ func removalPlan(has api.PeerRemoval) string {
 		fmt.Fprintf(&b, "\n  - remove its %s", cli.Count(len(has.Containers), "container", "containers"))
 	}
 	return b.String()
+}
+
+func joinNumbers(numbers []uint64) string {
+	var texts []string
+	for _, n := range numbers {
+		texts = append(texts, fmt.Sprint(n))
+	}
+	return strings.Join(texts, ", ")
 }
 
 // describeLeftovers lists what remains on the node's machine, with the commands to clean it up.
