@@ -78,6 +78,8 @@ type QueuedDeployment struct {
 	// Unchanged is true if a request to start or update services changed nothing. The HTTP status is then 200, and
 	// Deployment is the existing live deployment.
 	Unchanged bool `json:"unchanged,omitempty"`
+	// StartedJobs counts the stopped jobs that a request to start has started. That requires no deployment, so Unchanged may be true.
+	StartedJobs int `json:"started_jobs,omitempty"`
 }
 
 // StuckDeployment is an item of GET /api/monitoring/deployments/stuck.

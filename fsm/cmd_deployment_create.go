@@ -52,6 +52,8 @@ type DeploymentCreated struct {
 	Number uint64 `cbor:"number"`
 	// Unchanged is set if an operation had nothing to do. ID then names the live deployment.
 	Unchanged bool `cbor:"unchanged,omitempty"`
+	// StartedJobs counts the stopped jobs that a ProjectStart has started.
+	StartedJobs int `cbor:"started_jobs,omitempty"`
 }
 
 func init() {

@@ -182,6 +182,8 @@ func applyJobStart(t *tx, cmd Command, b JobStart) (any, error) {
 		switch {
 		case j.Deployment == "":
 			return errs.New(errs.Conflict, "job %s is not defined in the live deployment", b.Job)
+		case j.Stopped:
+			return stoppedError("job "+b.Job, b.Project+" "+b.Job)
 		case !t.state().JobEnabled(j):
 			return errs.New(errs.Conflict, "project %s is stopped", b.Project).WithHint("start the project first: kontiki start %s", b.Project)
 		case j.Spec.NoManual:

@@ -19,7 +19,7 @@ type ProjectRestart struct {
 func (ProjectRestart) Kind() Kind { return "project.restart" }
 
 // ProjectStart queues a deployment that starts some stopped services, or all if Services is empty. Its result is a
-// DeploymentCreated, which names the live deployment if none of them is stopped.
+// DeploymentCreated, which names the live deployment if none of them is stopped. It starts stopped jobs at once.
 type ProjectStart struct {
 	ID       string   `cbor:"id"` // ULID of the new deployment, chosen by the proposer
 	Project  string   `cbor:"project"`
@@ -46,12 +46,28 @@ func init() {
 	registerAt(Level8, true, func(t *tx, cmd Command, b ProjectRestart) (any, error) {
 		return t.operate(cmd, OperationRestart, ProjectConfigure{ID: b.ID, Project: b.Project, Services: NamedServices(b.Services)})
 	}, func(b ProjectRestart) string { return b.Project })
-	registerAt(Level8, true, func(t *tx, cmd Command, b ProjectStart) (any, error) {
-		return t.operate(cmd, OperationStart, ProjectConfigure{ID: b.ID, Project: b.Project, Services: NamedServices(b.Services)})
-	}, func(b ProjectStart) string { return b.Project })
+	registerAt(Level8, true, applyProjectStart, func(b ProjectStart) string { return b.Project })
 	registerAt(Level8, true, func(t *tx, cmd Command, b ProjectConfigure) (any, error) {
 		return t.operate(cmd, OperationUpdate, b)
 	}, func(b ProjectConfigure) string { return b.Project })
+}
+
+func applyProjectStart(t *tx, cmd Command, b ProjectStart) (any, error) {
+	s := t.state()
+	services, jobs := s.splitJobs(b.Project, b.Services)
+	var created DeploymentCreated
+	if len(services) == 0 && len(jobs) > 0 {
+		live := s.ActiveOf(s.Project(b.Project))
+		created = DeploymentCreated{ID: live.ID, Number: live.Number, Unchanged: true}
+	} else {
+		result, err := t.operate(cmd, OperationStart, ProjectConfigure{ID: b.ID, Project: b.Project, Services: NamedServices(services)})
+		if err != nil {
+			return nil, err
+		}
+		created, _ = result.(DeploymentCreated)
+	}
+	created.StartedJobs = t.setJobsStopped(b.Project, false, func(job string) bool { return len(b.Services) == 0 || slices.Contains(jobs, job) })
+	return created, nil
 }
 
 // operate queues the deployment that an operation derives from the live one.

@@ -8,7 +8,7 @@ import (
 
 // ProjectStop stops some services of a project, or all if Services is empty. Their containers get no new requests from this
 // log entry on, and then drain and stop. Volumes, images and previews are kept. A stopped workload never runs again: a
-// start replaces it with a new deployment.
+// start replaces it with a new deployment. Services may also name jobs, which then start no runs.
 type ProjectStop struct {
 	Project  string   `cbor:"project"`
 	Services []string `cbor:"services,omitempty"`
@@ -47,11 +47,15 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 	if !live.HasContainers() {
 		return nil, notContainers(old, "stop")
 	}
-	names := slices.Clone(b.Services)
+	names, jobs := s.splitJobs(b.Project, b.Services)
 	for i := range names {
 		if names[i], err = live.resolveService(names[i]); err != nil {
 			return nil, err
 		}
+	}
+	t.setJobsStopped(b.Project, true, func(job string) bool { return slices.Contains(jobs, job) })
+	if len(names) == 0 && len(jobs) > 0 {
+		return nil, nil
 	}
 	for _, w := range s.ActiveWorkloads(old) {
 		if !w.Stopped && (len(names) == 0 || slices.Contains(names, w.Service)) {

@@ -16,11 +16,13 @@ type Job struct {
 	// was removed from the live deployment. A removed job stays in the state until its last run has finished.
 	Deployment string `json:"deployment,omitempty"`
 	// Cursor is the time up to which the schedules have been processed, by the leader's clock. It is 0 until the leader
-	// has seen the schedules, and while the project is stopped.
+	// has seen the schedules, and while the job or the project is stopped.
 	Cursor Time     `json:"cursor,omitzero"`
 	Runs   []JobRun `json:"runs,omitempty"` // oldest first
 	// LastSuccess is the time at which the last successful run finished. It outlives that run's record.
 	LastSuccess Time `json:"last_success,omitzero"`
+	// Stopped is set from a ProjectStop that names the job until a ProjectStart; from Level9 on.
+	Stopped bool `json:"stopped,omitempty"`
 	Indexes
 }
 
@@ -177,10 +179,38 @@ func (s *State) JobUsing(d *Deployment) *Job {
 	return nil
 }
 
-// JobEnabled reports whether a job may start runs: the live deployment has it, and the project is not stopped.
+// JobEnabled reports whether a job may start runs: the live deployment has it, and neither it nor the project is stopped.
 func (s *State) JobEnabled(j *Job) bool {
 	p := s.Project(j.Project)
-	return j.Deployment != "" && p != nil && !p.Stopped()
+	return j.Deployment != "" && !j.Stopped && p != nil && !p.Stopped()
+}
+
+// splitJobs separates the names of a project's jobs from other names. A name that also selects a service means the service.
+func (s *State) splitJobs(project string, names []string) (services, jobs []string) {
+	live := s.ActiveOf(s.Project(project))
+	for _, name := range names {
+		if live != nil && s.Has(feature.StoppedJobs) && s.Job(project, name) != nil {
+			if _, err := live.resolveService(name); err != nil {
+				jobs = append(jobs, name)
+				continue
+			}
+		}
+		services = append(services, name)
+	}
+	return services, jobs
+}
+
+// setJobsStopped stops or starts the selected jobs of a project, and returns how many changed.
+func (t *tx) setJobsStopped(project string, stopped bool, selected func(name string) bool) (changed int) {
+	for _, j := range collect(t.state().JobsOf(project)) {
+		if j.Stopped != stopped && selected(j.Spec.Name) {
+			j = j.clone()
+			j.Stopped, changed = stopped, changed+1
+			t.cancelPending(j, "the job was stopped")
+			t.storeJob(j)
+		}
+	}
+	return changed
 }
 
 // JobNode returns the node for the job's next run, or "" if no node can run it now. A job with volumes runs where its

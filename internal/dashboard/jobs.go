@@ -38,6 +38,8 @@ func jobRowOf(j api.Job) jobRow {
 // Next describes when the job runs next.
 func (j jobRow) Next() string {
 	switch {
+	case j.Stopped:
+		return "stopped"
 	case j.Suspended:
 		return "suspended"
 	case j.NextRun == 0:

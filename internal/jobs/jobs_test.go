@@ -360,6 +360,29 @@ func TestAStoppedProjectRunsNoJobs(t *testing.T) {
 	c.want("01:00 cancelled, 03:00 pending on n1")
 }
 
+func TestStoppedJobStartsNoRuns(t *testing.T) {
+	job := hourly(fsm.JobSchedule{})
+	c := newCluster(t, job)
+	stop := fsm.ProjectStop{Project: ref.Project, Services: []string{ref.Job}}
+	c.rejects(errs.NotFound, stop)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	c.lead("30m", "1h")
+	c.rejects(errs.NotFound, fsm.ProjectStop{Project: ref.Project, Services: []string{ref.Job, "unknown"}})
+	c.want("01:00 pending on n1")
+	if c.Must(t, stop); c.State().Project(ref.Project).Stopped() {
+		t.Fatal("stopping the job stopped the project")
+	}
+	c.rejects(errs.Conflict, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+	c.deploy(job)
+	c.Must(t, fsm.ProjectStart{ID: fsm.NewID(), Project: ref.Project, Services: []string{"web"}})
+	c.rejects(errs.NotFound, fsm.ProjectStart{ID: fsm.NewID(), Project: ref.Project, Services: []string{ref.Job, "unknown"}})
+	c.lead("1h", "2h")
+	c.want("01:00 cancelled")
+	c.Must(t, fsm.ProjectStart{ID: fsm.NewID(), Project: ref.Project, Services: []string{ref.Job}})
+	c.lead("2h30m", "3h")
+	c.want("01:00 cancelled, 03:00 pending on n1")
+}
+
 func TestAPreviewHasNoJobs(t *testing.T) {
 	c := newCluster(t, hourly(fsm.JobSchedule{}))
 	before, id := c.job(), fsm.NewID()

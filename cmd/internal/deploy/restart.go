@@ -45,7 +45,13 @@ func operate(ctx context.Context, a *cli.App, detach bool, request func(*client.
 	for _, warning := range created.Warnings {
 		a.Warn(warning)
 	}
-	if created.Unchanged {
+	started := "Started " + cli.Count(created.StartedJobs, "job", "jobs")
+	switch {
+	case created.StartedJobs > 0 && created.Unchanged:
+		return a.Result(map[string]any{"deployment": created.Deployment, "started_jobs": created.StartedJobs}, "%s", started)
+	case created.StartedJobs > 0:
+		a.Say("%s", started)
+	case created.Unchanged:
 		return unchanged(a, created.Deployment)
 	}
 	if detach {

@@ -35,7 +35,9 @@ func newStop(a *cli.App) *cobra.Command {
 and no alert is raised.
 
 If you stop individual services, they stay stopped until you run "kontiki start", even if you deploy again. If you stop the whole project,
-"kontiki deploy" and "kontiki rollback" also start it again, but git pushes are ignored.`,
+"kontiki deploy" and "kontiki rollback" also start it again, but git pushes are ignored.
+
+You can also name jobs. A stopped job starts no runs until you run "kontiki start". The command waits for its current run to finish.`,
 		Example: "  kontiki stop shop\n  kontiki stop shop worker --yes",
 		RunE:    a.WithClient(s.run),
 	}
@@ -70,6 +72,9 @@ func (s *stopCmd) finish(ctx context.Context, c *client.Client, p fsm.Project, s
 		if err := s.wait(ctx, c, p.Active); err != nil {
 			return err
 		}
+		if err := s.waitForJobs(ctx, c, p.Name, services); err != nil {
+			return err
+		}
 		result = "Stopped"
 	}
 	return s.app.Result(p, "%s %s\n  next: kontiki start %s", result, describeServices(p.Name, services), strings.Join(append([]string{p.Name}, services...), " "))
@@ -102,6 +107,27 @@ func (s *stopCmd) wait(ctx context.Context, c *client.Client, id string) error {
 			return err
 		}
 	}
+}
+
+// waitForJobs waits until the stopped jobs among names have no run in progress.
+func (s *stopCmd) waitForJobs(ctx context.Context, c *client.Client, project string, names []string) error {
+	for announced := ""; len(names) > 0; {
+		jobs, err := c.Jobs(ctx, project)
+		i := slices.IndexFunc(jobs.Items, func(j api.Job) bool {
+			return j.Stopped && slices.Contains(names, j.Name) && slices.ContainsFunc(j.Runs, func(r fsm.JobRun) bool { return !r.Finished() })
+		})
+		if err != nil || i < 0 {
+			return err
+		}
+		if job := jobs.Items[i].Name; job != announced {
+			announced = job
+			s.app.Say("waiting for job %s to finish; to cancel the run: kontiki jobs cancel %s %[1]s", job, project)
+		}
+		if err := backoff.For(ctx, stopPoll); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // stoppingOn returns the sorted nodes that still have a container of a stopped service of d.

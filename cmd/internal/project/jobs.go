@@ -44,7 +44,9 @@ func newJobs(a *cli.App) *cobra.Command {
 			for i, s := range j.Schedules {
 				schedules = append(schedules[:i], s.String())
 			}
-			if j.Suspended {
+			if j.Stopped {
+				next = "stopped"
+			} else if j.Suspended {
 				next = "suspended"
 			}
 			if len(j.Runs) > 0 {

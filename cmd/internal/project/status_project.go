@@ -24,6 +24,7 @@ type projectStatus struct {
 	Alerts  []api.Alert     `json:"alerts,omitempty"` // see api.DataAlerts
 	// Replication has the status of each replicated database.
 	Replication []api.Replication `json:"replication,omitempty"`
+	StoppedJobs []string          `json:"stopped_jobs,omitempty"`
 }
 
 func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) error {
@@ -49,6 +50,12 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 	if len(p.Volumes) > 0 || out.Active != nil && (out.Active.IsImage() || len(out.Active.Services) > 0) {
 		health, _ := c.MonitoringHealth(ctx) // best effort: the status is useful without it
 		out.Alerts = api.DataAlerts(health.Alerts, name)
+		jobs, _ := c.Jobs(ctx, name) // best effort, too
+		for _, j := range jobs.Items {
+			if j.Stopped {
+				out.StoppedJobs = append(out.StoppedJobs, j.Name)
+			}
+		}
 	}
 	out.Replication = database.Replicated(ctx, c, out.Active)
 	if s.app.JSON {
@@ -118,6 +125,9 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 			[]string{"health", cluster.HealthText(health)})
 		if p.Project.Stopped() {
 			rows = append(rows, []string{"next", "kontiki start " + p.Project.Name})
+		}
+		for _, job := range p.StoppedJobs {
+			rows = append(rows, []string{"job " + job, fmt.Sprintf("stopped; to start it, run kontiki start %s %s", p.Project.Name, job)})
 		}
 		rows = append(rows, replicas...)
 		rows = append(rows, networkRows(p.Active)...)

@@ -33,7 +33,7 @@ func replyJob(c *rest.Call, state *fsm.State) error {
 }
 
 func describeJob(state *fsm.State, j *fsm.Job) api.Job {
-	out := api.Job{Project: j.Project, JobSpec: j.Spec, Suspended: !state.JobEnabled(j), LastSuccess: j.LastSuccess, Runs: append([]fsm.JobRun{}, j.Runs...)}
+	out := api.Job{Project: j.Project, JobSpec: j.Spec, Suspended: !state.JobEnabled(j), Stopped: j.Stopped, LastSuccess: j.LastSuccess, Runs: append([]fsm.JobRun{}, j.Runs...)}
 	slices.Reverse(out.Runs)
 	if !out.Suspended {
 		out.NextRun = cron.NextRun(j.Spec.Schedules, max(j.Cursor, fsm.Now()))

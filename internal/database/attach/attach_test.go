@@ -398,6 +398,42 @@ func TestMajorVersionInComposeFile(t *testing.T) {
 	s.deploy(service("web"), postgresService("pgautoupgrade:18"))
 }
 
+// The steps are those of the manual's major upgrade.
+func TestJobStaysStoppedDuringAMajorUpgrade(t *testing.T) {
+	for _, compose := range []bool{false, true} {
+		s := newShop(t)
+		spec, job := fsm.DefaultSpec(), service("cleanup")
+		job.OneShot, job.Spec.Jobs = true, []fsm.JobSpec{{Name: "cleanup", Command: []string{"cleanup"}}}
+		job.Spec.Container.Compose = nil
+		services := []fsm.Service{job, service("web")}
+		if !compose {
+			spec.Jobs, services = job.Spec.Jobs, nil
+		}
+		deploy := func() {
+			b := s.createCommand(spec)
+			s.apply(b, b.ID, services...)
+		}
+		deploy()
+		s.add(attach.Options{Image: "postgres:16-bookworm"})
+		s.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web", "cleanup"}})
+		s.remove("")
+		db := s.add(attach.Options{})
+		if !s.service(map[bool]string{true: "web"}[compose]).Stopped {
+			t.Fatalf("compose %t: the application started before the import", compose)
+		}
+		if compose {
+			deploy()
+		}
+		run := fsm.JobStart{JobRef: fsm.JobRef{Project: "shop", Job: "cleanup"}, ID: fsm.NewID()}
+		s.requireRefused(run, errs.Conflict, "kontiki start shop cleanup")
+		id := fsm.NewID()
+		s.apply(fsm.ProjectStart{ID: id, Project: "shop"}, id)
+		if s.Must(t, run); url(s.State().Deployment(s.State().JobRun(run.ID).Deployment)) != url(db) {
+			t.Errorf("compose %t: the job does not use the new database", compose)
+		}
+	}
+}
+
 func TestMajorOfTag(t *testing.T) {
 	for image, want := range map[string]string{"postgres:17": "17", "postgres:16.2-alpine3.19": "16", "postgres:18beta1": "18", "postgis/postgis:15-3.4": "15",
 		"pgvector/pgvector:0.8.0-pg17": "17", "timescale/timescaledb:latest-pg16": "16", "localhost:15/postgres": "", "postgres:bookworm": "", "postgres:2024-01": ""} {
