@@ -31,6 +31,8 @@ type Rollback struct {
 	ConfirmStateful bool `json:"confirm_stateful,omitempty"`
 	// KeepVariables runs the earlier deployment with the current variables instead of its own.
 	KeepVariables bool `json:"keep_variables,omitempty"`
+	// ReplaceEnvironment allows promoting a preview that has the variables or volumes of another environment.
+	ReplaceEnvironment bool `json:"replace_environment,omitempty"`
 }
 
 // Promotion is the body of POST /api/projects/{project}/promotions, which releases in that project what another one runs.

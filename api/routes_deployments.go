@@ -18,7 +18,7 @@ var deploymentRoutes = []Route{
 		Query: []string{"create", "replicas", "label", "preview", "environment", "replace_environment", "health_path", "health_interval", "health_timeout", "health_retries", "health_start_period"}, Media: append([]string{ContentTypeJSON, "multipart/form-data"}, ArchiveTypes...), Request: of[Deploy](), Response: of[QueuedDeployment](), Commands: []string{"deploy"},
 		Summary: "Creates a deployment. The body is an archive, a JSON document (Deploy) that names a git repository or an image, or multipart/form-data with a deployment part (JSON) followed by an archive part."},
 	{Name: "PlanRollback", Method: "GET", Path: "/api/projects/:project/rollback", Role: fsm.Viewer, Of: OfProject,
-		Query: []string{"deployment", "variables", "keep_variables"}, Response: of[RollbackPlan](),
+		Query: []string{"deployment", "variables", "keep_variables", "replace_environment"}, Response: of[RollbackPlan](),
 		Summary: "Shows which deployment a rollback would restore, and what would change. Changes nothing."},
 	{Name: "Rollback", Method: "POST", Path: "/api/projects/:project/rollback", Role: fsm.Deployer, Of: OfProject, Write: true,
 		Request: of[Rollback](), Response: of[QueuedDeployment](), Commands: []string{"rollback", "env apply"},

@@ -28,7 +28,7 @@ func (c *Client) RollbackWith(ctx context.Context, project string, in api.Rollba
 func (c *Client) RollbackPlanWith(ctx context.Context, project string, in api.Rollback) (api.RollbackPlan, error) {
 	v := url.Values{}
 	setIf(v, "deployment", in.Deployment)
-	for name, set := range map[string]bool{"variables": in.Variables, "keep_variables": in.KeepVariables} {
+	for name, set := range map[string]bool{"variables": in.Variables, "keep_variables": in.KeepVariables, "replace_environment": in.ReplaceEnvironment} {
 		if set {
 			v.Set(name, "true")
 		}

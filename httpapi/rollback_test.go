@@ -406,7 +406,7 @@ func TestPromotingAPreviewNamesWhatItReplaces(t *testing.T) {
 	g := current(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
 	g.image(t, c, api.Deploy{Spec: api.Spec{Env: map[string]string{"DATABASE_URL": "production"}}}, "n1")
-	staging := g.image(t, c, api.Deploy{Preview: true, Environment: "staging"}, "n1")
+	staging := g.image(t, c, api.Deploy{Preview: true, Environment: "staging", Spec: api.Spec{Env: map[string]string{"DATABASE_URL": "staging"}}}, "n1")
 	if _, err := c.Rollback(t.Context(), "app", staging.ID); errs.CodeOf(err) != errs.Conflict || errs.From(err).Field != "environment" {
 		t.Errorf("promoting another environment: %v", err)
 	}
@@ -414,5 +414,27 @@ func TestPromotingAPreviewNamesWhatItReplaces(t *testing.T) {
 	plan, err := c.RollbackPlanWith(t.Context(), "app", api.Rollback{Deployment: preview.ID})
 	if err != nil || !slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return c.Warning && c.Name == "DATABASE_URL" }) {
 		t.Errorf("the plan has %+v: %v", plan.Changes, err)
+	}
+}
+
+func TestPreviewOfAnotherEnvironmentIsPromoted(t *testing.T) {
+	g := current(t, 1, nil)
+	c := g.client(t, adminSecret, 0)
+	spec := func(url string) api.Spec { return api.Spec{Env: map[string]string{"DATABASE_URL": url}} }
+	g.image(t, c, api.Deploy{Environment: "production", Spec: spec("production")}, "n1")
+	same := g.image(t, c, api.Deploy{Preview: true, Environment: "staging", Spec: spec("production")}, "n1")
+	if _, err := c.RollbackPlan(t.Context(), "app", same.ID); err != nil {
+		t.Errorf("with the same values: %v", err)
+	}
+	other := g.image(t, c, api.Deploy{Preview: true, Environment: "staging", Spec: spec("staging")}, "n1")
+	if _, err := c.RollbackPlan(t.Context(), "app", other.ID); err == nil || !strings.Contains(errs.From(err).Hint, "kontiki rollback app --to 3 --replace-environment") {
+		t.Errorf("with other values: %+v", errs.From(err))
+	}
+	in := api.Rollback{Deployment: "3", ReplaceEnvironment: true}
+	if _, err := c.RollbackPlanWith(t.Context(), "app", in); err != nil {
+		t.Error(err)
+	}
+	if _, err := c.RollbackWith(t.Context(), "app", in); err != nil {
+		t.Error(err)
 	}
 }

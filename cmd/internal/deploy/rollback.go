@@ -22,6 +22,7 @@ type rollbackCmd struct {
 	detach   bool
 	stateful bool
 	keep     bool
+	replace  bool
 	dryRun   bool
 }
 
@@ -46,6 +47,7 @@ The current deployment stays live until the rollback completes, and you can roll
 	cli.AddYesFlag(c, &r.yes)
 	c.Flags().BoolVar(&r.stateful, "confirm-stateful", false, "allow changing the image of services that have data, such as databases")
 	c.Flags().BoolVar(&r.keep, "keep-variables", false, "use the current variables instead of those of the earlier deployment")
+	c.Flags().BoolVar(&r.replace, "replace-environment", false, "promote a preview even if it has the variables or volumes of another environment")
 	c.Flags().BoolVar(&r.dryRun, "dry-run", false, "print the plan and change nothing")
 	c.Flags().BoolVar(&r.detach, "detach", false, "do not wait for the deployment")
 	return c
@@ -69,7 +71,7 @@ func (r *rollbackCmd) run(ctx context.Context, c *client.Client, args []string) 
 	if err := r.app.ConfirmOnTerminal(r.yes, fmt.Sprintf("Roll back project %s?", plan.Project)); err != nil {
 		return err
 	}
-	created, err := c.RollbackWith(ctx, plan.Project, api.Rollback{Deployment: plan.Target.ID, ConfirmStateful: r.stateful, KeepVariables: r.keep})
+	created, err := c.RollbackWith(ctx, plan.Project, api.Rollback{Deployment: plan.Target.ID, ConfirmStateful: r.stateful, KeepVariables: r.keep, ReplaceEnvironment: r.replace})
 	if err != nil {
 		return err
 	}
@@ -86,7 +88,7 @@ func (r *rollbackCmd) plan(ctx context.Context, c *client.Client, name string) (
 		if r.to != 0 {
 			number = strconv.FormatUint(r.to, 10)
 		}
-		return c.RollbackPlanWith(ctx, name, api.Rollback{Deployment: number, KeepVariables: r.keep})
+		return c.RollbackPlanWith(ctx, name, api.Rollback{Deployment: number, KeepVariables: r.keep, ReplaceEnvironment: r.replace})
 	}
 	if r.to != 0 {
 		return api.RollbackPlan{}, cli.Usage("specify a project name instead of the deployment ID, or omit --to", "--to cannot be combined with a deployment ID")
@@ -95,7 +97,7 @@ func (r *rollbackCmd) plan(ctx context.Context, c *client.Client, name string) (
 	if err != nil {
 		return api.RollbackPlan{}, err
 	}
-	return c.RollbackPlanWith(ctx, d.Project, api.Rollback{Deployment: d.ID, KeepVariables: r.keep})
+	return c.RollbackPlanWith(ctx, d.Project, api.Rollback{Deployment: d.ID, KeepVariables: r.keep, ReplaceEnvironment: r.replace})
 }
 
 func (r *rollbackCmd) showPlan(plan api.RollbackPlan) error {

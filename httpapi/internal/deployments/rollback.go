@@ -45,8 +45,8 @@ func (s *Handlers) rollbackCommand(c *rest.Call, in api.Rollback) (b fsm.Deploym
 			return b, err
 		}
 		state := c.Replica.State()
-		if d := state.Deployment(b.Target); d != nil && d.Project == b.Project && d.Preview {
-			err = deploy.CheckEnvironment(state, b.Project, api.Deploy{Environment: d.Environment, Image: d.Source.Image})
+		if d := state.Deployment(b.Target); d != nil && d.Project == b.Project && d.Preview && !in.ReplaceEnvironment {
+			err = deploy.CheckPreviewEnvironment(state, d, func(name string, a, b fsm.Sealed) bool { return sameValue(c, name, a, b) })
 		}
 		return b, err
 	}
@@ -71,7 +71,11 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 	if err != nil {
 		return err
 	}
-	b, err := s.rollbackCommand(c, api.Rollback{Deployment: c.Query["deployment"], Variables: variables, KeepVariables: keep})
+	replace, err := c.Query.Flag("replace_environment")
+	if err != nil {
+		return err
+	}
+	b, err := s.rollbackCommand(c, api.Rollback{Deployment: c.Query["deployment"], Variables: variables, KeepVariables: keep, ReplaceEnvironment: replace})
 	if err != nil {
 		return err
 	}
@@ -114,18 +118,13 @@ func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, change
 		return changes
 	}
 	current := state.CurrentEnv(p, live)
-	same := func(name string, a, b fsm.Sealed) bool {
-		x, errX := c.Unseal("env/"+name, a)
-		y, errY := c.Unseal("env/"+name, b)
-		return errX == nil && errY == nil && x == y
-	}
 	for _, change := range changes {
 		name, restored := change.Name, d.Spec.Env[change.Name]
 		switch {
 		case change.Kind != api.ChangeVariable || change.Action == api.PlanRemove:
-		case same(name, restored, live.Spec.Env[name]):
+		case sameValue(c, name, restored, live.Spec.Env[name]):
 			continue
-		case same(name, restored, current[name]):
+		case sameValue(c, name, restored, current[name]):
 		case promotes:
 			if _, replaces := current[name]; replaces {
 				change.Warning, change.Message = true, "replace variable "+name+" with the preview's value; to keep the live one, store it with kontiki env set"
@@ -136,12 +135,19 @@ func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, change
 		out = append(out, change)
 	}
 	for name, restored := range d.Spec.Env {
-		if now, has := live.Spec.Env[name]; has && !promotes && strings.HasPrefix(name, fsm.PrivateVariable("")) && !same(name, restored, now) {
+		if now, has := live.Spec.Env[name]; has && !promotes && strings.HasPrefix(name, fsm.PrivateVariable("")) && !sameValue(c, name, restored, now) {
 			return append(out, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVariable, Warning: true,
 				Message: "restore the earlier content of an env file, config or secret; if it has a revoked secret, deploy the earlier code with the current file instead"})
 		}
 	}
 	return out
+}
+
+// sameValue reports whether two encrypted values of a variable are equal.
+func sameValue(c *rest.Call, name string, a, b fsm.Sealed) bool {
+	x, errX := c.Unseal("env/"+name, a)
+	y, errY := c.Unseal("env/"+name, b)
+	return errX == nil && errY == nil && x == y
 }
 
 // missingImage checks that the images needed by the rollback d are still available. If no node can get one of them, it
