@@ -126,7 +126,12 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 	}
 	for _, name := range r.Volumes {
 		w := v.WrittenBy[name]
-		if db, err := t.state().checkWriter(b.Project, name, w); err != nil && b.Preview == 0 { // a preview's data is disposable
+		switch db, err := t.state().checkWriter(b.Project, name, w); {
+		case err == nil || b.Preview != 0: // a preview's data is disposable
+		case db.Attached == "":
+			return nil, err.WithHint("run `kontiki stop %[1]s`, restore the snapshot, and deploy the database with the image %[2]s. "+
+				"If that deployment is refused, run `kontiki volume accept-change %[1]s` and deploy again", b.Project, w.Image)
+		default:
 			return nil, err.WithHint("restore it into a database that runs the earlier image: run `kontiki db remove %[1]s %[2]s` and "+
 				"`kontiki db add %[1]s %[3]s --name %[2]s --image %[4]s` first, or add that database to another project and use --into", b.Project, db.Service, w.Engine, w.Image)
 		}

@@ -83,7 +83,7 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 		return nil, nil, err
 	}
 	for _, e := range entries {
-		if db, err := s.checkWriter(p.Name, e.Name, e.WrittenBy); err != nil {
+		if db, err := s.checkWriter(p.Name, e.Name, e.WrittenBy); err != nil && db.Attached != "" { // any other is running, which is refused below
 			return nil, nil, err.WithHint("run `kontiki db remove %s %s`, restore the entry, and add the database again with --reuse-volume", p.Name, db.Service)
 		}
 		if err := s.checkVolumeIdle(p, e.Name, ""); err != nil {

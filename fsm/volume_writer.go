@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
+	"slices"
 	"strings"
 
 	"kontiki/errs"
@@ -109,14 +110,29 @@ func (w VolumeWriter) libraryConflict(image *Image) string {
 	return fmt.Sprintf("the data was written by %s:%s, and %s:%s may have another C library, which would corrupt indexes", oldName, oldTag, name, tag)
 }
 
-// checkWriter returns the attached database that mounts a volume, and an error, if it could not open data that w has written.
+// checkWriter returns the database that would open a restored volume, and an error, if it could not open data that w has written.
 func (s *State) checkWriter(project, volume string, w VolumeWriter) (*Deployment, *errs.Error) {
-	for _, db := range s.AttachedDatabases(project) {
-		if conflict := w.conflict(db.Attached, db.Source.Image); conflict != "" && db.mounts(volume) {
-			return db, errs.New(errs.Conflict, "cannot restore volume %s of the database %s: %s", volume, db.Service, conflict)
+	for _, db := range s.Databases(s.Project(project)) {
+		if !db.opens(volume) {
+			continue
+		}
+		if conflict := w.conflict(db.Engine, db.Workload.Source.Image); conflict != "" {
+			return db.Workload, errs.New(errs.Conflict, "cannot restore volume %s of the database %s: %s", volume, cmp.Or(db.Service, project), conflict)
 		}
 	}
 	return nil, nil
+}
+
+// opens reports whether the database's current image would open a volume after a restore. A database of the project's source may
+// have other volumes, such as one for dumps. If it is stopped, it can get the earlier image before it starts.
+func (db Database) opens(volume string) bool {
+	w := db.Workload
+	if db.Attached {
+		return w.mounts(volume)
+	}
+	return !w.Stopped && w.Source.Image != nil && slices.ContainsFunc(w.Spec.Container.Volumes, func(v Volume) bool {
+		return v.Name == volume && strings.HasPrefix(v.Path+"/", dataDirectories[db.Engine]+"/")
+	})
 }
 
 // restoreWriters records which databases wrote the data of a completed restore.

@@ -59,3 +59,32 @@ func TestReuseChecksTheImageOfARestoredSnapshot(t *testing.T) {
 	}
 	s.requireRefused(s.reuse(attach.Options{}), errs.Exists, "written by postgres:17-alpine")
 }
+
+func TestRestoreChecksTheImageOfAComposeDatabase(t *testing.T) {
+	s := newShop(t)
+	deploy := func(image string) *fsm.Deployment {
+		b, pg := s.createCommand(fsm.DefaultSpec()), postgresService(image)
+		pg.Spec.Container.Volumes = append([]fsm.Volume{{Name: "dumps", Path: "/dumps"}}, pg.Spec.Container.Volumes...)
+		return s.try(b, b.ID, service("web"), pg)
+	}
+	changeMajor := func(image string) {
+		s.requireFailed(deploy(image), "accept-change")
+		s.Must(t, fsm.VolumeAcceptChange{Project: "shop", Deployment: s.State().RefusedVolumeChange(s.State().Project("shop")).ID})
+		if d := deploy(image); d.Status != fsm.StatusActive || s.service("pg").Stopped {
+			t.Fatalf("%s does not run: %+v", image, d.Failure)
+		}
+	}
+	deploy("postgres:15")
+	restore := s.snapshot()
+	changeMajor("postgres:17")
+	s.requireRefused(restore, errs.Conflict, "volume pgdata of the database pg: the data was written by postgres:15")
+
+	s.Must(t, fsm.ProjectStop{Project: "shop"}) // as the error advises
+	s.Must(t, restore)
+	for r := s.State().Project("shop").Restore; r.Active(); r = s.State().Project("shop").Restore {
+		s.Must(t, fsm.RestoreReport{Project: "shop", ID: r.ID, Phase: r.Phase})
+	}
+	changeMajor("postgres:15")
+	restore.ID = fsm.NewID()
+	s.Must(t, restore)
+}
