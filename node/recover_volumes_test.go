@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"kontiki/fsm"
@@ -39,5 +40,47 @@ func TestRecoverReportsLostVolumesAtEveryLevel(t *testing.T) {
 				t.Error("the service may start on n1 with an empty volume")
 			}
 		})
+	}
+}
+
+func TestRecoverReportsSurvivingDatabases(t *testing.T) {
+	c := fsmtest.NewReplicated(t, 4)
+	c.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	c.Protect("n2", "n3")
+	want := func(want, self string, kept ...string) {
+		t.Helper()
+		r := describeRecovery(c.State(), self, kept...)
+		if got := fmt.Sprintf("surviving %v, volumes lost: %t", r.Databases, len(r.Volumes) > 0); got != want {
+			t.Errorf("on %s with %v: %s, want %s", self, kept, got, want)
+		}
+	}
+	want("surviving [shop], volumes lost: false", "n2")
+	want("surviving [shop], volumes lost: false", "n4", "n3")
+	want("surviving [], volumes lost: false", "n1", "n2", "n3") // no member is lost
+	want("surviving [], volumes lost: true", "n4")
+	want("surviving [shop], volumes lost: false", "n1")
+	name := c.Group().Volume
+	c.Must(t, fsm.VolumesReport{Project: "shop", Node: "n1", Volumes: []fsm.FoundVolume{{Name: name, Generation: c.State().Project("shop").VolumeGeneration(name, "n1")}}})
+	if r := describeRecovery(c.State(), "n1"); len(r.Databases) > 0 {
+		t.Errorf("%v survives on a member whose volume is missing", r.Databases)
+	}
+}
+
+func TestRecoverCountsLostSnapshots(t *testing.T) {
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	log := liveOnN2(t, fsm.LevelNewest, spec)
+	snapshot := func() fsm.SnapshotRef {
+		log.Must(t, fsm.SnapshotCreate{Project: "shop"})
+		ref := log.State().VolumeSnapshot("shop", log.State().Project("shop").LastSnapshot).Ref()
+		log.Must(t, fsm.SnapshotReport{Ref: ref, Root: "sha256:" + strings.Repeat("a", 64)})
+		return ref
+	}
+	snapshot()
+	log.Must(t, fsm.SnapshotCopy{Ref: snapshot(), Node: "n1"})
+	log.Must(t, fsm.SnapshotS3Copy{Ref: snapshot(), S3: "s3://bucket/shop"})
+	log.Must(t, fsm.SnapshotCreate{Project: "shop"}) // a pending one has no data to lose
+	if alone, both := describeRecovery(log.State(), "n1"), describeRecovery(log.State(), "n1", "n2"); alone.LostSnapshots != 1 || both.LostSnapshots != 0 {
+		t.Errorf("%d snapshots are lost without n2 and %d with it, want 1 and 0", alone.LostSnapshots, both.LostSnapshots)
 	}
 }
