@@ -283,7 +283,8 @@ func (s *State) checkNoStandby(project string, missing []VolumeRecord) error {
 	for _, r := range missing {
 		if g := s.GroupOfVolume(project, r.Name); g != nil && s.hasStandby(g) {
 			return errs.New(errs.Conflict, "volume %q is replicated, and a standby has its data", r.Name).
-				WithHint("start the database if it is stopped, and wait for the failover; or continue with the standby's data: kontiki db promote %s %s --accept-loss", project, g.Service)
+				WithHint("start the database if it is stopped, and wait for the failover; or continue with the standby's data: kontiki db promote %s %s --accept-loss. "+
+					"If the standbys' volumes are lost too, try again once their containers have started", project, g.Service)
 		}
 	}
 	return nil
@@ -325,6 +326,9 @@ func (t *tx) followGroup(old, g *DatabaseGroup) {
 	}
 	if from, to := old.PrimaryNode(), g.PrimaryNode(); from != to {
 		t.followPrimary(g, from, to)
+	}
+	if s := t.state(); s.stranded(g) && !s.stranded(old) {
+		t.orphanVolumes(s.Project(g.Project), g.PrimaryNode())
 	}
 	if w, _ := t.state().GroupWorkloads(g); w != nil { // the leader plans placement and health when a workload changes
 		c := w.clone()

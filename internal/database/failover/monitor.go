@@ -122,6 +122,9 @@ func (m *Monitor) view(g *fsm.DatabaseGroup, w Wishes, now time.Time) view {
 // command that is refused or lost needs no handling.
 func (m *Monitor) Decide(g *fsm.DatabaseGroup, w Wishes, now time.Time) fsm.Body {
 	v := m.view(g, w, now)
+	if b := v.suspendLost(); b != nil {
+		return b
+	}
 	switch g.Phase {
 	case fsm.GroupAdopting:
 		return v.adopt()
@@ -139,6 +142,17 @@ func (m *Monitor) Decide(g *fsm.DatabaseGroup, w Wishes, now time.Time) fsm.Body
 func (v view) adopt() fsm.Body {
 	if r := v.primary.report; r.Role == Primary && r.Ready {
 		return fsm.DatabaseAdopt{Group: v.Ref(), SystemID: r.SystemID, Platform: r.Platform, Timeline: r.Position.Timeline}
+	}
+	return nil
+}
+
+// suspendLost makes a standby without data ineligible while there is no primary to rebuild it from, so that it blocks neither a
+// restore nor the promotion of the last copy. A standby with other damage stays eligible, because it may recover with every commit.
+func (v view) suspendLost() fsm.Body {
+	for _, p := range v.standbys {
+		if !v.primary.usable() && p.State == fsm.MemberEligible && p.report.DataLost {
+			return fsm.DatabaseSuspend{Group: v.Ref(), Member: p.Name, Reason: p.report.Damaged}
+		}
 	}
 	return nil
 }

@@ -88,6 +88,8 @@ type Report struct {
 
 	// Damaged is why the member must be replaced, or "".
 	Damaged string `json:"damaged,omitempty"`
+	// DataLost is set with Damaged if the member's data is gone or can never be used again. Other damage may be temporary.
+	DataLost bool `json:"data_lost,omitempty"`
 	// Refused is why the image, settings or data cannot be used, and what to do about it, or "".
 	Refused string `json:"refused,omitempty"`
 	// Unsupported describes what has been created on a running primary that a failover would lose, or is "".

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/database/failover"
 	"kontiki/internal/reconcile"
 	"kontiki/internal/reconcile/placement"
 )
@@ -178,6 +179,64 @@ func TestASnapshotNeverReplacesAStandbysData(t *testing.T) {
 		}
 		c.refuses(fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1}, "a standby has its data")
 		c.Must(t, fsm.DatabaseAcceptLoss{Group: c.Group().Ref(), Member: "m3"}, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1})
+	}
+}
+
+// report commits what a leader decides while the standbys of a cluster that has failed over report this, and the primary nothing.
+func (c cluster) report(n1, n3 failover.Report) {
+	c.t.Helper()
+	var m failover.Monitor
+	g, now := c.Group(), time.Now()
+	for node, r := range map[string]failover.Report{"n1": n1, "n3": n3} {
+		r.Group, r.Member, r.Epoch = g.ID, g.MemberOn(node).Name, g.Epoch
+		m.Observe(g, node, r, now)
+	}
+	for b := m.Decide(g, failover.Wishes{}, now); b != nil; b = m.Decide(c.Group(), failover.Wishes{}, now) {
+		c.Must(c.t, b)
+	}
+}
+
+var emptied = failover.Report{Damaged: "the volume is empty", DataLost: true}
+
+func TestADatabaseWithoutAnyDataIsRestored(t *testing.T) {
+	for _, loss := range []string{"volume", "volume while fencing", "node"} {
+		c := failedOver(t, 4)
+		c.Must(t, fsm.SnapshotCreate{Project: "shop"})
+		v := c.State().VolumeSnapshots("shop")[0]
+		c.Must(t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64)}, fsm.SnapshotCopy{Ref: v.Ref(), Node: "n3"})
+		if loss == "node" {
+			c.lose("n2")
+		} else {
+			c.Must(t, fsm.VolumesReport{Project: "shop", Node: "n2", Volumes: []fsm.FoundVolume{{Name: "data", Generation: c.Group().MemberOn("n2").Generation}}})
+		}
+		if loss == "volume while fencing" {
+			c.Fence()
+		}
+		restore := fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1}
+		c.report(emptied, failover.Report{Damaged: "PostgreSQL exits repeatedly"})
+		c.refuses(restore, "a standby has its data")
+		c.report(emptied, emptied)
+		if volumes := c.State().Project("shop").Volumes; volumes[0].Missing == "" {
+			t.Errorf("after the loss of the %s, the volumes are %+v", loss, volumes)
+		}
+		c.Must(t, restore)
+		for r := c.State().Project("shop").Restore; r.Active(); r = c.State().Project("shop").Restore {
+			c.Repair()
+			c.Must(t, fsm.RestoreReport{Project: "shop", ID: r.ID, Phase: r.Phase})
+		}
+		if p := c.State().Project("shop"); len(p.Volumes) != 1 || p.Volumes[0].Missing != "" || c.Group() != nil {
+			t.Errorf("after the loss of the %s and a restore, the volumes are %+v, and the group is %+v", loss, p.Volumes, c.Group())
+		}
+	}
+}
+
+func TestAStoppedDatabaseContinuesWithTheStandbyThatHasData(t *testing.T) {
+	c := failedOver(t, 3)
+	c.stop()
+	c.Must(t, fsm.VolumesReport{Project: "shop", Node: "n2", Volumes: []fsm.FoundVolume{{Name: "data", Generation: c.Group().MemberOn("n2").Generation}}})
+	c.report(emptied, failover.Report{Role: failover.Standby}) // during a start that fails
+	if b, err := c.State().PlanStoppedPromotion(c.Group()); err != nil || b.Member != "m3" {
+		t.Errorf("the plan is %+v: %v", b, err)
 	}
 }
 

@@ -81,6 +81,12 @@ type damage struct{ error }
 
 func damaged(format string, args ...any) error { return damage{fmt.Errorf(format, args...)} }
 
+// dataLost reports damage that no restart or deployment can fix.
+func (m *member) dataLost(reason string) error {
+	m.r.DataLost = true
+	return damage{errors.New(reason)}
+}
+
 // giveUp records that the member's data can never be used again.
 func (m *member) giveUp(cause error) error {
 	return errors.Join(damage{cause}, m.save(func(st *state) { st.Damage = cause.Error() }))
@@ -235,13 +241,13 @@ func (m *member) startMember(ctx context.Context, l launch) error {
 	case err != nil:
 		return err
 	case m.state.Damage != "":
-		return damaged("%s", m.state.Damage)
+		return m.dataLost(m.state.Damage)
 	case m.state.Changing == failover.Rewinding:
-		return damaged("pg_rewind did not finish")
+		return m.dataLost("pg_rewind did not finish")
 	case m.state.Changing == failover.Copying || len(names) == 0 && m.State == fsm.MemberJoining && m.state.Following == 0:
 		return m.copyPrimary(ctx)
 	case len(names) == 0:
-		return damaged("the volume is empty")
+		return m.dataLost("the volume is empty")
 	case m.State == fsm.MemberJoining && m.state.Following == 0:
 		return damaged("the volume of a new member is not empty")
 	case time.Now().Before(m.nextStart) && m.crashes >= 6 && !m.r.DiskFull:
@@ -256,7 +262,7 @@ func (m *member) startMember(ctx context.Context, l launch) error {
 	if err != nil {
 		return err
 	} else if c.systemID != m.SystemID {
-		return damaged("the volume has another database")
+		return m.dataLost("the volume has another database")
 	}
 	if err := errors.Join(m.undoAlterSystem(), removePlaceholders(m.inData("pg_wal"))); err != nil {
 		return err

@@ -12,6 +12,14 @@ import (
 	"kontiki/fsm"
 )
 
+func TestAnEmptyVolumeIsReportedAsLost(t *testing.T) {
+	m := &member{supervisor: &supervisor{image: &image{data: t.TempDir()}}}
+	m.State = fsm.MemberEligible
+	if err := m.startMember(t.Context(), launch{}); err == nil || !m.r.DataLost {
+		t.Errorf("the report is %+v: %v", m.r, err)
+	}
+}
+
 func TestAccessRulesNeverTrustTheNetwork(t *testing.T) {
 	for rule, want := range map[string]string{
 		"host all all 127.0.0.1/32 trust":                    "host all all 127.0.0.1/32 scram-sha-256",

@@ -235,7 +235,7 @@ func (s *Server) probe(o failover.Order, now time.Time, r *failover.Report) *Ser
 func (s *Server) start(o failover.Order, p *Server, resume bool, r *failover.Report) {
 	switch {
 	case s.changing == failover.Rewinding:
-		r.Damaged = "pg_rewind did not finish"
+		r.Damaged, r.DataLost = "pg_rewind did not finish", true
 	case s.changing == failover.Copying || len(s.wal) == 0 && o.State == fsm.MemberJoining && s.following == 0:
 		if r.Role = failover.Copying; p != nil && s.changing != "" {
 			s.wal, s.changing, s.following = slices.Clone(p.wal), "", o.Epoch
@@ -243,7 +243,7 @@ func (s *Server) start(o failover.Order, p *Server, resume bool, r *failover.Rep
 			s.changing = failover.Copying
 		}
 	case len(s.wal) == 0:
-		r.Damaged = "the volume is empty"
+		r.Damaged, r.DataLost = "the volume is empty", true
 	default:
 		s.running, s.primary, s.standbySignal = true, resume, !resume
 	}
