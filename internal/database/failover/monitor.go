@@ -20,8 +20,9 @@ const (
 
 	freshFor       = 2 * time.Second // a member whose last report is older does not respond
 	failAfter      = 3 * time.Second
-	isolatedAfter  = 8 * time.Second // applies if the leader reaches the primary but the standbys do not
-	waitForBetter  = 2 * time.Second // for the report of a member that would be a better primary
+	isolatedAfter  = 8 * time.Second  // applies if the leader reaches the primary but the standbys do not
+	promotionGrace = 10 * time.Second // without a report from a new primary, whose node is busy; longer after each attempt
+	waitForBetter  = 2 * time.Second  // for the report of a member that would be a better primary
 	handoverLimit  = 45 * time.Second
 	promotionLimit = 5 * time.Minute
 	stableAfter    = 15 * time.Second
@@ -95,6 +96,7 @@ type view struct {
 	primary  peer
 	standbys []peer
 	elapsed  time.Duration // in the current phase
+	unheard  time.Duration // the part of elapsed since the primary's last report
 	wishes   Wishes
 }
 
@@ -110,7 +112,7 @@ func (m *Monitor) view(g *fsm.DatabaseGroup, w Wishes, now time.Time) view {
 			p.report = r
 		}
 		if member.Name == g.Primary {
-			v.primary = p
+			v.primary, v.unheard = p, min(v.elapsed, now.Sub(m.seen[member.Node].at))
 		} else {
 			v.standbys = append(v.standbys, p)
 		}
@@ -167,6 +169,9 @@ func delay(failures int, first, limit time.Duration) time.Duration {
 
 // failure returns why the primary must be replaced, or "".
 func (v view) failure() string {
+	// The standbys' silence began before the promotion, so it does not confirm that a new primary with a late report is gone.
+	starting := v.Phase == fsm.GroupPromoting || v.Phase == fsm.GroupConfirming
+	responds := v.primary.responds || starting && v.unheard < promotionGrace+delay(v.Attempts, 5*time.Second, 20*time.Second)
 	r := v.primary.report
 	switch {
 	case v.Phase == fsm.GroupSwitching && (r.Deposed || v.streamsEnded()):
@@ -175,7 +180,7 @@ func (v view) failure() string {
 		return cmp.Or(r.Damaged, r.Refused, r.Error, "the primary stopped")
 	case v.Phase == fsm.GroupSwitching && v.elapsed > handoverLimit:
 		return "the primary did not stop in time"
-	case v.Phase == fsm.GroupPromoting && v.primary.responds:
+	case v.Phase == fsm.GroupPromoting && responds:
 		if v.elapsed > promotionLimit {
 			return "the promotion did not finish in time"
 		}
@@ -183,7 +188,7 @@ func (v view) failure() string {
 	}
 	// The primary's node may only be restarting, so the standbys decide whether the primary is gone.
 	limit, witnesses := failAfter, 0
-	if v.primary.responds {
+	if responds {
 		limit = isolatedAfter
 	}
 	for _, p := range v.standbys {

@@ -95,3 +95,38 @@ func TestDecisions(t *testing.T) {
 		}
 	}
 }
+
+func TestASlowPromotionIsNotInterrupted(t *testing.T) {
+	for _, c := range []struct {
+		phase            fsm.GroupPhase
+		attempts         int
+		elapsed, silence time.Duration // of the phase, and since the primary's last report
+		fences           bool
+	}{
+		{fsm.GroupPromoting, 1, time.Minute, 9 * time.Second, false},
+		{fsm.GroupPromoting, 1, time.Minute, 11 * time.Second, true},
+		{fsm.GroupPromoting, 3, time.Minute, 19 * time.Second, false},
+		{fsm.GroupPromoting, 50, time.Minute, 31 * time.Second, true},
+		{fsm.GroupPromoting, 1, 9 * time.Second, time.Hour, false}, // a new leader
+		{fsm.GroupPromoting, 1, 11 * time.Second, time.Hour, true},
+		{fsm.GroupPromoting, 1, time.Hour, 3 * time.Second, true},
+		{fsm.GroupConfirming, 1, 7 * time.Second, 3 * time.Second, false},
+		{fsm.GroupConfirming, 1, 9 * time.Second, 9 * time.Second, true},
+		{fsm.GroupServing, 1, 3 * time.Second, 3 * time.Second, true},
+	} {
+		g := &fsm.DatabaseGroup{ID: "g", Epoch: 5, Phase: c.phase, Attempts: c.attempts, Synchronous: true, Primary: "m1"}
+		var m failover.Monitor
+		now := time.Unix(1e6, 0)
+		for _, node := range nodes {
+			g.Members = append(g.Members, fsm.DatabaseMember{Name: "m" + node[1:], Node: node, State: fsm.MemberEligible})
+		}
+		m.Decide(g, failover.Wishes{}, now.Add(-c.elapsed))
+		for i, age := range []time.Duration{c.silence, 0, 0} {
+			r := failover.Report{Group: g.ID, Member: g.Members[i].Name, Epoch: g.Epoch, Role: failover.Standby, Silence: c.elapsed}
+			m.Observe(g, nodes[i], r, now.Add(-age))
+		}
+		if _, fences := m.Decide(g, failover.Wishes{}, now).(fsm.DatabaseFence); fences != c.fences {
+			t.Errorf("%+v: fences is %t", c, fences)
+		}
+	}
+}
