@@ -102,12 +102,17 @@ func (s *State) MemberContainer(g *DatabaseGroup, node string) (w *Deployment, a
 	return w, addr
 }
 
+// UpdatesInTurn reports whether w is replacing the containers of a live group's members, which its nodes should do one at a time.
+func (s *State) UpdatesInTurn(w *Deployment) bool {
+	live := s.ActiveFor(w)
+	return s.GroupOf(w) != nil && w.Status == StatusRunning && w.Phase == PhaseCopyingFiles && live != nil && live.Live() && live.Replicated()
+}
+
 // UpdateOrder returns the nodes that have yet to replace their member's container with that of w, one at a time and the primary's
-// last. It returns nil if they need not take turns, because the database is not serving.
+// last. It returns nil if they need not take turns, and while the database is not serving.
 func (s *State) UpdateOrder(w *Deployment) []string {
 	g, live := s.GroupOf(w), s.ActiveFor(w)
-	if g == nil || g.Routed() == nil || w.Status != StatusRunning || w.Phase != PhaseCopyingFiles || live == nil || !live.Live() ||
-		!live.Replicated() || !live.Health.Status.Serving() {
+	if !s.UpdatesInTurn(w) || g.Routed() == nil || !live.Health.Status.Serving() {
 		return nil
 	}
 	rank := func(node string) int {

@@ -15,7 +15,7 @@ import (
 	"kontiki/internal/secret"
 )
 
-// switchoverWait is how long the primary's node waits for a switchover before it replaces the container anyway.
+// switchoverWait is how long a node waits for a switchover or failover before it replaces its member's container anyway.
 const switchoverWait = time.Minute
 
 // awaitState returns when done is true for the committed state, or with an error when ctx is done.
@@ -37,24 +37,7 @@ func (a *Agent) awaitTurn(ctx context.Context, d *fsm.Deployment, env map[string
 	if err := a.cfg.Apps.Postgres.CheckPostgresImage(ctx, d, a.cfg.Replica.State().Predecessor(d), env); err != nil {
 		return err
 	}
-	order := func(s *fsm.State) []string {
-		if now := s.Deployment(d.ID); now != nil {
-			return s.UpdateOrder(now)
-		}
-		return nil
-	}
-	announced := ""
-	err := a.awaitState(ctx, func(s *fsm.State) bool {
-		pending := order(s)
-		if slices.Index(pending, a.cfg.Node) <= 0 {
-			return true
-		}
-		if announced != pending[0] {
-			announced = pending[0]
-			log.line("info", "waiting for the member on node "+announced+" to be updated")
-		}
-		return false
-	})
+	ordered, err := a.awaitOrder(ctx, d, log)
 	if err != nil {
 		return err
 	}
@@ -62,7 +45,7 @@ func (a *Agent) awaitTurn(ctx context.Context, d *fsm.Deployment, env map[string
 		g := s.GroupOf(d)
 		return g != nil && g.PrimaryNode() == a.cfg.Node && len(d.Targets) > 1 && g.Phase != fsm.GroupUnprotected
 	}
-	if s := a.cfg.Replica.State(); leads(s) && len(order(s)) > 0 {
+	if ordered && leads(a.cfg.Replica.State()) {
 		log.line("info", "waiting for a standby to become the primary")
 		limited, cancel := context.WithTimeout(ctx, switchoverWait)
 		defer cancel()
@@ -70,6 +53,40 @@ func (a *Agent) awaitTurn(ctx context.Context, d *fsm.Deployment, env map[string
 		_ = a.awaitState(limited, func(s *fsm.State) bool { return !leads(s) && (s.GroupOf(d) == nil || s.GroupOf(d).Routed() != nil) })
 	}
 	return ctx.Err()
+}
+
+// awaitOrder waits until this node is the first of the update's order. It returns false if there is no order, or if the database
+// has stopped serving for so long that the deployment may be the fix.
+func (a *Agent) awaitOrder(ctx context.Context, d *fsm.Deployment, log *stepLog) (ordered bool, _ error) {
+	var pending []string
+	paused := func(s *fsm.State) bool {
+		pending = nil
+		now := s.Deployment(d.ID)
+		if now == nil || !s.UpdatesInTurn(now) {
+			return false
+		}
+		pending = s.UpdateOrder(now)
+		return pending == nil && len(now.Targets) > 1
+	}
+	announced := ""
+	for range loop.Changes(ctx, a.cfg.Replica.Changed) {
+		if s := a.cfg.Replica.State(); paused(s) {
+			limit := switchoverWait
+			if deadline := s.Settings().Deadlines[d.Phase].Std(); deadline > 0 {
+				limit = min(limit, deadline/4) // leave time to replace the container
+			}
+			log.line("info", fmt.Sprintf("the database is unavailable; waiting up to %s for it to recover", limit))
+			loop.Await(ctx, limit, a.cfg.Replica.Changed, func() bool { return !paused(a.cfg.Replica.State()) })
+		}
+		if slices.Index(pending, a.cfg.Node) <= 0 {
+			break
+		}
+		if announced != pending[0] {
+			announced = pending[0]
+			log.line("info", "waiting for the member on node "+announced+" to be updated")
+		}
+	}
+	return len(pending) > 0, ctx.Err()
 }
 
 // claimDatabase dissolves the group that replicates the deployment's volume for another service or mode, and creates the group of a

@@ -82,3 +82,64 @@ func TestThePrimarysNodeWaitsForTheStandbysAndTheSwitchover(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyALongOutageEndsTheOrderOfAnUpdate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := fsmtest.NewReplicated(t, 3)
+		r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+		r.Protect("n2", "n3")
+		db, done := startDatabase(r, fsm.PostgresReplicated, "2"), make(chan error, 1)
+		go func() {
+			a := databaseAgent(r, "n3")
+			done <- a.awaitTurn(t.Context(), db, nil, &stepLog{logger: a.cfg.Logger})
+		}()
+		waits := func(when string) {
+			t.Helper()
+			if pass(switchoverWait * 2 / 3); len(done) > 0 {
+				t.Fatalf("the node proceeds %s: %v", when, <-done)
+			}
+		}
+		r.Fence()
+		waits("during a failover")
+		r.Promote("n1")
+		waits("before its turn")
+		r.Must(t, fsm.HealthNote{Deployment: r.Workload("db").ID, Status: fsm.HealthUnknown})
+		waits("while the health is unknown")
+		if pass(switchoverWait / 2); len(done) == 0 || <-done != nil {
+			t.Fatal("the node does not proceed, although the deployment may be the fix")
+		}
+	})
+}
+
+func TestAnUnavailableDatabaseIsUpdatedWithinAShortDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := fsmtest.NewReplicated(t, 3)
+		settings := r.State().Settings()
+		settings.Deadlines = map[fsm.Phase]fsm.Millis{fsm.PhaseCopyingFiles: 20_000}
+		r.Must(t, fsm.SettingsPut{From: r.State().Cluster().ModifyIndex, Settings: settings})
+		r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+		r.Protect("n2", "n3")
+		r.Fence()
+		db, a := startDatabase(r, fsm.PostgresReplicated, "2"), databaseAgent(r, "n1")
+		ctx, cancel := context.WithTimeout(t.Context(), settings.Deadlines[fsm.PhaseCopyingFiles].Std())
+		defer cancel()
+		if err := a.awaitTurn(ctx, db, nil, &stepLog{logger: a.cfg.Logger}); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func TestAStoppedDatabaseStartsOnAllNodesAtOnce(t *testing.T) {
+	r, id := fsmtest.NewReplicated(t, 3), fsm.NewID()
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	r.Protect("n2", "n3")
+	r.Must(t, fsm.ProjectStop{Project: "shop"})
+	r.Repair()
+	r.Must(t, fsm.ProjectStart{ID: id, Project: "shop"})
+	r.Advance(id, nil, func(w *fsm.Deployment, _ fsm.StepReport) bool {
+		if r.State().UpdatesInTurn(w) {
+			t.Errorf("the nodes take turns for %s in %s", w.DisplayName(), w.Phase)
+		}
+		return false
+	})
+}
