@@ -221,8 +221,9 @@ func (t *tx) addSnapshot(v VolumeSnapshot) uint64 {
 		v.Retention = t.state().SnapshotPolicy(&p)
 		v.Retention.Hook = nil
 	}
+	clone := v.Recovered != nil && v.Recovered.Clone // its volume is named after the target's
 	for _, name := range v.Volumes {
-		if w := p.VolumeWriters[name]; w.Engine != "" && v.Trigger != SnapshotStale {
+		if w := p.VolumeWriters[name]; w.Engine != "" && v.Trigger != SnapshotStale && !clone {
 			if v.WrittenBy == nil {
 				v.WrittenBy = map[string]VolumeWriter{}
 			}

@@ -88,3 +88,21 @@ func TestRestoreChecksTheImageOfAComposeDatabase(t *testing.T) {
 	restore.ID = fsm.NewID()
 	s.Must(t, restore)
 }
+
+func TestACloneHasNoWriterOfAnUnrelatedVolume(t *testing.T) {
+	s := newShop(t)
+	s.add(attach.Options{Image: "postgres:16-bookworm"})
+	s.add(attach.Options{Service: "analytics", Variable: "ANALYTICS_URL"})
+	s.Must(t, fsm.SnapshotCreate{Project: "shop"})
+	base := s.State().VolumeSnapshot("shop", s.State().Project("shop").LastSnapshot)
+	s.Must(t, fsm.SnapshotReport{Ref: base.Ref(), Root: "sha256:" + strings.Repeat("a", 64),
+		Bases: []fsm.DatabaseBase{{Service: "analytics", Volume: "analytics-data", Archive: "a", Timeline: 1, Time: 100}}})
+	for volume, clone := range map[string]bool{"db-data": true, "analytics-data": false} { // a clone has the name of the target's volume
+		s.Must(t, fsm.DatabaseRecover{Project: "shop", Volume: volume, Target: fsm.PointInTime{Service: "analytics", Base: base.Number, Time: 100, Clone: clone}})
+		v := s.State().VolumeSnapshot("shop", s.State().Project("shop").LastSnapshot)
+		if (len(v.WrittenBy) == 0) != clone {
+			t.Errorf("the snapshot of %s was written by %+v", volume, v.WrittenBy)
+		}
+		s.Must(t, fsm.SnapshotDelete{Project: "shop", Number: v.Number})
+	}
+}
