@@ -194,7 +194,7 @@ func (r *Storage) importOf(ctx context.Context, generation directory, names []st
 	if err != nil {
 		return nil, false, err
 	}
-	for _, name := range slices.Backward(names) {
+	for n, name := range slices.Backward(names) {
 		dir := generation.sub(name)
 		c, err := readCatalog(ctx, dir, catalogKey)
 		if err != nil {
@@ -228,10 +228,58 @@ func (r *Storage) importOf(ctx context.Context, generation directory, names []st
 			return nil, false, err
 		}
 		if key = c.Key; len(b.Snapshots)+len(b.Expired) > 0 { // a project that was restored from the trash starts without any
-			break
+			return b, other, addEarlierSnapshots(ctx, generation, names[:n], catalogKey, key, p, b)
 		}
 	}
 	return b, other, nil
+}
+
+// addEarlierSnapshots adds to b the last snapshots of p's volumes that b lacks, such as those that were not restored from the trash.
+// It searches those of the earlier directories that have the key and are not older than p. The snapshots go last, because
+// only the first command of an import replaces a backup's data.
+func addEarlierSnapshots(ctx context.Context, generation directory, names []string, catalogKey []byte, key string, p *fsm.Project, b *fsm.SnapshotsImport) error {
+	if p == nil {
+		return nil
+	}
+	for _, name := range slices.Backward(names) {
+		var lacking []string
+		for _, r := range p.Volumes {
+			if !slices.ContainsFunc(b.Snapshots, func(v fsm.VolumeSnapshot) bool { return slices.Contains(v.Volumes, r.Name) }) {
+				lacking = append(lacking, r.Name)
+			}
+		}
+		if len(lacking) == 0 || name < projectDir(p) {
+			break
+		}
+		dir := generation.sub(name)
+		c, err := readCatalog(ctx, dir, catalogKey)
+		if err != nil {
+			return err
+		}
+		if c == nil || c.Key != key {
+			continue
+		}
+		last := map[[2]string]uint64{} // by volume and node
+		for _, v := range c.Snapshots {
+			for _, volume := range v.Volumes {
+				if slices.Contains(lacking, volume) && !slices.Contains(v.Discarded, volume) {
+					last[[2]string{volume, v.Node}] = v.Number
+				}
+			}
+		}
+		for _, v := range c.Snapshots {
+			if slices.ContainsFunc(v.Volumes, func(volume string) bool { return last[[2]string{volume, v.Node}] == v.Number }) {
+				v.S3 = cmp.Or(v.S3, dir.url)
+				b.Snapshots, b.Last = append(b.Snapshots, v), max(b.Last, v.Number)
+			}
+		}
+		for _, r := range c.Volumes { // a replica gets only the snapshots of a node that had it last
+			if slices.Contains(lacking, r.Name) && !slices.Contains(b.Volumes, r) {
+				b.Volumes = append(b.Volumes, r)
+			}
+		}
+	}
+	return nil
 }
 
 // chooseGeneration returns the generation to import from, or "" if there is none. A later generation than the one that

@@ -719,6 +719,44 @@ func TestABackupFindsTheSnapshotsAfterATrashRestore(t *testing.T) {
 	want(3)
 }
 
+func TestABackupFindsTheSnapshotsOfVolumesThatStayedInTheTrash(t *testing.T) {
+	c := newCluster(t)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "uploads", Path: "/uploads"}}
+	c.DeployImage(t, "db", "n1", spec)
+	c.snapshot("db", "before the backup")
+	must(t, c.sync("db"))
+	backup, project := c.Applied(), c.State().Project("db")
+	c.snapshot("db", "before the deletion")
+	must(t, c.sync("db"))
+	c.Must(t, fsm.ProjectDelete{Name: "db"})
+	must(t, c.uploader.expire(t.Context(), time.Now()))
+	trash := c.State().Trash()
+	restore := fsm.NewCommand(fsm.TrashRestore{Project: "db", IDs: []string{trash[slices.IndexFunc(trash, func(e *fsm.TrashEntry) bool { return e.Name == "data" })].ID}}, "test")
+	restore.Time += 60_000 // so that the new project has another directory
+	if r := c.Append(restore)[0]; r.Err != nil {
+		t.Fatal(r.Err)
+	}
+	c.deploy("db")
+	c.snapshot("db", "after the restore")
+	must(t, c.sync("db"))
+
+	key, err := c.uploader.Key.Project("db")
+	must(t, err)
+	for p, want := range map[*fsm.Project]int{project: 2, c.State().Project("db"): 1} {
+		if b, _, err := c.uploader.FindProject(t.Context(), p, key, layout.OwnGeneration(c.State())); err != nil || len(b.Snapshots) != want || len(b.Volumes) != want {
+			t.Errorf("for the volumes %+v, found %+v: %v", p.Volumes, b, err)
+		}
+	}
+	next := c.restored(backup)
+	_, err = next.importSnapshots("")
+	want := []fsm.Recovery{{Volume: "data", Node: "n1", Snapshot: 3}, {Volume: "uploads", Node: "n1", Snapshot: 2}}
+	if got := next.State().Project("db").Recoveries; err != nil || !slices.Equal(got, want) {
+		t.Errorf("the recoveries are %+v, want %+v: %v", got, want, err)
+	}
+}
+
 func FuzzCatalog(f *testing.F) {
 	key := make([]byte, 32)
 	gcm, err := catalogCipher(key)
