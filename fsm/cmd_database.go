@@ -345,13 +345,23 @@ func (b DatabaseRemove) Derive(s *State) (*Deployment, error) {
 		return nil, err
 	}
 	p := s.Project(b.Project)
-	switch live := s.ActiveOf(p); {
+	switch {
 	case p.Failover.Active():
 		return nil, errs.New(errs.Conflict, "a failover of project %q is in progress", p.Name).WithHint("try again when it has finished")
-	case len(live.Members) == 1:
+	case s.hasOneService(p.Name):
 		return nil, errs.New(errs.Conflict, "database %s is the only service of project %q", w.Service, p.Name).
 			WithHint("delete the project, which also moves the data to the trash: kontiki projects delete %s", p.Name)
 	default:
-		return s.databaseOperation(live, b.ID, OperationRemoveDatabase, w.Service), nil
+		return s.databaseOperation(s.ActiveOf(p), b.ID, OperationRemoveDatabase, w.Service), nil
 	}
+}
+
+// hasOneService reports whether a project that has an attached database has no other service. That database cannot be removed.
+func (s *State) hasOneService(project string) bool {
+	return len(s.ActiveOf(s.Project(project)).Members) == 1
+}
+
+// addCommand returns the command line that adds a database with the name and variable of the attached one that d runs.
+func (d *Deployment) addCommand(project string, engine DatabaseEngine) string {
+	return "kontiki db add " + project + " " + string(engine) + " --name " + d.Service + " --variable " + d.Variable()
 }

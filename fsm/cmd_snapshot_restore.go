@@ -126,14 +126,17 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 	}
 	for _, name := range r.Volumes {
 		w := v.WrittenBy[name]
+		const hint = "restore it into a database that runs the earlier image: "
 		switch db, err := t.state().checkWriter(b.Project, name, w); {
 		case err == nil || b.Preview != 0: // a preview's data is disposable
 		case db.Attached == "":
 			return nil, err.WithHint("run `kontiki stop %[1]s`, restore the snapshot, and deploy the database with the image %[2]s. "+
 				"If that deployment is refused, run `kontiki volume accept-change %[1]s` and deploy again", b.Project, w.Image)
+		case t.state().hasOneService(b.Project):
+			return nil, err.WithHint(hint+"run `%s --image %s`, and restore with --into <other-project>", db.addCommand("<other-project>", w.Engine), w.Image)
 		default:
-			return nil, err.WithHint("restore it into a database that runs the earlier image: run `kontiki db remove %[1]s %[2]s` and "+
-				"`kontiki db add %[1]s %[3]s --name %[2]s --image %[4]s` first, or add that database to another project and use --into", b.Project, db.Service, w.Engine, w.Image)
+			return nil, err.WithHint(hint+"run `kontiki db remove %s %s` and `%s --image %s` first, or add that database to another project and use --into",
+				b.Project, db.Service, db.addCommand(b.Project, w.Engine), w.Image)
 		}
 	}
 	return nil, t.startRestore(b.Project, r, v, b.To)

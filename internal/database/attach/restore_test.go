@@ -106,3 +106,36 @@ func TestACloneHasNoWriterOfAnUnrelatedVolume(t *testing.T) {
 		s.Must(t, fsm.SnapshotDelete{Project: "shop", Number: v.Number})
 	}
 }
+
+func TestTheHintsOfARefusedRestoreWork(t *testing.T) {
+	for _, only := range []bool{false, true} {
+		s, old := newShop(t), attach.Options{Image: "postgres:16-bookworm", Variable: "PG_URL"}
+		if !only {
+			s.deploy()
+		}
+		s.add(attach.Options{Engine: fsm.EngineRedis})
+		s.add(old)
+		snapshot := s.snapshot()
+		snapshot.Volume = "db-data"
+		s.remove("db")
+		trash := s.restoreOldest()
+		s.add(attach.Options{Variable: "PG_URL"})
+		s.remove("redis")
+		s.Must(t, fsm.ProjectStop{Project: "shop"})
+		s.requireRefused(snapshot, errs.Conflict, "postgres --name db --variable PG_URL --image docker.io/library/postgres:16-bookworm")
+		s.requireRefused(trash, errs.Conflict, "kontiki db add shop postgres --name db --variable PG_URL --reuse-volume")
+		for _, b := range []fsm.Body{snapshot, trash} {
+			if hint := errs.From(s.Try(b)).Hint; strings.Contains(hint, "kontiki db remove shop db") == only {
+				t.Errorf("the database is the only service: %t; the hint is %q", only, hint)
+			}
+		}
+		if only {
+			s.Must(t, fsm.ProjectDelete{Name: "shop"})
+		} else {
+			s.remove("db")
+		}
+		s.Must(t, trash)
+		b := s.reuse(old)
+		s.apply(b, b.ID)
+	}
+}
