@@ -7,28 +7,6 @@ import (
 	"strings"
 )
 
-// developmentServer matches start scripts that are not meant for production.
-const developmentServer = `(?:^|[\s;&|"'/])((?:vite|vitepress|vuepress|astro|docusaurus|gatsby|eleventy|react-scripts|react-app-rewired|craco|vue-cli-service|parcel|rsbuild|` +
-	`webpack|webpack-dev-server|(?:ng|nx|ember|hexo|rspack) (?:serve|server|s)|(?:nest|expo|react-native) start|` +
-	`(?:next|nuxt|nuxi|remix|react-router|vinxi|nitro|quasar|umi|wrangler|netlify|vercel|turbo) dev|remix vite:dev|strapi develop|` +
-	`nodemon|node-dev|ts-node-dev|tsnd|tsx watch|(?:node|bun|tsx)(?: \S+)*? --(?:watch|hot)|live-server|lite-server|browser-sync|` +
-	`(?:run|yarn|pnpm) (?:dev|develop)|run serve)(?:[\s;&|"':]|$)|(?:next|nuxt)(?:\s+-.*)?$)`
-
-// startsDevelopmentServer reports whether the last command of a script, or a script that it names, is not meant for production.
-func (j packageJSON) startsDevelopmentServer(script string) bool {
-	commands := strings.Split(script, "&&")
-	last := commands[len(commands)-1]
-	if find(`^\s*(run-[ps]|npm-run-all|concurrently|npm|yarn|pnpm|bun)\s`, last) != "" {
-		named := findAll(`([\w:-]+\*?)`, strings.ReplaceAll(last, "npm:", ""))
-		for name, text := range j.Scripts {
-			if group, _, _ := strings.Cut(name, ":"); slices.Contains(named, name) || slices.Contains(named, group+":*") {
-				last += "\n" + text[strings.LastIndex(text, "&")+1:]
-			}
-		}
-	}
-	return find(developmentServer, last) != ""
-}
-
 // wrapsDevelopmentServer reports whether a script ends with a tool that starts a development server. An application's own server
 // may load one conditionally, so only the folders of tools count.
 func (p *project) wrapsDevelopmentServer(script string) bool {

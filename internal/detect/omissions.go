@@ -25,7 +25,7 @@ func (p *project) reportOmissions(s stack, undecided project) {
 		}
 	}
 	p.reportAppJSON()
-	if p.startFrom == "Procfile" && p.isDevelopmentServer(p.start) {
+	if p.startFrom == "Procfile" && DevelopmentServer(p.start, p.read("package.json")) != "" {
 		p.warn("the web process in the Procfile runs a development server. Remove that line to use the detected production server, or change the command")
 	}
 }
@@ -43,16 +43,6 @@ func (p *project) reportMissingWeb(s stack, trial project) {
 		return
 	}
 	p.because("the Procfile has no web process, so nothing is served")
-}
-
-// isDevelopmentServer reports whether a start command of any stack is not meant for production.
-func (p *project) isDevelopmentServer(command string) bool {
-	if find(`\b(manage\.py runserver|flask (?:\S+ )*run|fastapi dev|artisan serve|php -S|jekyll serve|hugo server?)\b`, command) != "" || slices.Contains(strings.Fields(command), "--reload") {
-		return true
-	}
-	var manifest packageJSON
-	_ = json.Unmarshal([]byte(p.read("package.json")), &manifest) // the stacks that need the file report its errors
-	return manifest.Scripts != nil && manifest.startsDevelopmentServer(command)
 }
 
 // findFrontEnd records the build of a front end in its own folder as skipped, unless the project's build refers to that folder

@@ -2,7 +2,6 @@ package compose
 
 import (
 	"cmp"
-	"encoding/json"
 	"io/fs"
 	"maps"
 	"path"
@@ -15,13 +14,10 @@ import (
 )
 
 var (
-	developmentServer = regexp.MustCompile(`\b(?:php -S|artisan serve|manage\.py run(?:server(?:_plus)?)?|flask (?:--\S+ (?:[^\s-]\S* )?)*run|fastapi dev|(?:uvicorn|gunicorn)\b[^;&|]* --reload|` +
-		`jekyll serve|ng serve|next dev|nodemon|react-scripts start|vue-cli-service serve|(?:npm run|bun run|yarn(?: run)?|pnpm(?: run)?) (?:start:)?dev)\b`)
 	// developmentName matches the names of build stages and Dockerfiles.
 	developmentName = regexp.MustCompile(`(?i)(^|[/_.-])dev(elop(ment)?)?($|[/_.-])`)
 	// developmentMode matches NAME=VALUE.
 	developmentMode = regexp.MustCompile(`(?i)^(\w+_)?(env(ironment)?=(dev|development|local)|debug=(true|1|on))$`)
-	packageScript   = regexp.MustCompile(`\b(?:npm|yarn|pnpm|bun)(?: run)? ([\w:-]+)\s*$`)
 	instruction     = regexp.MustCompile(`(?m)^[ \t]*(?i:(FROM|CMD|ENTRYPOINT))[ \t]+(?:--\S+[ \t]+)*(.*)$`)
 	lineBreak       = regexp.MustCompile(`\\[ \t\r]*\n`)
 )
@@ -57,35 +53,30 @@ func (s *service) stage() stage {
 	return current
 }
 
-// commandLine returns what the service runs, as far as the source shows it, and the key that decides it. If that is a script of
-// package.json, the script's last command is appended.
-func (s *service) commandLine(image stage) (line, key string) {
+// developmentServer returns the development server that the service runs, as far as the source shows it, and the key that decides it.
+func (s *service) developmentServer(image stage) (server, key string) {
 	entrypoint, command, key := image.entrypoint, image.command, "build"
 	if s.in.Entrypoint != nil {
 		entrypoint, command, key = strings.Join(s.in.Entrypoint, " "), "", "entrypoint"
 	}
 	if s.in.Command != nil {
-		if command = strings.Join(s.in.Command, " "); !developmentServer.MatchString(entrypoint) {
+		if command = strings.Join(s.in.Command, " "); detect.DevelopmentServer(entrypoint, "") == "" {
 			key = "command"
 		}
 	}
-	line = entrypoint + " " + command
-	if m := packageScript.FindStringSubmatch(line); m != nil && s.out.Image == nil {
-		var manifest struct{ Scripts map[string]string }
-		text, _ := readRegular(s.tree, path.Join(s.spec.Build.Context, "package.json"), MaxSealedFile)
-		_ = json.Unmarshal(text, &manifest) // without a valid file, there is no script
-		script := manifest.Scripts[m[1]]
-		line += "; " + script[strings.LastIndex(script, "&")+1:]
+	var manifest []byte
+	if s.out.Image == nil {
+		manifest, _ = readRegular(s.tree, path.Join(s.spec.Build.Context, "package.json"), MaxSealedFile) // the file is optional
 	}
-	return line, key
+	return detect.DevelopmentServer(entrypoint+" "+command, string(manifest)), key
 }
 
 // warnOfDevelopment points out a compose file that is meant for development, although it runs the application.
 func (s *service) warnOfDevelopment() {
 	image := s.stage()
-	line, key := s.commandLine(image)
+	server, key := s.developmentServer(image)
 	target := cmp.Or(s.spec.Build.Target, image.name)
-	switch server, dockerfile := developmentServer.FindString(line), s.spec.Build.Dockerfile; {
+	switch dockerfile := s.spec.Build.Dockerfile; {
 	case server != "" && s.usesSource():
 		s.warn(s.at(key), "%q runs a development server. Use a production command, %s", server, s.alternatives())
 	case developmentName.MatchString(target):

@@ -16,11 +16,20 @@ func TestDevelopmentServerIsReported(t *testing.T) {
 		"command: uvicorn a:app --reload, volumes: ['.:/app']":            true,
 		"command: uvicorn a:app, volumes: ['.:/app']":                     false,
 		"command: python manage.py runworker, volumes: ['.:/app']":        false,
+		"command: npx vite --host, volumes: ['.:/app']":                   true,
+		"command: npx vite build, volumes: ['.:/app']":                    false,
+		"command: hugo server, volumes: ['.:/app']":                       true,
 		"command: php -S 0.0.0.0:80":                                      false,
 	} {
 		app := mustLoad(t, files{"compose.yaml": "services: {web: {image: a, " + service + "}}"}, Options{})
 		equal(t, service, strings.Contains(strings.Join(app.Warnings, "\n"), "runs a development server"), want)
 	}
+}
+
+func TestDevelopmentServerIsFoundBehindAnEntrypoint(t *testing.T) {
+	app := mustLoad(t, files{"compose.yaml": "services: {web: {build: ., command: wait-for db npm start}}", "Dockerfile": "FROM a",
+		"package.json": `{"scripts": {"start": "tsc && nodemon a.js"}}`}, Options{})
+	contains(t, strings.Join(app.Warnings, "\n"), `"nodemon" runs a development server`)
 }
 
 func TestDevelopmentStageIsReported(t *testing.T) {
