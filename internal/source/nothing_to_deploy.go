@@ -2,10 +2,15 @@ package source
 
 import (
 	"fmt"
+	"maps"
 	"path"
+	"slices"
 
 	"kontiki/errs"
 )
+
+// generatorOutputs maps the configuration file of a site generator to the folder that it writes by default.
+var generatorOutputs = map[string]string{"_config.yml": "_site", "mkdocs.yml": "site", "conf.py": "_build/html", "book.toml": "book"}
 
 // otherTools maps the marker files of other tools to an explanation and a hint, for trees that cannot be deployed. The
 // first match wins.
@@ -18,10 +23,9 @@ var otherTools = []struct {
 		"add a Dockerfile that builds the application and starts it with the same command"},
 	{[]string{"fly.toml", "render.yaml", "captain-definition", "Chart.yaml", "kustomization.yaml"}, "configures another hosting platform and is not supported",
 		"add a Dockerfile, or deploy the image named in that file with kontiki deploy --image"},
-	{[]string{"_config.yml", "mkdocs.yml", "conf.py", "book.toml"}, "suggests that this site must be built first", ""},
+	{slices.Sorted(maps.Keys(generatorOutputs)), "suggests that this site must be built first", ""},
 	{[]string{"deno.json"}, "suggests that this application or site must be built first", ""},
-	{[]string{"Procfile", "pom.xml", "build.gradle", "build.gradle.kts",
-		"Cargo.toml", "mix.exs", "Package.swift"}, "suggests that this is an application, which requires a Dockerfile", "add a Dockerfile that builds and starts the application"},
+	{[]string{"Procfile", "mix.exs", "Package.swift"}, "suggests that this is an application, which requires a Dockerfile", "add a Dockerfile that builds and starts the application"},
 }
 
 // nothing returns the error for a tree that has nothing to deploy.
@@ -33,7 +37,7 @@ func (s Survey) nothing() error {
 			}
 			next := known.next
 			if next == "" {
-				next = s.builtSite() + ". Alternatively, add a Dockerfile that builds and serves the site"
+				next = s.builtSite(generatorOutputs[name]) + ". Alternatively, add a Dockerfile that builds and serves the site"
 			}
 			return errs.New(errs.NoIndex, "nothing to deploy: no %s or %s was found. The file %s %s", defaultDockerfile, indexFile, name, known.what).WithHint("%s", next)
 		}

@@ -2,6 +2,7 @@ package source
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"path"
@@ -38,20 +39,21 @@ func (s Survey) UnbuiltWarning(output string) string {
 		name := string(m[1])
 		if slices.Contains(sourceExtensions, strings.ToLower(path.Ext(name))) || strings.HasPrefix(name, "src/") && htmlBundlers.MatchString(builder) {
 			return fmt.Sprintf("%s loads %s, and %s has a build script, so this looks like unbuilt source code that will not work in a browser. To fix this, %s",
-				indexFile, name, packageFile, s.builtSite())
+				indexFile, name, packageFile, s.builtSite(""))
 		}
 	}
 	return ""
 }
 
-// builtSite returns a hint on how to deploy the build output.
-func (s Survey) builtSite() string {
-	for _, dir := range outputs {
+// builtSite returns a hint on how to deploy the build output. usual is the generator's default folder, or "" if it is unknown.
+func (s Survey) builtSite(usual string) string {
+	usual = cmp.Or(usual, outputs[0])
+	for _, dir := range append([]string{usual}, outputs...) {
 		if hasIndex(path.Join(s.Root, dir), s.has) {
 			return fmt.Sprintf("deploy only the folder %s, or add \"build: {output: %s}\" to %s", dir, dir, ProjectFile)
 		}
 	}
-	return fmt.Sprintf("build the site and deploy its output folder (often %s/)", outputs[0])
+	return fmt.Sprintf("build the site and deploy its output folder (often %s/)", usual)
 }
 
 // buildScripts returns the build commands in a package.json.

@@ -73,7 +73,7 @@ func TestUnbuiltSiteIsDetected(t *testing.T) {
 func TestTreesOfOtherToolsAreNamed(t *testing.T) {
 	for name, next := range map[string]string{
 		"Procfile": "add a Dockerfile", "netlify.toml": "often dist",
-		"vercel.json": "often dist", "fly.toml": "--image", "deno.json": "often dist", "Cargo.toml": "add a Dockerfile",
+		"vercel.json": "often dist", "fly.toml": "--image", "deno.json": "often dist", "mix.exs": "add a Dockerfile", "mkdocs.yml": "often site/",
 		"README.md": "build.output",
 	} {
 		for from, s := range surveys(t, map[string]string{name: "x", "src/a": "x"}) {
