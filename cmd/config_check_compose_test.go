@@ -41,3 +41,15 @@ func TestConfigCheckOfComposeFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestConfigCheckShowsTheBuildThatDeployWouldRun(t *testing.T) {
+	dir := siteFolder(t, map[string]string{
+		"compose.yaml": "services: {db: {image: postgres}}",
+		"package.json": `{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "6"}}`,
+		"index.html":   `<script type="module" src="/src/main.ts"></script>`,
+	})
+	code, out, problems := kontiki(t, "config", "check", dir)
+	if all := out + problems; code != cli.ExitOK || !strings.Contains(all, "static site in dist") || !strings.Contains(all, "compose.yaml is not used") || strings.Contains(all, "SERVICE") {
+		t.Errorf("exit code %d:\n%s", code, all)
+	}
+}

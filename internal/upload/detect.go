@@ -44,6 +44,8 @@ func (c *Content) scanDetected(folder *source.Folder, spec fsm.Spec, composeFile
 	}
 	if requested {
 		composeFiles = nil
+	} else if unused := source.UnusedCompose(composeFiles); unused != "" && b.Context == "" {
+		c.Warnings = append(c.Warnings, unused)
 	}
 	return true, c.selectDetected(folder, plan, composeFiles)
 }
