@@ -46,7 +46,11 @@ func UnusedCompose(files []string) string {
 	if len(files) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%[1]s is not used; to deploy its services, pass -f %[1]s or add \"compose: %[1]s\" to %[2]s", files[0], ProjectFile)
+	value := files[0]
+	if len(files) > 1 { // naming a file turns off the default override file
+		value = "[" + strings.Join(files, ", ") + "]"
+	}
+	return fmt.Sprintf("%s is not used; to deploy its services, pass -f %s or add \"compose: %s\" to %s", files[0], strings.Join(files, " -f "), value, ProjectFile)
 }
 
 // BuildPaths locates a service's build in the tree.

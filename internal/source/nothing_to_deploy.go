@@ -42,8 +42,12 @@ func (s Survey) nothing() error {
 			return errs.New(errs.NoIndex, "nothing to deploy: no %s or %s was found. The file %s %s", defaultDockerfile, indexFile, name, known.what).WithHint("%s", next)
 		}
 	}
+	module := ""
+	if s.has(path.Join(s.Root, "main.go")) && !s.has(path.Join(s.Root, "go.mod")) {
+		module = ". For a Go program, create go.mod with go mod init and go mod tidy"
+	}
 	return errs.New(errs.NoIndex, "nothing to deploy: looked for %s and %s %s", defaultDockerfile, indexFile, s.found()).
-		WithHint("add one of these files, or edit %s and set build.dockerfile (the Dockerfile's path) or build.output (the site's directory)", ProjectFile)
+		WithHint("add one of these files, or edit %s and set build.dockerfile (the Dockerfile's path) or build.output (the site's directory)%s", ProjectFile, module)
 }
 
 // Warnings returns the problems that can be detected before a folder is uploaded: there is nothing to deploy, or the

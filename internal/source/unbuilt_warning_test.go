@@ -73,13 +73,13 @@ func TestUnbuiltSiteIsDetected(t *testing.T) {
 func TestTreesOfOtherToolsAreNamed(t *testing.T) {
 	for name, next := range map[string]string{
 		"Procfile": "add a Dockerfile", "netlify.toml": "often dist",
-		"vercel.json": "often dist", "fly.toml": "--image", "deno.json": "often dist", "mix.exs": "add a Dockerfile", "mkdocs.yml": "often site/",
+		"vercel.json": "often dist", "fly.toml": "--image", "deno.json": "often dist", "main.go": "go mod init", "mix.exs": "add a Dockerfile", "mkdocs.yml": "often site/",
 		"README.md": "build.output",
 	} {
 		for from, s := range surveys(t, map[string]string{name: "x", "src/a": "x"}) {
 			_, err := s.Decide("", "")
 			if e := errs.From(err); e == nil || e.Code != errs.NoIndex || !strings.Contains(e.Message, name) || !strings.Contains(e.Hint, next) ||
-				strings.Contains(e.Message, "looked for") != (name == "README.md") {
+				strings.Contains(e.Message, "looked for") != (name == "README.md" || name == "main.go") {
 				t.Errorf("%s, %s: %v", name, from, err)
 			}
 			if warned := s.Warnings("", ""); len(warned) != 1 || !strings.Contains(warned[0], name) || !strings.Contains(warned[0], next) {
@@ -91,5 +91,12 @@ func TestTreesOfOtherToolsAreNamed(t *testing.T) {
 		if kind, err := s.Decide("", ""); kind != KindImage || err != nil || s.Warnings("", "") != nil {
 			t.Errorf("a Dockerfile beside a Compose file, %s: %s, %v", from, kind, err)
 		}
+	}
+}
+
+func TestUnusedComposeNamesTheOverrideFile(t *testing.T) {
+	got := UnusedCompose([]string{"compose.yaml", "compose.override.yaml"})
+	if !strings.Contains(got, "-f compose.yaml -f compose.override.yaml") || !strings.Contains(got, "compose: [compose.yaml, compose.override.yaml]") {
+		t.Errorf("got %q", got)
 	}
 }
