@@ -116,7 +116,9 @@ func (p *project) findRailsData(uses func(string) bool) {
 // findLaravelData records the default database and the local disks.
 func (p *project) findLaravelData() {
 	_, moved := p.spec.Env["DB_DATABASE"]
-	if config := p.read("config/database.php"); !moved && find(`^\s*["']default["']\s*=>.*["'](sqlite)["']`, config) != "" {
+	// Since Laravel 11, the setting is optional and the default is SQLite.
+	if config := p.read("config/database.php"); !moved && (find(`^\s*["']default["']\s*=>.*["'](sqlite)["']`, config) != "" ||
+		find(`^\s*["'](default)["']\s*=>`, config) == "" && strings.Contains(p.read("bootstrap/app.php"), "Application::configure")) {
 		p.addStore(store{what: sqliteData, dir: "database", file: "database.sqlite", setting: "the variable DB_DATABASE", unless: "DB_CONNECTION", driver: true})
 	}
 	remote := find(`^\s*["']default["']\s*=>.*["'](s3)["']`, p.read("config/filesystems.php")) != ""

@@ -2,7 +2,6 @@ package detect
 
 import (
 	"cmp"
-	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -19,7 +18,8 @@ const (
 )
 
 var (
-	searchedExtensions = strings.Fields(".js .mjs .cjs .ts .py .rb .php .go .rs .java .prisma .properties .yaml .yml .toml")
+	searchedExtensions  = append(strings.Fields(".js .mjs .cjs .ts .py .rb .php .go .rs .java .prisma .properties .yaml .yml .toml"), componentExtensions...)
+	componentExtensions = strings.Fields(".jsx .tsx .vue .svelte")
 	// unsearchedDirs hold files for browsers, or generated ones.
 	unsearchedDirs = strings.Fields("static assets images img dist target migrations locales")
 )
@@ -33,27 +33,32 @@ const (
 	dataFile = `["'\x60]((?:\w:)?[\w./\\-]{0,100}\w\.(?:json|txt|csv|xml|dat|pkl|pickle))["'\x60]`
 	// fileWrite matches a call that writes a file, from its name to the end of the line.
 	fileWrite = `\b((?:file_put_contents|(?:[wW]rite|append)(?:File|JSON|Json)\w*|File\.write|JSONFile\w*|FileSync|TinyDB)\(.*|f?open\(.*,\s*(?:mode=)?["'][wa]b?\+?["'].*)`
-	// localDatabase matches the address of a database server on the loopback interface: a URL, or the host among a driver's options.
-	localDatabase = `(?i)((?:(?:mongodb|postgres(?:ql)?|mysql|mariadb|redis)(?:\+\w+)?://(?:[^\s/]*@)?|@tcp\(|mysqli(?:_connect)?\(\s*["']|` +
-		`(?:host|server)(?:name)?["'\]]*\s*(?:=>|[:=,])\s*["']?)(?:localhost|127\.0\.0\.1)\b)`
 )
 
 // sourceFile is the beginning of a file, without indentation and lines that are comments.
 type sourceFile struct{ name, text string }
 
-// searchSources looks in the code for what the manifests do not show: where the application keeps its data.
+// searchSources looks in the code for what the manifests do not show: the variables that it requires, and where it keeps its data.
 func (p *project) searchSources() {
 	if p.output != "" {
+		if p.hasDir("src") && p.has("package.json") {
+			p.reportLocalURLs(p.readSources(slices.DeleteFunc(p.nearestFiles(), func(name string) bool { return !within(name, "src") })))
+		}
 		return
 	}
 	is := func(frameworks ...string) bool {
 		return slices.ContainsFunc(p.names, func(name string) bool { return slices.Contains(frameworks, name) })
 	}
 	if is("Rails", "Laravel", "Strapi") { // their settings have been read, and variables override them
+		p.addEnvFile(nil)
 		return
 	}
 	names := p.nearestFiles()
 	sources := p.readSources(names)
+	p.addEnvFile(sources)
+	p.noteVariables(sources)
+	p.reportMissingSettings(sources, names)
+	p.reportLocalURLs(sources)
 	if p.reportLocalDatabase(sources); is("Django") {
 		return
 	}
@@ -79,13 +84,14 @@ func (p *project) searchSources() {
 	}
 }
 
-// readSources returns the first source and configuration files. Outside Node.js, scripts are probably for browsers and come last.
+// readSources returns the first source and configuration files. Components, and scripts outside Node.js, are probably for browsers and
+// come last.
 func (p *project) readSources(names []string) (sources []sourceFile) {
 	var first, last []string
 	for _, name := range names {
 		switch ext := extension(name); {
 		case !slices.Contains(searchedExtensions, ext), strings.HasSuffix(name, ".min.js"):
-		case serverCode[ext].language == "Node.js" && !strings.HasPrefix(p.runtimeImage, "node:"):
+		case slices.Contains(componentExtensions, ext), serverCode[ext].language == "Node.js" && !strings.HasPrefix(p.runtimeImage, "node:"):
 			last = append(last, name)
 		default:
 			first = append(first, name)
@@ -104,36 +110,13 @@ func (p *project) readSources(names []string) (sources []sourceFile) {
 	return sources
 }
 
-// reportLocalDatabase warns about a file that connects to a database on localhost, if no variable can select another server.
-func (p *project) reportLocalDatabase(sources []sourceFile) {
-	const lookup = `(?i)((?:env|\$\{|\bconfig\().{0,40}(?:db|database|mongo|sql|redis|postgres|pg|ur[il]|host)|dj_database_url|heroku|BaseSettings)`
-	for _, s := range sources {
-		if !strings.Contains(s.text, "localhost") && !strings.Contains(s.text, "127.0.0.1") || find(`(?i)(dev|local|example|sample|seed|compose|migrat)`, s.name) != "" {
-			continue
-		}
-		address := find(localDatabase, s.text)
-		if address == "" || find(lookup, s.text) != "" || !strings.Contains(address, "//") && find(`(?i)(mysql|postgres|psycopg|mongo|redis|["']pg["']|db_?(?:name|host)|database)`, s.text) == "" {
-			continue
-		}
-		fix := "read its address from a variable such as DATABASE_URL"
-		if slices.Contains(p.names, "Spring Boot") && extension(s.name) != ".java" {
-			if slices.ContainsFunc(slices.Collect(maps.Keys(p.spec.Env)), func(name string) bool { return strings.HasPrefix(name, "SPRING_") }) {
-				continue
-			}
-			fix = "override the address with variables, such as SPRING_DATASOURCE_URL (a jdbc: URL), SPRING_DATASOURCE_USERNAME and SPRING_DATASOURCE_PASSWORD"
-		}
-		p.warn("%s connects to a database on localhost, and none runs in the container. Create one with kontiki db add or use another server, and %s", s.name, fix)
-		return
-	}
-}
-
 // reportSQLite warns about the SQLite files that no volume keeps. It adds no volume, because the application decides what a
 // relative path is relative to.
 func (p *project) reportSQLite(sources []sourceFile) {
 	manifests := p.manifestText()
 	hasDriver := slices.ContainsFunc(findAll(`((?:sqlite|libsql).*)`, manifests), func(line string) bool { return !strings.HasSuffix(line, "// indirect") })
 	_, elsewhere := p.spec.Env["DATABASE_URL"]
-	var found []string
+	var found, tests []string
 	opens, named := "", false
 	for _, s := range sources {
 		if !hasDriver && !strings.Contains(strings.ToLower(s.text), "sqlite") {
@@ -142,7 +125,9 @@ func (p *project) reportSQLite(sources []sourceFile) {
 		lines := findAll(`^(.*\.(?:db|sqlite3?)(?:["'\x60?].*)?)$`, s.text)
 		for _, line := range lines[:min(len(lines), 20)] {
 			if file := find(sqliteFile, line); file != "" && !elsewhere {
-				if named = true; !isTestName(file) && !p.mayBeKept(file, line) {
+				if isTestName(file) && !p.mayBeKept(file, line) {
+					tests = append(tests, file+" ("+s.name+")")
+				} else if named = true; !p.mayBeKept(file, line) {
 					found = append(found, file+" ("+s.name+")")
 				}
 			}
@@ -151,8 +136,10 @@ func (p *project) reportSQLite(sources []sourceFile) {
 			opens = cmp.Or(opens, s.name)
 		}
 	}
-	if opens != "" && !named && len(mountedPaths(p.spec)) == 0 && find(`(?i)(postgres|psycopg|\bpgx?\b|lib/pq|mysql|libsql)`, manifests) == "" {
-		found = []string{"the database that " + opens + " opens"}
+	if (opens != "" || tests != nil) && !named && len(mountedPaths(p.spec)) == 0 && find(`(?i)(postgres|psycopg|\bpgx?\b|lib/pq|mysql|libsql)`, manifests) == "" {
+		if found = tests; tests == nil { // a name such as test.db is not for tests if the application has no other database
+			found = []string{"the database that " + opens + " opens"}
+		}
 	}
 	example := ""
 	if strings.HasPrefix(p.runtimeImage, "python:") {

@@ -78,7 +78,7 @@ func TestDatabaseInTheSourceGetsAWarning(t *testing.T) {
 		"disposable":         {node + opens + files("kontiki.yaml", "image_volumes: fresh"), []string{silent}},
 		"another format":     {nodeFiles("", "start", "node app.js") + opens, []string{silent}},
 		"in memory":          {node + files("app.js", "// new Database('old.db')\nnew Database(':memory:'); use(config.db)"), []string{silent}},
-		"only in tests":      {node + files("test/a.js", "open('a.db')", "app.spec.js", "open('a.db')", "app.js", "open('test.db')"), []string{silent}},
+		"only in tests":      {node + files("test/a.js", "open('a.db')", "app.spec.js", "open('a.db')", "app.js", "open(testing ? 'test.db' : ':memory:')"), []string{silent}},
 		"Prisma":             {nodeFiles("prisma", "start", "node app.js") + files("prisma/schema.prisma", "provider = \"sqlite\"\nurl = \"file:dev.sqlite\""), []string{"in dev.sqlite ("}},
 		"Go":                 {goFiles + files("go.mod", "module a\nrequire modernc.org/sqlite v1.0.0"), []string{"in state/app.db (config/app.yaml)"}},
 		"indirect driver":    {goFiles + files("go.mod", "module a\nrequire modernc.org/sqlite v1.0.0 // indirect"), []string{silent}},
@@ -214,5 +214,14 @@ func FuzzUploadStore(f *testing.F) {
 		if s, ok := uploadStore("a.js", expression, false); ok && !strings.Contains(strings.ToLower(s.dir), "upload") {
 			t.Fatalf("%q became %q", expression, s.dir)
 		}
+	})
+}
+
+func TestLaravelWithoutDatabaseSettingsUsesSQLite(t *testing.T) {
+	laravel := files("composer.json", `{"require": {"laravel/framework": "*"}}`, "public/index.php", "", "database/seeders/A.php", "")
+	checkCases(t, map[string]productionCase{
+		"Laravel 11":   {laravel + files("bootstrap/app.php", "Application::configure()"), []string{"database.sqlite"}},
+		"partial file": {laravel + files("bootstrap/app.php", "Application::configure()", "config/database.php", "'migrations' => []"), []string{"database.sqlite"}},
+		"earlier":      {laravel, []string{"!database.sqlite"}},
 	})
 }

@@ -1,9 +1,12 @@
 package detect
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strings"
+
+	"kontiki/fsm"
 )
 
 // Each pattern matches the expression that names a directory of uploads.
@@ -17,12 +20,19 @@ const (
 	uploadPath = `(?i)uploads?_?path["'\]]*[ \t]*:?=[ \t]*((?:["'][^/]|[^"'\s]).*)`
 )
 
+// uploadSave matches a call that always moves an uploaded file to the disk, wherever that is.
+const uploadSave = `(move_uploaded_file\(|SaveUploadedFile\(|\.mv\()`
+
 // findUploads records the directories that the sources store uploaded files in.
 func (p *project) findUploads(sources []sourceFile) {
+	known, saves := false, ""
 	for _, source := range sources {
 		name, text, lower := source.name, source.text, strings.ToLower(source.text)
 		if !strings.Contains(lower, "upload") && !strings.Contains(lower, "multer") {
 			continue
+		}
+		if find(uploadSave, text) != "" {
+			saves = cmp.Or(saves, name)
 		}
 		named := findAll(uploadSetting, text)
 		if strings.Contains(lower, "multer") {
@@ -31,9 +41,14 @@ func (p *project) findUploads(sources []sourceFile) {
 		all := slices.Concat(named, findAll(diskWrite, text), findAll(uploadPath, text))
 		for i, expression := range all[:min(len(all), 10)] {
 			if s, ok := uploadStore(name, expression, i < len(named)); ok {
+				known = true
 				p.addStore(s)
 			}
 		}
+	}
+	if saves != "" && !known && len(mountedPaths(p.spec)) == 0 && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
+		p.warn("%s saves uploaded files, and no volume keeps them, so they are lost when the container is replaced. Add their directory to volumes in kontiki.yaml, "+
+			"as in [\"uploads:/app/DIRECTORY\"]. If the project is live, first save the files with kontiki exec", saves)
 	}
 }
 

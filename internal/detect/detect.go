@@ -139,7 +139,6 @@ func detect(tree *limitedTree, spec fsm.Spec) (*Plan, error) {
 			return nil, p.err
 		case err == nil:
 			p.addPrograms()
-			p.addEnvFile()
 			p.findFixedPort()
 			p.searchSources()
 			p.reportOmissions(s, base)

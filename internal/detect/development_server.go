@@ -26,7 +26,7 @@ func DevelopmentServer(command, manifest string) string {
 	_ = json.Unmarshal([]byte(manifest), &j) // without a valid file, there are no scripts
 	last := j.lastCommands(command)
 	last += "\n" + j.lastCommands(find(`\A.*?\b((?:npm|yarn|pnpm|bun) .*)`, last)) // it may follow an entrypoint
-	if j.Scripts["serve"] != "" { // its text decides
+	if j.Scripts["serve"] != "" {                                                  // its text decides
 		last = strings.ReplaceAll(last, "run serve", "")
 	}
 	node := find(nodeDevelopmentServer, last)

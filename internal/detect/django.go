@@ -43,7 +43,11 @@ func (p *project) django(manage string, uses func(string) bool) {
 	if p.start == "" {
 		return
 	}
-	p.checkDjangoSettings(file(cmp.Or(find(settingsModule, p.read(wsgi)), module)) + ".py")
+	served := file(cmp.Or(find(settingsModule, p.read(wsgi)), module))
+	p.checkDjangoSettings(served + ".py")
+	if choices := p.glob(served + "/[a-z]*.py"); choices != nil && strings.TrimSpace(p.read(served+"/__init__.py")) == "" {
+		p.requireVariable("DJANGO_SETTINGS_MODULE", "the default, "+served+", has no settings, so set it to the module for production, and add the project's domains to its ALLOWED_HOSTS")
+	}
 	if urls := path.Join(dir, top, "urls.py"); find(`^[^#\n]*\b(static)\(\s*settings\.MEDIA_URL`, p.read(urls)) != "" && !strings.Contains(p.read(urls), "<path>") &&
 		slices.ContainsFunc(p.stores, func(s store) bool { return s.what == uploadData }) {
 		p.warn(`%s serves uploads with static(), which does nothing unless DEBUG is set. If they are public, add `+

@@ -99,9 +99,18 @@ func (p *project) reportAppJSON() {
 	}
 }
 
-// requireVariable names a variable without which a framework does not start. Detection does not see the stored variables.
-func (p *project) requireVariable(name, how string) {
-	if _, set := p.spec.Env[name]; !set {
-		p.because("the variable %s is required; %s", name, how)
+// reportMissingSettings warns about a PHP file with settings that the code includes and the source lacks, usually because Git ignores it.
+func (p *project) reportMissingSettings(sources []sourceFile, names []string) {
+	for _, s := range sources {
+		if extension(s.name) != ".php" || strings.Contains(s.text, "file_exists") || strings.Contains(s.text, "is_file") {
+			continue
+		}
+		for _, file := range findAll(`\b(?:require|include)(?:_once)?\b[^;\n]*["'](?:\.{0,2}/)*((?:[\w-]+/)*(?:config|db|database|settings|secrets|credentials)\.php)["']`, s.text) {
+			if len(names) < maxListedEntries/2 && !isAuxiliary(file) && !p.has(file) && !p.has(path.Join(path.Dir(s.name), file)) &&
+				!slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, "/"+file) }) {
+				p.warn("%s includes %s, which is not in the source. Create it, read its secrets from variables, and check that .gitignore does not exclude it", s.name, file)
+				return
+			}
+		}
 	}
 }

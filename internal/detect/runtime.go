@@ -52,8 +52,9 @@ func (p *project) addPrograms() {
 
 // addEnvFile creates an empty .env for a project that loads one, because many loaders fail without it. The variables come from the
 // environment.
-func (p *project) addEnvFile() {
-	if p.output == "" && !strings.HasPrefix(p.runtimeImage, "python:") && find(`(dotenv|env-cmd|--env-file[= ]\.env\s|symfony/framework-bundle)`, p.manifestText()+p.commands()) != "" {
+func (p *project) addEnvFile(sources []sourceFile) {
+	opens := strings.HasPrefix(p.runtimeImage, "php:") && slices.ContainsFunc(sources, func(s sourceFile) bool { return find(`(["'/]\.env["'])`, s.text) != "" })
+	if opens || !strings.HasPrefix(p.runtimeImage, "python:") && find(`(dotenv|env-cmd|--env-file[= ]\.env\s|symfony/framework-bundle)`, p.manifestText()+p.commands()) != "" {
 		p.prepare = slices.Insert(p.prepare, 0, "touch .env")
 	}
 }

@@ -1,0 +1,70 @@
+package detect
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+const (
+	// localDatabase matches the address of a database server on the loopback interface: a URL, or the host among a driver's options.
+	localDatabase = `(?i)((?:(?:mongodb|postgres(?:ql)?|mysql|mariadb|redis)(?:\+\w+)?://(?:[^\s/]*@)?|@tcp\(|mysqli(?:_connect)?\(\s*["']|` +
+		`(?:host|server)(?:name)?["'\]]*\s*(?:=>|[:=,])\s*["']?)(?:localhost|127\.0\.0\.1)\b)`
+	// localURL matches a URL on the loopback interface that is requested, or assigned to a name for an address.
+	localURL = `(?i)(?:(?:url|urlroot|host|endpoint)["']?\s*(?:=>|[:=,])|\b(?:fetch|axios(?:\.\w+)?|io)\()\s*["'\x60](https?://(?:localhost|127\.0\.0\.1)(?::\d{2,5})?)[/"'\x60]`
+)
+
+// mayUseLoopback reports whether a file names the loopback interface and may be used in production.
+func (s sourceFile) mayUseLoopback() bool {
+	return (strings.Contains(s.text, "localhost") || strings.Contains(s.text, "127.0.0.1")) && find(`(?i)(dev|local|example|sample|seed|compose|migrat)`, s.name) == ""
+}
+
+// reportLocalDatabase warns about the files that connect to a database on localhost, if no variable can select another server.
+func (p *project) reportLocalDatabase(sources []sourceFile) {
+	const lookup = `(?i)((?:env|\$\{|\bconfig\().{0,40}(?:db|database|mongo|sql|redis|postgres|pg|ur[il]|host)|dj_database_url|heroku|BaseSettings)`
+	var found []string
+	fix := "read its address from a variable such as DATABASE_URL"
+	for _, s := range sources {
+		if !s.mayUseLoopback() {
+			continue
+		}
+		address := find(localDatabase, regexp.MustCompile(`(?i)\b(mail|smtp)[^\n/]*\n?[^\n/]*host.*`).ReplaceAllString(s.text, ""))
+		if address == "" || find(lookup, s.text) != "" || !strings.Contains(address, "//") && find(`(?i)(mysql|postgres|psycopg|mongo|redis|["']pg["']|db_?(?:name|host)|database)`, s.text) == "" {
+			continue
+		}
+		if slices.Contains(p.names, "Spring Boot") && extension(s.name) != ".java" {
+			if slices.ContainsFunc(slices.Collect(maps.Keys(p.spec.Env)), func(name string) bool { return strings.HasPrefix(name, "SPRING_") }) {
+				continue
+			}
+			fix = "override the address with variables, such as SPRING_DATASOURCE_URL (a jdbc: URL), SPRING_DATASOURCE_USERNAME and SPRING_DATASOURCE_PASSWORD"
+		}
+		found = append(found, s.name)
+	}
+	if found == nil {
+		return
+	}
+	if len(found) > 1 {
+		fix += ". The same applies to " + errs.ClipTo(strings.Join(found[1:], ", "), 200)
+	}
+	p.warn("%s connects to a database on localhost, and none runs in the container. Create one with kontiki db add or use another server, and %s", found[0], fix)
+}
+
+// reportLocalURLs warns about the files that have a fixed URL on localhost, and show no sign of choosing another one in production.
+func (p *project) reportLocalURLs(sources []sourceFile) {
+	var found []string
+	for _, s := range sources {
+		if !s.mayUseLoopback() || isToolConfig(s.name) || find(`(?i)(swagger|openapi|proxy)`, s.name) != "" {
+			continue
+		}
+		if url := find(localURL, s.text); url != "" && find(`(?i)(env.{0,40}(?:url|host|endpoint)|NODE_ENV|\bprod(?:uction)?\b|BaseSettings|openapi|swagger)`, s.text) == "" {
+			found = append(found, url+" ("+s.name+")")
+		}
+	}
+	if found != nil {
+		p.warn("the code has a fixed address on localhost, which visitors cannot reach: %s. If it is used for links or requests, change it to a public address",
+			errs.ClipTo(strings.Join(found, ", "), 300))
+	}
+}

@@ -1,0 +1,55 @@
+package detect
+
+import (
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// variableReads matches, by file extension, the lookups of a variable that have no default.
+var variableReads = map[string]string{
+	".py":  `(?:environ\[|\b(?:config|env(?:\.\w+)?)\()["']([A-Z][A-Z0-9_]+)["'](?:\][ \t]*(?:[^= \t]|$)|\)|, *cast=[\w()]+\))`,
+	".rb":  `ENV\.fetch\(["']([A-Z][A-Z0-9_]+)["']\)[ \t]*(?:[^{d \t]|$)`,
+	".php": `[(,=>.]\s*\$_ENV\[["']([A-Z][A-Z0-9_]+)["']\]\s*[,;).]`,
+	".rs":  `\bvar\("([A-Z][A-Z0-9_]+)"\)\s*(?:\.expect\(|\.unwrap\(\)|\?)`,
+	".js":  nodeVariableRead, ".mjs": nodeVariableRead, ".cjs": nodeVariableRead, ".ts": nodeVariableRead,
+}
+
+// addressOrSecret matches the names that count in Node.js, which has no lookup that fails.
+const addressOrSecret = `([A-Z0-9_]*(?:URI|URL|SECRET|KEY|TOKEN|PASSWORD))`
+
+// nodeVariableRead matches a variable that is used as a value.
+const nodeVariableRead = `(?:[:,]|[^=!]=|\w\()\s*process\.env\.` + addressOrSecret + `!?\s*[,;)}]`
+
+// noteVariables names the variables that the code reads without a default. It is not a warning, because detection does not see
+// the stored variables.
+func (p *project) noteVariables(sources []sourceFile) {
+	var names []string
+	for _, s := range sources {
+		if pattern := variableReads[extension(s.name)]; pattern != "" && !isToolConfig(s.name) {
+			names = append(names, findAll(pattern, s.text)...)
+		}
+	}
+	noted := strings.Join(p.reasons, "\n")
+	names = slices.DeleteFunc(names, func(name string) bool {
+		_, set := p.spec.Env[name]
+		return set || name == "PORT" || strings.HasPrefix(name, "KONTIKI_") || strings.HasPrefix(name, "CARGO_") || name == "OUT_DIR" || strings.Contains(noted, "variable "+name+" ")
+	})
+	if len(names) > 0 {
+		p.because("the code reads these variables without a default: %s; if the project does not have them, set them with kontiki env set",
+			errs.ClipTo(strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", "), 300))
+	}
+}
+
+// requireVariable names a variable without which a framework does not start.
+func (p *project) requireVariable(name, how string) {
+	if _, set := p.spec.Env[name]; !set {
+		p.because("the variable %s is required; %s", name, how)
+	}
+}
+
+// isToolConfig reports whether a file configures a build or test tool, as vite.config.ts does.
+func isToolConfig(name string) bool {
+	return !strings.Contains(name, "/") && strings.Contains(name, ".config.")
+}

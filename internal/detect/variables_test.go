@@ -1,0 +1,25 @@
+package detect
+
+import "testing"
+
+func TestVariablesWithoutADefaultAreNamed(t *testing.T) {
+	const silent = "!without a default"
+	checkCases(t, map[string]productionCase{
+		"Python":            {flaskWith("a = os.environ['B_KEY']\nb = config('A_HOSTS', cast=Csv())"), []string{"without a default: A_HOSTS, B_KEY;"}},
+		"Python defaults":   {flaskWith("os.environ['TZ'] = 'UTC'\nconfig('DEBUG', default=False)\nos.environ['PORT']"), []string{silent}},
+		"tool's settings":   {expressWith("") + files("e2e.config.ts", "{url: process.env.TARGET_URL}"), []string{silent}},
+		"PHP":               {files("index.php", `connect($_ENV["DB_HOST"], $_ENV["DB_PORT"] ?? 1); load(".env");`), []string{"without a default: DB_HOST;", "touch .env"}},
+		"Node.js":           {expressWith("connect(process.env.STORE_URI)"), []string{"without a default: STORE_URI;"}},
+		"Django's settings": {djangoFiles + files("shop/settings/__init__.py", "", "shop/settings/live.py", ""), []string{"DJANGO_SETTINGS_MODULE is required"}},
+		"Node.js default":   {expressWith("connect(process.env.STORE_URI || fallback)\nif (process.env.API_KEY || a === process.env.B_KEY) {}"), []string{silent}},
+		"Rust":              {files("Cargo.toml", "[package]\nname = 'a'", "src/main.rs", `env::var("TOKEN").expect("unset"); env::var("LEVEL").ok();`), []string{"without a default: TOKEN;"}},
+	})
+}
+
+func TestMissingSettingsFileGetsAWarning(t *testing.T) {
+	index := files("public/index.php", "require __DIR__ . '/../app/config.php';")
+	checkCases(t, map[string]productionCase{
+		"missing": {index + files("app/config.sample.php", ""), []string{"includes app/config.php, which is not"}},
+		"present": {index + files("app/config.php", ""), []string{"!which is not"}},
+	})
+}
