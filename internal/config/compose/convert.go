@@ -91,10 +91,12 @@ func (l *loader) convert(project *types.Project) {
 		s.readiness()
 		s.overlap()
 		s.warnOfDevelopment()
+		s.warnOfTool()
 		s.noteExampleEnv()
 		l.app.Services = append(l.app.Services, s.out)
 	}
 	c.warnOfExampleValues()
+	c.warnOfMissingPackages()
 	if len(l.problems) == 0 {
 		c.validate()
 	}

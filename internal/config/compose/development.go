@@ -90,6 +90,35 @@ func (s *service) warnOfDevelopment() {
 	}
 }
 
+// warnOfTool points out a service that only wraps a program for docker compose run: it is named after its entrypoint, or as a
+// CLI, gets no arguments and works on mounted files.
+func (s *service) warnOfTool() {
+	words := slices.DeleteFunc(slices.Clone(s.in.Entrypoint), func(word string) bool { return strings.HasPrefix(word, "-") })
+	needed := slices.ContainsFunc(s.services, func(other *service) bool { return other.in.DependsOn[s.in.Name].Condition != "" })
+	named := len(words) > 0 && path.Base(words[len(words)-1]) == s.in.Name || len(words) == 0 && strings.HasSuffix(s.in.Name, "cli")
+	if named && len(s.in.Command) == 0 && s.in.Restart == "" && s.compose.Worker && !s.out.OneShot && !needed && len(s.compose.TreePaths()) > 0 {
+		s.warn(s.at(), "the service has no command, so it appears to be a tool for docker compose run. "+
+			"If it exits with an error, the deployment fails. To leave it out, add profiles: [tools] to it")
+	}
+}
+
+// warnOfMissingPackages points out mounted PHP code whose Composer packages are absent. It stays silent if a service may install them.
+func (c *converter) warnOfMissingPackages() {
+	if slices.ContainsFunc(c.services, func(s *service) bool {
+		return s.in.Build != nil || strings.Contains(s.in.Image+strings.Join(slices.Concat(s.in.Entrypoint, s.in.Command), " "), "composer")
+	}) {
+		return
+	}
+	for _, s := range c.services {
+		for _, dir := range s.compose.TreePaths() {
+			if c.inSource(path.Join(dir, "composer.json")) && !c.inSource(path.Join(dir, "vendor/autoload.php")) {
+				s.warn(s.at("volumes"), "%s has no vendor folder beside it, and no service runs Composer. Build an image that runs composer install instead of mounting the code, %s", path.Join(dir, "composer.json"), s.alternatives())
+				return
+			}
+		}
+	}
+}
+
 // alternatives lists the other ways to deploy the application. It suggests a generated build only if one would work.
 func (s *service) alternatives() string {
 	if _, err := detect.Detect(s.tree, fsm.DefaultSpec()); err != nil {

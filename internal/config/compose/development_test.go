@@ -83,3 +83,35 @@ func TestGeneratedBuildIsSuggestedOnlyForADetectedStack(t *testing.T) {
 		equal(t, warnings, strings.Contains(warnings, "--build-auto"), want)
 	}
 }
+
+func TestToolServiceIsReported(t *testing.T) {
+	for service, want := range map[string]bool{
+		"entrypoint: [rake, --trace]":           true,
+		"entrypoint: [ruby, bin/rake]":          true,
+		"entrypoint: [rake], command: work":     false,
+		"entrypoint: [rake], restart: always":   false,
+		"entrypoint: [rake], profiles: [tools]": false,
+		"entrypoint: [worker]":                  false,
+	} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {image: a}, rake: {image: a, volumes: ['.:/app'], " + service + "}}"}, Options{})
+		equal(t, service, strings.Contains(strings.Join(app.Warnings, "\n"), "appears to be a tool"), want)
+	}
+}
+
+func TestSecretsOfAnExampleFileAreNamed(t *testing.T) {
+	for environment, want := range map[string]bool{"[]": true, "[JWT_SECRET]": false} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {build: ., ports: ['80:80'], environment: " + environment + "}}", "Dockerfile": "FROM a",
+			".env.example": "LEVEL=info\nJWT_SECRET=a\n# API_TOKEN="}, Options{})
+		equal(t, environment, strings.Contains(strings.Join(app.Warnings, "\n"), "does not get: JWT_SECRET."), want)
+	}
+}
+
+func TestMissingComposerPackagesAreReported(t *testing.T) {
+	for _, c := range []struct {
+		command, file string
+		want          bool
+	}{{"serve", "index.php", true}, {"serve", "vendor/autoload.php", false}, {"composer start", "index.php", false}} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {image: a, volumes: ['.:/app'], command: " + c.command + "}}", "composer.json": "{}", c.file: "a"}, Options{})
+		equal(t, c.command+" with "+c.file, strings.Contains(strings.Join(app.Warnings, "\n"), "no service runs Composer"), c.want)
+	}
+}

@@ -12,6 +12,7 @@ import (
 )
 
 var (
+	assignment  = regexp.MustCompile(`(?m)^(?:export )?(\w+) *=`)
 	exampleWord = regexp.MustCompile(`(^|-)(example|sample|dist|template)(-|$)`)
 	// localAddress matches a host that is local or a placeholder. The groups are the scheme and the port.
 	localAddress  = regexp.MustCompile(`(?:^|[\s,"'])((?:http|ws)s?://)?(?:(?:[\w.-]+\.)?(?:localhost|example\.com)|127\.0\.0\.1|[\w-]+\.local)(?::(\d+))?(?:$|[\s,/"'])`)
@@ -50,12 +51,24 @@ func (l *loader) withExample(hint, name string) string {
 	return hint
 }
 
-// noteExampleEnv points out that a public service may expect a .env file in its build context.
+// noteExampleEnv points out that a public service may expect a .env file in its build context. That is a warning if the example
+// lists secrets that the service does not get, because a secret has no safe default.
 func (s *service) noteExampleEnv() {
 	if s.out.Image != nil || s.compose.Worker || len(s.in.EnvFiles) > 0 {
 		return
 	}
-	if examples := s.examples(path.Join(s.spec.Build.Context, ".env")); examples != "" {
+	examples := s.examples(path.Join(s.spec.Build.Context, ".env"))
+	first, _, _ := strings.Cut(examples, " or ")
+	text, _ := readRegular(s.tree, first, MaxSealedFile) // there may be no example
+	var secrets []string
+	for _, m := range assignment.FindAllStringSubmatch(string(text), maxEntries) {
+		if _, listed := s.in.Environment[m[1]]; !listed && isSecretName(m[1]) {
+			secrets = append(secrets, m[1])
+		}
+	}
+	if secrets != nil {
+		s.warn(s.at(), `%s lists secrets that the service does not get: %s. List those that it requires under "environment", and set them with kontiki env set`, first, listNames(secrets))
+	} else if examples != "" {
 		s.note(s.at(), `%s is not read. If the service requires its variables, list them under "environment"`, examples)
 	}
 }
@@ -107,7 +120,7 @@ func (c *converter) warnOfExampleValues() {
 	}
 	if len(weak) > 0 {
 		c.warn(at, "these variables appear to have example values: %s. "+
-			"Replace them, and use random values for secrets. If a service has already stored a password, change it there too", listNames(weak))
+			"Replace them, and use random values for secrets. If a service has already stored one, change it there too", listNames(weak))
 	}
 }
 
