@@ -232,12 +232,16 @@ func (t *tx) attachToContainer(d *Deployment, credentials DatabaseCredentials) {
 	s.addDatabases(d, children, databases)
 	t.startChildren(d, children)
 
-	live, untouched := s.ActiveOf(s.Project(d.Project)), d.Operation != "" && d.Update("") == nil
+	p := s.Project(d.Project)
+	live, untouched := s.ActiveOf(p), d.Operation != "" && d.Update("") == nil
 	if untouched && d.Operation != OperationAddDatabase {
 		d.Member("").Deployment, d.Member("").Replicas = live.Member("").Deployment, live.Member("").Replicas
 		return
 	}
-	c.Stopped = untouched && s.Workload(live, "").Stopped
+	if old := s.Workload(live, ""); old != nil && old.Stopped && !d.Preview { // as for a Compose service; see keepOperations
+		c.Stopped = untouched || d.Operation == "" && !p.Stopped()
+		c.TasksPending = c.TasksPending || d.Operation != "" && old.Tasks.Done < s.TaskCount(old)
+	}
 	t.startChild(d, c)
 }
 

@@ -418,11 +418,8 @@ func TestJobStaysStoppedDuringAMajorUpgrade(t *testing.T) {
 		s.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web", "cleanup"}})
 		s.remove("")
 		db := s.add(attach.Options{})
-		if !s.service(map[bool]string{true: "web"}[compose]).Stopped {
+		if deploy(); !s.service(map[bool]string{true: "web"}[compose]).Stopped { // such as a push
 			t.Fatalf("compose %t: the application started before the import", compose)
-		}
-		if compose {
-			deploy()
 		}
 		run := fsm.JobStart{JobRef: fsm.JobRef{Project: "shop", Job: "cleanup"}, ID: fsm.NewID()}
 		s.requireRefused(run, errs.Conflict, "kontiki start shop cleanup")
@@ -431,6 +428,25 @@ func TestJobStaysStoppedDuringAMajorUpgrade(t *testing.T) {
 		if s.Must(t, run); url(s.State().Deployment(s.State().JobRun(run.ID).Deployment)) != url(db) {
 			t.Errorf("compose %t: the job does not use the new database", compose)
 		}
+	}
+}
+
+func TestAStoppedContainerMigratesWhenItStarts(t *testing.T) {
+	s, spec := newShop(t), fsm.DefaultSpec()
+	b := s.createCommand(spec)
+	s.apply(b, b.ID)
+	s.add(attach.Options{})
+	s.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web"}})
+	spec.Container.Release = []fsm.ReleaseCommand{{Command: []string{"migrate"}}}
+	b = s.createCommand(spec)
+	s.apply(b, b.ID)
+	if app := s.service(""); !app.Stopped || app.Tasks.Done != 0 {
+		t.Fatalf("stopped: %t, after %d migrations", app.Stopped, app.Tasks.Done)
+	}
+	id := fsm.NewID()
+	s.apply(fsm.ProjectStart{ID: id, Project: "shop"}, id)
+	if app := s.service(""); app.Stopped || s.State().TaskCount(app) != 1 {
+		t.Errorf("stopped: %t, with %d migrations", app.Stopped, s.State().TaskCount(app))
 	}
 }
 
