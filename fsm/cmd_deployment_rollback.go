@@ -28,6 +28,8 @@ type DeploymentRollback struct {
 	ConfirmStateful bool `cbor:"confirm_stateful,omitempty" level:"8"`
 	// KeepVariables runs the target with the current variables instead of its own.
 	KeepVariables bool `cbor:"keep_variables,omitempty" level:"9"`
+	// KeepEnvironment promotes a preview into the live deployment's environment instead of the preview's.
+	KeepEnvironment bool `cbor:"keep_environment,omitempty" level:"9,optional"`
 }
 
 // Kind implements Body.

@@ -240,7 +240,7 @@ func (t *tx) attachToContainer(d *Deployment, credentials DatabaseCredentials) {
 	}
 	if old := s.Workload(live, ""); old != nil && old.Stopped && !d.Preview { // as for a Compose service; see keepOperations
 		c.Stopped = untouched || d.Operation == "" && !p.Stopped()
-		c.TasksPending = c.TasksPending || d.Operation != "" && old.Tasks.Done < s.TaskCount(old)
+		c.TasksPending = c.TasksPending || (d.Operation != "" || d.RollbackOf == live.ID) && old.Tasks.Done < s.TaskCount(old)
 	}
 	t.startChild(d, c)
 }

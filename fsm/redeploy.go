@@ -16,6 +16,10 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	if err != nil {
 		return nil, err
 	}
+	if live := s.ActiveOf(p); b.KeepEnvironment && s.Has(feature.PreviewPromotion) && target.Preview && live != nil && !live.OnlyDatabases() {
+		target = target.clone()
+		target.Environment = live.Environment
+	}
 	if target.hasNamedServices() && (b.Variables || target.Preview) {
 		return s.rebuild(p, target, b.ID)
 	}

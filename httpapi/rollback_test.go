@@ -434,7 +434,10 @@ func TestPreviewOfAnotherEnvironmentIsPromoted(t *testing.T) {
 	if _, err := c.RollbackPlanWith(t.Context(), "app", in); err != nil {
 		t.Error(err)
 	}
-	if _, err := c.RollbackWith(t.Context(), "app", in); err != nil {
-		t.Error(err)
+	for _, in := range []api.Rollback{{Deployment: "2"}, in} {
+		want := map[bool]string{false: "production", true: "staging"}[in.ReplaceEnvironment]
+		if d, err := c.RollbackWith(t.Context(), "app", in); err != nil || d.Environment != want {
+			t.Errorf("%+v: the environment is %q, want %q: %v", in, d.Environment, want, err)
+		}
 	}
 }

@@ -46,6 +46,7 @@ func (s *Handlers) rollbackCommand(c *rest.Call, in api.Rollback) (b fsm.Deploym
 		}
 		state := c.Replica.State()
 		if d := state.Deployment(b.Target); d != nil && d.Project == b.Project && d.Preview && !in.ReplaceEnvironment {
+			b.KeepEnvironment = true
 			err = deploy.CheckPreviewEnvironment(state, d, func(name string, a, b fsm.Sealed) bool { return sameValue(c, name, a, b) })
 		}
 		return b, err

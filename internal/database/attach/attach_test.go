@@ -444,6 +444,8 @@ func TestAStoppedContainerMigratesWhenItStarts(t *testing.T) {
 		t.Fatalf("stopped: %t, after %d migrations", app.Stopped, app.Tasks.Done)
 	}
 	id := fsm.NewID()
+	s.apply(fsm.DeploymentRollback{ID: id, Project: "shop", Variables: true}, id)
+	id = fsm.NewID()
 	s.apply(fsm.ProjectStart{ID: id, Project: "shop"}, id)
 	if app := s.service(""); app.Stopped || s.State().TaskCount(app) != 1 {
 		t.Errorf("stopped: %t, with %d migrations", app.Stopped, s.State().TaskCount(app))
