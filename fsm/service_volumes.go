@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // previewVolume is the name prefix of the volumes of a multi-service preview.
@@ -95,6 +96,9 @@ func (s *State) Predecessor(w *Deployment) (found *Deployment) {
 		samePath := func(v Volume) bool { return slices.Contains(pathsOf(w.Spec.Container.Volumes), v.Path) }
 		if s.Workload(owner, old.Service) == nil && slices.ContainsFunc(old.Spec.Container.Volumes, samePath) &&
 			(found == nil || old.Spec.SharesVolume(w.Spec)) {
+			found = old
+		}
+		if found == nil && s.Workload(owner, old.Service) == nil && s.Has(feature.ReplacedData) && old.HasUnmanagedData() && unmanagedChange(old, w) != "" {
 			found = old
 		}
 	}

@@ -109,9 +109,12 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 	if ok := s.acceptedChange(d); ok != nil && ok.Number > active.Number && slices.Equal(ok.asRun().Spec.Container.Volumes, d.Spec.Container.Volumes) {
 		return nil
 	}
-	return errs.New(errs.Conflict, "the deployment would start without the existing data: %s", change).WithField("volumes").
-		WithHint("#%d is still live. Either keep its image and volume paths, or migrate the data: export it (for example with pg_dumpall), run "+
-			"`kontiki volume accept-change %s`, redeploy, and import it. The old volume is kept for rollbacks", active.Number, p.Name)
+	err := errs.New(errs.Conflict, "the deployment would start without the existing data: %s", change).WithField("volumes")
+	if s.Has(feature.ReplacedData) && d.Scale > 1 && live.Scale <= 1 {
+		return err.WithHint("#%d is still live. Keep one replica or, if the service does not need that data, run `kontiki volume accept-change %s` and deploy again", active.Number, p.Name)
+	}
+	return err.WithHint("#%d is still live. Either keep its image and volume paths, or migrate the data: export it (for example with pg_dumpall), run "+
+		"`kontiki volume accept-change %s`, redeploy, and import it. The old volume is kept for rollbacks", active.Number, p.Name)
 }
 
 // DataChange is like VolumeChange, and also covers host paths, driver volumes, and a service that gets several replicas.

@@ -36,8 +36,9 @@ func (d *Deployment) takesUnmanagedData(old *Deployment) bool {
 	})
 }
 
-// UnmanagedDataNodes returns the nodes on which the workload's service, also under an earlier name, has its data; see HasUnmanagedData.
-// A leaving node counts until its container is gone.
+// UnmanagedDataNodes returns the nodes on which the workload must run, because its service, also under an earlier name, has its data there;
+// see HasUnmanagedData. A constraint releases it only from a node that is lost or where it is stopped, since no node waits for the
+// containers of another to stop.
 func (s *State) UnmanagedDataNodes(w *Deployment) (nodes []string) {
 	if !w.HasUnmanagedData() {
 		return nil
@@ -46,16 +47,20 @@ func (s *State) UnmanagedDataNodes(w *Deployment) (nodes []string) {
 		if live == nil || !live.HasUnmanagedData() {
 			continue
 		}
-		for _, id := range live.nodes() {
-			nodes = with(nodes, id)
-		}
-		for _, id := range live.Targets {
-			if live.Stopped && s.staying(id) {
-				nodes = with(nodes, id)
+		for n := range s.Nodes() {
+			runs := live.Serves(n.ID) && n.State != NodeLost
+			stores := live.Serves(n.ID) || live.Stopped && slices.Contains(live.Targets, n.ID) && n.State != NodeLeaving
+			if runs || stores && w.Scheduling.Unmet(n) == "" {
+				nodes = with(nodes, n.ID)
 			}
 		}
 	}
-	return slices.DeleteFunc(nodes, func(id string) bool { return s.Node(id) == nil })
+	return nodes
+}
+
+// StopCommand returns the command that stops the workload's service.
+func (d *Deployment) StopCommand() string {
+	return strings.TrimSpace("kontiki stop " + d.Project + " " + d.Service)
 }
 
 // checkUnmanagedData refuses to remove a ready node while a service uses such data there, because its replacement would start beside it.
@@ -66,7 +71,7 @@ func (s *State) checkUnmanagedData(node string) error {
 	for d := range s.DeploymentsIn(StatusActive) {
 		if d.Serves(node) && d.HasUnmanagedData() {
 			return errs.New(errs.Conflict, "cannot remove %q: %s of project %s has its data in a host path or driver volume there", node, d.DisplayName(), d.Project).
-				WithHint("run `%s`, provide the data on the other nodes, remove the node, and start the service again", strings.TrimSpace("kontiki stop "+d.Project+" "+d.Service))
+				WithHint("run `%s`, provide the data on the other nodes, remove the node, and start the service again", d.StopCommand())
 		}
 	}
 	return nil

@@ -403,6 +403,10 @@ func TestADatabaseInAHostPathStaysOnItsNode(t *testing.T) {
 	s.must(fsm.NodeDrain{ID: node, Undrain: true})
 	deploy("db")
 	stays("after a deployment")
+	if d := deploy("db", "node.id != "+node); d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Hint, "kontiki stop shop db") {
+		t.Errorf("a move of the running database is %s: %+v", d.Status, d.Failure)
+	}
+	stays("after a refused move")
 	s.silent[node] = time.Hour
 	stays("after the node was lost")
 	if db := s.live("db"); !strings.Contains(db.Health.Reason, "node remove") {
@@ -448,5 +452,31 @@ func TestASingleContainerInAHostPathFailsWhileItsNodeIsDrained(t *testing.T) {
 	s.pass(Observation{})
 	if d := s.f.State().Deployment(next); d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Hint, "undrain") {
 		t.Errorf("the deployment is %s: %+v", d.Status, d.Failure)
+	}
+}
+
+func TestAStoppedDatabaseInAHostPathMovesAndIsNotRolledBack(t *testing.T) {
+	s, node, deploy := newHostPathShop(t)
+	first := deploy("db", "node.id == "+node)
+	s.must(fsm.ProjectStop{Project: "shop"})
+	s.settle()
+	if d := deploy("db", "node.id != "+node); d.Status != fsm.StatusActive || len(s.live("db").Instances) != 1 || s.live("db").Serves(node) {
+		t.Fatalf("the move is %s: %+v", d.Status, d.Failure)
+	}
+	id := s.nextID()
+	s.must(fsm.DeploymentRollback{ID: id, Project: "shop", Target: first.ID, ConfirmStateful: true})
+	if s.settle(); s.f.State().Deployment(id).Status != fsm.StatusFailed {
+		t.Errorf("the rollback moved the running database to %v", s.live("db").Instances)
+	}
+}
+
+func TestARenamedServiceCannotReplaceItsHostPath(t *testing.T) {
+	s, _, _ := newHostPathShop(t)
+	db := fsmtest.Service("renamed", "1")
+	db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}}
+	id := s.queue([]fsm.Service{db}, false)
+	s.settle("renamed")
+	if state := s.f.State(); state.CheckVolumeChange(state.Workload(state.Deployment(id), "renamed")) == nil {
+		t.Error("the service may start on an empty volume")
 	}
 }

@@ -40,7 +40,7 @@ func (p *planner) volumesUnavailable(d *fsm.Deployment) *fsm.Failure {
 	var first *fsm.Failure
 	nodes, what := p.s.VolumeNodes(d), "the project's volumes"
 	if len(nodes) == 0 {
-		nodes, what = p.scheduler().UnmanagedDataNodes(d), "the service's host path or driver volume"
+		nodes, what = p.s.UnmanagedDataNodes(d), "the service's host path or driver volume"
 	}
 	for _, id := range nodes {
 		n, hint := p.node(id), recoveryHintFor(d, id)

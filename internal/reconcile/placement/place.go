@@ -119,8 +119,12 @@ func (a *application) candidates(g fsm.PlacementGroup) (nodes []*fsm.Node, err *
 	if len(nodes) > 0 || wait {
 		return nodes, nil
 	}
-	return nil, errs.New(errs.Conflict, "no node can run %s (%s)", w.DisplayName(), strings.Join(obstacles, "; ")).
-		WithHint("change the service's constraints or reservations, or add or label a node")
+	err = errs.New(errs.Conflict, "no node can run %s (%s)", w.DisplayName(), strings.Join(obstacles, "; "))
+	if home := a.State.UnmanagedDataNodes(w); len(home) > 0 {
+		return nil, err.WithHint("start or undrain node %s. To move the service instead, run `%s`, provide its data on another node, and deploy with a constraint that selects that node",
+			home[0], w.StopCommand())
+	}
+	return nil, err.WithHint("change the service's constraints or reservations, or add or label a node")
 }
 
 // recovering reports whether a node is unavailable for a reason that ends, or becomes final, within the node-lost timeout.

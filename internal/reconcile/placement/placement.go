@@ -73,14 +73,9 @@ func (s *Scheduler) Eligible(d *fsm.Deployment, n *fsm.Node) bool {
 	return s.Schedulable(n) && Fits(d, n) && !s.lacksData(d, n)
 }
 
-// UnmanagedDataNodes is like fsm.State.UnmanagedDataNodes, without the nodes that the workload's constraints exclude.
-func (s *Scheduler) UnmanagedDataNodes(w *fsm.Deployment) []string {
-	return slices.DeleteFunc(s.State.UnmanagedDataNodes(w), func(id string) bool { return w.Scheduling.Unmet(s.State.Node(id)) != "" })
-}
-
 // lacksData reports whether the workload has to stay on another node, which has its host path or driver volume.
 func (s *Scheduler) lacksData(w *fsm.Deployment, n *fsm.Node) bool {
-	nodes := s.UnmanagedDataNodes(w)
+	nodes := s.State.UnmanagedDataNodes(w)
 	return len(nodes) > 0 && !slices.Contains(nodes, n.ID)
 }
 
