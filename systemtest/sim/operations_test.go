@@ -303,7 +303,7 @@ func (u *user) someServices() []string {
 	if u.last.single != "" {
 		return nil
 	}
-	return pick(u.rng, nil, []string{"db"}, []string{"web"}, []string{"worker"}, []string{pick(u.rng, "seed", "spare")})
+	return pick(u.rng, nil, []string{"db"}, []string{"web"}, []string{"worker"}, []string{pick(u.rng, "seed", "spare", "report")})
 }
 
 // someNode returns a node, or "" to let the cluster choose.
