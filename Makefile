@@ -9,7 +9,8 @@ BIN     := bin/kontiki
 # The race detector slows password hashing and xz down many times, so those packages are not instrumented. It also sleeps
 # for a second when a process exits, which adds up in tests that start processes. make lint runs go vet.
 NORACE  := $(addprefix golang.org/x/crypto/,scrypt argon2 blowfish) github.com/ulikunitz/xz/...
-RACEFLAGS := -race $(NORACE:%=-gcflags=%=-race=false)
+# Without -trimpath, the checkout's path would change what a seed of the simulation does.
+RACEFLAGS := -trimpath -race $(NORACE:%=-gcflags=%=-race=false)
 RACE     = GORACE=atexit_sleep_ms=0 go test -vet=off $(RACEFLAGS)
 CROSS   := CGO_ENABLED=0 go build -trimpath -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null ./cmd/kontiki
 SYSTEM  := ^TestSystem[A-Z]
@@ -95,7 +96,7 @@ soak: ## random operations and faults on three real nodes (DURATION=10m; SEED=n 
 	$(ENGINE) go test -tags soak -count=1 -timeout 0 -v ./systemtest/soak -run '^TestSoak$$' -args -duration $(DURATION) $(if $(SEED),-seed $(SEED))
 
 sim: ## simulated clusters under random kills, pauses, cuts and partitions (SEEDS=200; SEED=n replays one)
-	go test -count=1 -timeout 0 ./systemtest/sim -run '^TestSimulation' $(if $(SEED),-v -args -seed $(SEED) -trace,-args -seeds $(SEEDS))
+	go test -trimpath -count=1 -timeout 0 ./systemtest/sim -run '^TestSimulation' $(if $(SEED),-v -args -seed $(SEED) -trace,-args -seeds $(SEEDS))
 
 cover: ALSO := chromium database
 cover: ## check that tests run at least 80 % of all statements, and 85 % of the core packages'

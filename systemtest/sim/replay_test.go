@@ -89,7 +89,7 @@ func runInChild(t *testing.T, name string, seed uint64) (p played) {
 	}
 	if err != nil {
 		test, _, _ := strings.Cut(name, "/")
-		t.Fatalf("seed %d: %v\n%s\nreplay it with: go test ./systemtest/sim -run '^%s$' -seed %d -trace", seed, err, out, test, seed)
+		t.Fatalf("seed %d: %v\n%s\nreplay it with the same build flags: go test -trimpath ./systemtest/sim -run '^%s$' -seed %d -trace", seed, err, out, test, seed)
 	}
 	b, err := os.ReadFile(filepath.Join(dir, "played"))
 	if err == nil {
