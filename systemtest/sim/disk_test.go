@@ -29,7 +29,7 @@ type disk struct {
 	current  map[string]string
 	webroots map[string]bool
 	servers  map[string]bool
-	calm     bool // disables random failures
+	calm     bool // disables random failures and stalls
 
 	drifted map[string]bool    // projects with unreported data loss, until it is repaired
 	missing map[[2]string]bool // releases lost that way, until they are recreated
@@ -61,7 +61,7 @@ func (d *disk) do(ctx context.Context, effect func() error) error {
 	d.mu.Lock()
 	process := d.process
 	took, fails := time.Duration(1+d.rng.IntN(200))*time.Millisecond, d.rng.IntN(50) == 0 && !d.calm
-	if d.rng.IntN(20) == 0 {
+	if d.rng.IntN(20) == 0 && !d.calm {
 		took = time.Duration(d.rng.IntN(6000)) * time.Millisecond
 	}
 	d.mu.Unlock()
@@ -87,7 +87,7 @@ func (d *disk) pauseTime() time.Duration {
 	return time.Duration(d.rng.IntN(pick(d.rng, 300, 300, 9000))) * time.Millisecond
 }
 
-// calm turns the random failures of all disks off or on, and returns the previous setting.
+// calm turns the random failures and stalls of all disks off or on, and returns the previous setting.
 func (w *world) calm(on bool) (was bool) {
 	for _, n := range w.nodes {
 		n.disk.mu.Lock()
