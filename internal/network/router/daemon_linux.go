@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -37,24 +36,27 @@ type daemon struct {
 
 // run serves until ctx is done. A value on wake triggers a check.
 func (d *daemon) run(ctx context.Context, wake <-chan struct{}) error {
-	path := filepath.Join(d.Dir, d.Socket)
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("failed to remove the previous status socket: %w", err)
-	}
-	l, err := net.Listen("unix", path)
-	if err != nil {
-		return fmt.Errorf("failed to listen on the status socket: %w", err)
-	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer l.Close()
-	if err := os.Chmod(path, 0o666); err != nil {
-		return fmt.Errorf("failed to set the permissions of the status socket: %w", err)
-	}
+	socket := statusSocket{path: filepath.Join(d.Dir, d.Socket)}
+	defer socket.close()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	requests := make(chan net.Conn)
-	wg.Go(func() { cancel(accept(ctx, l, requests)) })
+	listen := func() error {
+		l, err := socket.listen()
+		if err == nil {
+			wg.Go(func() {
+				if err := accept(ctx, l, requests); !errors.Is(err, net.ErrClosed) {
+					cancel(err)
+				}
+			})
+		}
+		return err
+	}
+	if err := listen(); err != nil {
+		return err
+	}
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	for request := net.Conn(nil); ; {
@@ -71,6 +73,11 @@ func (d *daemon) run(ctx context.Context, wake <-chan struct{}) error {
 		case request = <-requests:
 		case <-wake:
 		case <-tick.C:
+			if !socket.isOwn() {
+				if err := listen(); err != nil {
+					d.Logger.Error("cannot restore the status socket", "error", err)
+				}
+			}
 		case <-ctx.Done():
 			if cause := context.Cause(ctx); errors.As(cause, new(*net.OpError)) {
 				return cause
