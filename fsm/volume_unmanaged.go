@@ -22,8 +22,9 @@ func (d *Deployment) HasUnmanagedData() bool {
 		return false
 	}
 	declared, _ := d.declared()
+	database := d.DatabaseEngine() != "" && !d.HasVolumes() // beside a volume, a mount at another path may hold only dumps
 	return slices.ContainsFunc(d.Spec.Container.Options().Mounts, func(m Mount) bool {
-		return m.holdsData() && (slices.Contains(declared, m.Target) || d.DatabaseEngine() != "")
+		return m.holdsData() && (slices.Contains(declared, m.Target) || database)
 	})
 }
 

@@ -42,3 +42,23 @@ func TestDataChange(t *testing.T) {
 		}
 	}
 }
+
+func TestAHostPathForDumpsIsNotADatabasesData(t *testing.T) {
+	const data = "/var/lib/postgresql/data"
+	for _, tt := range []struct {
+		hostPath string
+		volumes  []Volume
+		want     bool
+	}{
+		{"/dumps", []Volume{{Name: "data", Path: data}}, false},
+		{data, []Volume{{Name: "dumps", Path: "/dumps"}}, true},
+		{"/custom", nil, true},
+	} {
+		d := &Deployment{Spec: DefaultSpec(), Source: Source{Type: SourceImage, Image: &Image{Reference: "postgres:17"}}}
+		d.Artifact = &Artifact{Kind: ArtifactImage, Image: &ImageRef{Declares: Declared([]string{data})}}
+		d.Spec.Container.Volumes, d.Spec.Container.Compose = tt.volumes, &Compose{Mounts: []Mount{{Type: MountHost, Source: "/srv/pg", Target: tt.hostPath}}}
+		if d.HasUnmanagedData() != tt.want {
+			t.Errorf("%+v: got %t", tt, !tt.want)
+		}
+	}
+}
