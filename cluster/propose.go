@@ -116,7 +116,7 @@ func (c *Cluster) dispatch() {
 			}
 		default:
 			c.rejectForwarded(leader)
-			left := c.timing().Hold - time.Since(since)
+			left := c.holdLeft(leader, since)
 			if left <= 0 {
 				c.failQueued()
 			}
@@ -131,6 +131,15 @@ func (c *Cluster) dispatch() {
 		case <-c.life.ctx.Done():
 		}
 	}
+}
+
+// holdLeft returns how much longer requests may wait for a leader, on a node that has none. Just after this node has
+// stepped down, the view still has the time of its election, so the wait has not begun.
+func (c *Cluster) holdLeft(leader Member, since time.Time) time.Duration {
+	if leader.ID == c.cfg.NodeID {
+		return c.timing().Hold
+	}
+	return c.timing().Hold - time.Since(since)
 }
 
 // commit appends a group to the log on the leader and delivers its results. Raft resolves the future when the entry is

@@ -283,3 +283,32 @@ func TestNoLeaderWithinHold(t *testing.T) {
 		}
 	})
 }
+
+// Raft steps down before the view changes. A request that arrives in between must wait for the next leader.
+func TestRequestsWaitWhileALeaderStepsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, true, nil)
+		g.form(3)
+		n := g.follower()
+		synctest.Wait()
+		n.view.mu.Lock()
+		n.view.leader, n.view.since = Member{ID: n.id}, time.Now().Add(-time.Hour)
+		n.view.mu.Unlock()
+
+		var requests sync.WaitGroup
+		requests.Go(func() {
+			if _, err := n.Propose(soon(t), command("write")); err != nil {
+				t.Errorf("write: %v", err)
+			}
+		})
+		requests.Go(func() {
+			if _, err := n.ReadIndex(soon(t)); err != nil {
+				t.Errorf("read: %v", err)
+			}
+		})
+		synctest.Wait()
+		leader, _ := n.raft.LeaderWithID()
+		n.view.update(leader, n.raft.CurrentTerm())
+		requests.Wait()
+	})
+}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -34,12 +33,12 @@ func (c *Cluster) readIndex(ctx context.Context, lazy bool) (uint64, error) {
 			index, err = c.leaderIndex(ctx, lazy)
 		case leader.ID != "" && leader.ID != c.cfg.NodeID:
 			index, err = c.requestReadIndex(ctx, leader, changed, lazy)
-		case time.Since(since) >= c.timing().Hold:
+		case c.holdLeft(leader, since) <= 0:
 			return 0, c.noLeader()
 		default:
 			err = notLeader(c.cfg.NodeID, "")
 			if leader.ID == "" { // nothing to retry before the leader changes
-				delay = c.timing().Hold - time.Since(since)
+				delay = c.holdLeft(leader, since)
 			}
 		}
 		switch {
