@@ -123,6 +123,9 @@ func applyRepairOrder(t *tx, _ Command, b RepairOrder) (any, error) {
 			return nil, errs.New(errs.Exists, "an identical repair, %s, is still pending", r.ID)
 		}
 	}
+	if err := t.state().checkStillPlaceable(ordered); err != nil {
+		return nil, err
+	}
 	if err := t.release(b); err != nil {
 		return nil, err
 	}
@@ -133,6 +136,22 @@ func applyRepairOrder(t *tx, _ Command, b RepairOrder) (any, error) {
 	}
 	t.order(ordered)
 	return nil, nil
+}
+
+// checkStillPlaceable returns an error if a repair would start a container on a node that the workload's data has left, or
+// will not be created on. The leader may have planned it before that change. Such a repair would never succeed, and would block
+// the repairs that stop the container.
+func (s *State) checkStillPlaceable(r *Repair) error {
+	d := s.Deployment(r.Deployment)
+	if r.Kind != RepairPlace && r.Kind != RepairRestart || d == nil || !d.HasVolumes() || !s.Has(feature.LeaderPlacement) {
+		return nil
+	}
+	g, starting := s.GroupOf(d), s.startingNodes(d)
+	elsewhere := len(starting) > 0 && !slices.Contains(starting, r.Node) && len(d.Instances) == 0
+	if g != nil && g.MemberOn(r.Node) == nil || elsewhere {
+		return errs.New(errs.StaleReport, "the data of %s is not on node %s", d.DisplayName(), r.Node)
+	}
+	return nil
 }
 
 // release stops routing requests to a node's replica of a live deployment, if b orders the node to clean up or retire
@@ -203,6 +222,9 @@ func applyRepairReport(t *tx, _ Command, b RepairReport) (any, error) {
 	c.Message = b.Message
 	if b.Failed {
 		c.Attempt++ // the node retries with backoff until the order is withdrawn
+		if t.state().checkStillPlaceable(r) != nil {
+			c.State, c.FinishedAt = StepAbandoned, t.now
+		}
 		put(t, tableRepairs, &c, &c.Indexes)
 		return nil, nil
 	}

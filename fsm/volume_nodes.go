@@ -22,7 +22,30 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 	if nodes = s.RecordedNodes(d); len(nodes) > 0 || !s.Has(feature.Trash) {
 		return nodes
 	}
+	if nodes = s.startingNodes(d); len(nodes) > 0 {
+		return nodes
+	}
 	return s.cleaningNodes(d)
+}
+
+// startingNodes returns the nodes on which another workload is about to create d's volumes, if none of them is recorded. After
+// accept-empty, the live workload and its successor would otherwise each create them on a node of its own.
+func (s *State) startingNodes(d *Deployment) (nodes []string) {
+	if p := s.Project(d.Project); p == nil || slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return d.mounts(r.Name) }) {
+		return nil
+	}
+	for w := range s.WorkloadsOf(d.Project) {
+		live, next := w.Live() && !d.Live(), w.Status == StatusRunning && d.Live()
+		if !live && !next || !w.HasVolumes() || !w.Spec.SharesVolume(d.Spec) {
+			continue
+		}
+		for n := range s.Nodes() {
+			if n.TakesWork() && (live && (w.Serves(n.ID) || s.placing(w, n.ID)) || next && slices.Contains(w.Targets, n.ID)) {
+				nodes = with(nodes, n.ID)
+			}
+		}
+	}
+	return nodes
 }
 
 // cleaningNodes returns the nodes that have yet to clean up after a failed deployment that shared a volume with d. They may
