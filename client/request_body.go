@@ -45,6 +45,12 @@ func (b *content) detach() {
 
 var errUnrepeatable = errors.New("the stream was already sent to a node that failed")
 
+// atStart reports whether s can seek, which a pipe cannot, and has not been read.
+func atStart(s io.Seeker) bool {
+	at, err := s.Seek(0, io.SeekCurrent)
+	return err == nil && at == 0
+}
+
 // oneShot is a stream that can be rewound only until it has been read.
 type oneShot struct {
 	from io.Reader

@@ -13,7 +13,7 @@ import (
 )
 
 // ImportVolume uploads a tar archive, which may be compressed, and starts a restore that replaces the volume's data
-// with it. Snapshots reports the progress. The upload is not retried once it has begun.
+// with it. Snapshots reports the progress. The upload is retried only if archive is an io.Seeker at its start.
 func (c *Client) ImportVolume(ctx context.Context, project, volume string, in api.ImportVolume, archive io.Reader) (api.Snapshots, error) {
 	query := url.Values{"volume": {volume}, "confirm": {project}}
 	setIf(query, "to", in.To)
@@ -21,7 +21,11 @@ func (c *Client) ImportVolume(ctx context.Context, project, volume string, in ap
 		query.Set("strip_components", strconv.Itoa(*in.StripComponents))
 	}
 	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {api.ContentTypeTar}}
-	out, err := receive[api.Snapshots](ctx, c, call{method: http.MethodPost, path: volumesPath(project) + "/import", query: query, header: header, body: &oneShot{from: archive}, size: -1, longer: prepareBackup})
+	body, ok := archive.(io.ReadSeeker)
+	if !ok || !atStart(body) {
+		body = &oneShot{from: archive}
+	}
+	out, err := receive[api.Snapshots](ctx, c, call{method: http.MethodPost, path: volumesPath(project) + "/import", query: query, header: header, body: body, size: -1, longer: prepareBackup})
 	if errors.Is(err, errUnrepeatable) {
 		err = errs.New(errs.Unavailable, "the upload was interrupted").WithHint("the import may have started anyway; check with kontiki volume snapshots %s, and retry if it has not", project)
 	}

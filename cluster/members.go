@@ -11,6 +11,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 )
 
@@ -323,6 +324,15 @@ func (c *Cluster) voters() (reachable, all int) {
 // would not form a quorum. It can be called on any node; followers ask the leader, which alone knows who is reachable.
 // It returns nil for a non-member, such as a node that has joined but never started.
 func (c *Cluster) CheckRemoval(id string) error {
+	for until := time.Now().Add(3 * c.cfg.Timing.Try); ; { // a voter that has only stalled responds again in this time
+		err := c.checkRemoval(id)
+		if errs.CodeOf(err) != errs.QuorumLoss || time.Now().After(until) || backoff.For(c.life.ctx, maxRetryIn) != nil {
+			return err
+		}
+	}
+}
+
+func (c *Cluster) checkRemoval(id string) error {
 	if !slices.ContainsFunc(c.Members(), func(m Member) bool { return m.ID == id }) {
 		return nil
 	}

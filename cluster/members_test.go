@@ -171,9 +171,9 @@ func TestRemovalThatWouldLoseTheMajority(t *testing.T) {
 			if id == dead || n == leader {
 				continue
 			}
-			err := leader.CheckRemoval(id)
+			err := leader.checkRemoval(id)
 			check(errs.CodeOf(err) == errs.QuorumLoss, "the one that works", err)
-			err = n.CheckRemoval(id)
+			err = n.checkRemoval(id)
 			check(errs.CodeOf(err) == errs.QuorumLoss, "asked through a follower", err)
 			check(len(n.PeerHealth()) == 0, "only the leader knows", n.PeerHealth())
 		}
@@ -371,4 +371,21 @@ func TestNewLeaderAssumesNoPeerIsReachable(t *testing.T) {
 	if got := c.aged(map[string]time.Duration{"n2": 0}); got["n2"] != 0 {
 		t.Fatalf("%v", got)
 	}
+}
+
+func TestRemovalWaitsForAStalledVoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, true, nil)
+		g.form(3)
+		leader, stalled := g.leader(), g.follower().id
+		g.memory.Pause(stalled)
+		g.until("the stall is noticed", func() bool { return leader.failureDurations()[stalled] > 0 })
+		if err := leader.CheckRemoval(leader.id); errs.CodeOf(err) != errs.QuorumLoss {
+			t.Errorf("while the voter is unreachable: %v", err)
+		}
+		time.AfterFunc(time.Second, func() { g.memory.Continue(stalled) })
+		if err := leader.CheckRemoval(leader.id); err != nil {
+			t.Errorf("after a short stall: %v", err)
+		}
+	})
 }

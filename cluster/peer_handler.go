@@ -134,7 +134,7 @@ func (c *Cluster) serveRemoval(r *http.Request) (out struct{}, err error) {
 	if err := c.leading(); err != nil {
 		return out, err
 	}
-	return out, c.CheckRemoval(r.URL.Query().Get("id"))
+	return out, c.checkRemoval(r.URL.Query().Get("id"))
 }
 
 // leading returns nil on the leader, and otherwise a NotLeader error that names the leader.

@@ -107,6 +107,13 @@ func (m *memory) lookup(k dedupKey, cmd Command) (Result, bool) {
 	return r.result(cmd), true
 }
 
+// Remembered returns the stored result for the command's ID, if any, without applying the command.
+func (f *FSM) Remembered(cmd Command) (Result, bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.memory.lookup(keyOf(cmd.ID), cmd)
+}
+
 // result returns the result for a later command with the same ID.
 func (r *remembered) result(cmd Command) Result {
 	if !bytes.Equal(r.Request, cmd.Request) {

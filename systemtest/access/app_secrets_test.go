@@ -76,6 +76,7 @@ func TestSystemSecretsDoNotLeak(t *testing.T) {
 		}
 		return nil
 	})
+	c.AwaitEqual(t)
 	for _, path := range []string{"/api/projects", "/api/projects/shop", "/api/projects/shop/env", "/api/credentials", "/api/deployments/" + d.ID,
 		"/api/deployments", "/api/repairs", "/api/audit", "/api/projects/shop/logs?build=true", "/api/deployments/" + d.ID + "/logs",
 		"/api/deployments/" + failed.ID, "/api/deployments/" + failed.ID + "/logs", "/api/monitoring/health", "/api/monitoring/stats"} {

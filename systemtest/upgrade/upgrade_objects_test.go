@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -74,9 +75,13 @@ func fill(t *testing.T, c *harness.Cluster) *filled {
 		}
 		return err
 	})
-	if f.before, err = f.look(c.Nodes[0]); err != nil {
-		t.Fatal(err)
-	}
+	harness.Await(t, "the objects are read while every node responds", 20*time.Second, func() (err error) {
+		f.before, err = f.look(c.Nodes[0])
+		if peers := fmt.Sprint(f.before["/api/cluster/peers"]); err == nil && strings.Contains(peers, "reachable:false") {
+			err = errors.New(peers)
+		}
+		return err
+	})
 	return f
 }
 

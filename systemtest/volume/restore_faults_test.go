@@ -107,7 +107,7 @@ func TestRestoreExportAndImport(t *testing.T) {
 		t.Errorf("importing a truncated archive: %v", err)
 	}
 	crashDatabase(t, db, other, "volume.import.after", func() {
-		if _, err := db.Client(t, other).ImportVolume(t.Context(), "db", volume, api.ImportVolume{}, bytes.NewReader(archive)); err == nil {
+		if _, err := db.Client(t, other).ImportVolume(t.Context(), "db", volume, api.ImportVolume{}, bytes.NewBuffer(archive)); err == nil { // a stream is not retried
 			t.Error("a killed node accepted the import")
 		}
 	}, func() {})

@@ -40,7 +40,7 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 	var to map[string][]string
 	var known map[string]api.NodeSummary
 	if s.Elsewhere != nil {
-		if leader, _ := s.LeaderStatus(c.Request.Context()); leader != nil {
+		if leader, _ := s.AwaitLeaderStatus(c.Request.Context()); leader != nil {
 			known = leader.Nodes
 		}
 		to = s.Elsewhere(state, id, known)

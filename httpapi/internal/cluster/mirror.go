@@ -20,7 +20,7 @@ type Mirror interface {
 
 // GetMirror responds with the leader's mirror status, or with what this node knows if the leader is unreachable.
 func (s *Handlers) GetMirror(c *rest.Call, state *fsm.State) error {
-	leader, unknown := s.LeaderStatus(c.Request.Context())
+	leader, unknown := s.AwaitLeaderStatus(c.Request.Context())
 	out := api.MirrorStatus{State: api.MirrorOff, Unknown: unknown}
 	if leader != nil {
 		out.Node = leader.Leader
@@ -63,7 +63,7 @@ func (s *Handlers) RebuildMirror(c *rest.Call) error {
 
 // ForgetMirror fails while a mirror is configured, because the leader would register the mirror again at once.
 func (s *Handlers) ForgetMirror(c *rest.Call) error {
-	leader, unknown := s.LeaderStatus(c.Request.Context())
+	leader, unknown := s.AwaitLeaderStatus(c.Request.Context())
 	switch {
 	case leader == nil:
 		return errs.New(errs.NoLeader, "cannot check whether the leader is configured with a PostgreSQL mirror: %s", unknown).WithHint("retry in a moment")

@@ -29,8 +29,9 @@ func (s *Handlers) GetUpgrade(c *rest.Call) error {
 	return c.Reply(http.StatusOK, status.Upgrade)
 }
 
-// upgradeAttempts is how many times the nodes are queried before a node counts as unreachable for an upgrade.
-const upgradeAttempts = 3
+// upgradeAttempts is how many times the nodes are queried before a node counts as unreachable for an upgrade. A
+// stalled node gets about four seconds.
+const upgradeAttempts = 8
 
 // FinishUpgrade raises the cluster's level now. If there is nothing to raise it responds with the current status,
 // because the leader or an earlier attempt of this request may already have done it.

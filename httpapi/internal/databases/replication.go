@@ -56,6 +56,8 @@ func (s *Handlers) changeGroup(c *rest.Call, plan func(state *fsm.State, g *fsm.
 	b, err := plan(state, g, active.Stopped && next == nil)
 	if err == nil {
 		_, err = c.Propose(b, c.Doc)
+	} else {
+		_, err = c.ReplayOr(err, c.Doc)
 	}
 	if err != nil {
 		return err

@@ -18,11 +18,13 @@ import (
 // Promote deploys what another project runs.
 func (s *Handlers) Promote(c *rest.Call, in api.Promotion) error {
 	defer c.TakeLong()()
+	var result fsm.Result
 	cmd, plan, err := s.promotion(c, in)
-	if err != nil {
-		return err
+	if err == nil {
+		result, err = c.Propose(cmd, c.Doc)
+	} else {
+		result, err = c.ReplayOr(err, c.Doc)
 	}
-	result, err := c.Propose(cmd, c.Doc)
 	if err != nil {
 		return err
 	}

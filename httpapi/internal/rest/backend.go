@@ -44,6 +44,8 @@ type Replica interface {
 	Wait(ctx context.Context, index uint64) error
 	// Propose commits a command through the current leader. It returns what cluster.Cluster.Propose returns.
 	Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
+	// Remembered returns the result of an applied command with the same ID, if there is one.
+	Remembered(cmd fsm.Command) (fsm.Result, bool)
 	// ReadIndex returns an index that covers every write acknowledged before the call. It can fail with errs.NoLeader.
 	ReadIndex(ctx context.Context) (uint64, error)
 }

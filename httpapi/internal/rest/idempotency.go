@@ -8,10 +8,12 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kontiki/api"
 	"kontiki/errs"
+	"kontiki/fsm"
 )
 
 // IdempotencyKey returns the request's idempotency key, or "" if it has none.
@@ -30,6 +32,51 @@ func (c *Call) IdempotencyKey() (string, error) {
 			WithHint("send the header once, with 1 to 100 printable ASCII characters and no spaces")
 	}
 	return key, nil
+}
+
+// identify derives the command's ID from the request's idempotency key, if there is one.
+func (c *Call) identify(cmd *fsm.Command, content any) error {
+	key, err := c.IdempotencyKey()
+	if key == "" {
+		return err
+	}
+	sum := sha256.Sum256([]byte(c.Token.ID + ":" + key)) // fixed length, whatever the key's length
+	cmd.ID = "k:" + hex.EncodeToString(sum[:])
+	if c.Round > 0 {
+		cmd.ID += "#" + strconv.Itoa(c.Round)
+	}
+	cmd.Request, err = c.fingerprint(content)
+	return err
+}
+
+// Repeated reports whether this node has applied a request with the same idempotency key. A handler's own checks may then
+// fail because of what that request did.
+func (c *Call) Repeated() bool {
+	_, ok := c.remembered(nil)
+	return ok
+}
+
+// ReplayOr returns what Propose returned for an earlier attempt of the request. If there was none, it returns refusal.
+func (c *Call) ReplayOr(refusal error, content any) (fsm.Result, error) {
+	result, ok := c.remembered(content)
+	if !ok {
+		return fsm.Result{}, refusal
+	}
+	if result.Replayed {
+		c.Writer.Header()[api.HeaderReplayed] = []string{"true"}
+	}
+	if c.Stamp(result.Index); result.Err != nil {
+		return result, result.Err
+	}
+	return result, nil
+}
+
+func (c *Call) remembered(content any) (fsm.Result, bool) {
+	var cmd fsm.Command
+	if err := c.identify(&cmd, content); err != nil || cmd.ID == "" {
+		return fsm.Result{}, false
+	}
+	return c.Replica.Remembered(cmd)
 }
 
 // Confidential marks content that contains secrets. Its fingerprint is keyed, so that someone with a copy of the Raft

@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/monitor"
 	"kontiki/internal/reconcile/placement"
 )
@@ -61,6 +62,22 @@ func (s *Observer) LeaderStatus(ctx context.Context) (*api.LeaderStatus, string)
 	return &status, ""
 }
 
+// electionWait is how long AwaitLeaderStatus waits for a new leader.
+const electionWait = 2 * time.Second
+
+// AwaitLeaderStatus is like LeaderStatus, but waits for an election. It is for plans, which would otherwise lack warnings or
+// choose other nodes.
+func (s *Observer) AwaitLeaderStatus(ctx context.Context) (*api.LeaderStatus, string) {
+	ctx, cancel := context.WithTimeout(ctx, electionWait)
+	defer cancel()
+	for {
+		status, unknown := s.LeaderStatus(ctx)
+		if status != nil || s.Monitor == nil || backoff.For(ctx, electionWait/20) != nil {
+			return status, unknown
+		}
+	}
+}
+
 // ClusterView queries the nodes and the leader concurrently, so that their timeouts do not add up in an unhealthy
 // cluster. It fails only if this node cannot report its own status.
 func (s *Observer) ClusterView(ctx context.Context, state *fsm.State) (monitor.View, error) {
@@ -93,6 +110,6 @@ func HostsOf(leader *api.LeaderStatus) map[string]placement.Host {
 
 // Hosts returns the leader's information about the nodes. It is empty if the leader is unreachable.
 func (s *Observer) Hosts(ctx context.Context) map[string]placement.Host {
-	leader, _ := s.LeaderStatus(ctx)
+	leader, _ := s.AwaitLeaderStatus(ctx)
 	return HostsOf(leader)
 }

@@ -3,9 +3,6 @@ package rest
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"strconv"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -21,19 +18,8 @@ func (c *Call) Propose(body fsm.Body, content any) (fsm.Result, error) {
 		return fsm.Result{}, err
 	}
 	cmd := c.Command(body)
-	key, err := c.IdempotencyKey()
-	if err != nil {
+	if err := c.identify(&cmd, content); err != nil {
 		return fsm.Result{}, err
-	}
-	if key != "" {
-		if cmd.Request, err = c.fingerprint(content); err != nil {
-			return fsm.Result{}, err
-		}
-		sum := sha256.Sum256([]byte(c.Token.ID + ":" + key)) // fixed length, whatever the key's length
-		cmd.ID = "k:" + hex.EncodeToString(sum[:])
-		if c.Round > 0 {
-			cmd.ID += "#" + strconv.Itoa(c.Round)
-		}
 	}
 	return c.Commit(cmd)
 }

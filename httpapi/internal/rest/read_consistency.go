@@ -100,8 +100,15 @@ func (c *Call) CatchUp() error {
 }
 
 // RefreshState syncs with the leader and reports whether the state has advanced past the given log index. Call it
-// before reporting "not found", because the object may just have been created through another node. Without a leader it
-// returns false immediately.
+// before reporting "not found", because the object may just have been created through another node. An authenticated
+// caller waits for an election. During a longer outage, it returns false immediately.
 func (c *Call) RefreshState(than uint64) bool {
-	return c.Renew != nil && c.Renew(c.Request.Context()) == nil && c.Replica.State().Index > than
+	if c.Renew == nil {
+		return false
+	}
+	err := c.Renew(c.Request.Context())
+	if err != nil && c.Token != nil && c.Outdated() == 0 {
+		err = c.CatchUp()
+	}
+	return err == nil && c.Replica.State().Index > than
 }

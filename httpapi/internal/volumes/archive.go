@@ -61,7 +61,7 @@ func (s *Handlers) ImportVolume(c *rest.Call) error {
 	if !state.Has(feature.VolumeTransfers) {
 		return fsm.UpgradePending(fsm.Level(feature.VolumeTransfers), state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
 	}
-	if err := b.Check(state); err != nil {
+	if err := b.Check(state); err != nil && !c.Repeated() {
 		return err
 	}
 	body, sum := c.LimitedBody(c.Request.Body, math.MaxInt64, nil), sha256.New() // the store rejects data that does not fit on the disk
