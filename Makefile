@@ -2,7 +2,10 @@
 SHELL   := /bin/bash -o pipefail
 COMMIT   = $(shell git describe --always --exclude='*' --abbrev=8 --dirty=.dirty 2>/dev/null)
 VERSION ?= $(shell cat internal/base/buildinfo/VERSION)$(addprefix +,$(COMMIT))
-ENGINE   = env=$$(scripts/setup compiler git docker engines postgres bind prometheus $(ALSO)) && eval "$$env" &&
+TAGS    := nomsgpack,grpcnotrace
+# The linters, and the programs that tests build, use the flags of make build. The dependencies are then compiled only once.
+AS_BUILD = export GOFLAGS="$$(go env GOFLAGS) -trimpath -tags=$(TAGS)" &&
+ENGINE   = $(AS_BUILD) env=$$(scripts/setup compiler git docker engines postgres bind prometheus $(ALSO)) && eval "$$env" &&
 .DEFAULT_GOAL := help
 PREFIX  ?= /usr/local
 BIN     := bin/kontiki
@@ -10,9 +13,9 @@ BIN     := bin/kontiki
 # for a second when a process exits, which adds up in tests that start processes. make lint runs go vet.
 NORACE  := $(addprefix golang.org/x/crypto/,scrypt argon2 blowfish) github.com/ulikunitz/xz/...
 # Without -trimpath, the checkout's path would change what a seed of the simulation does.
-RACEFLAGS := -trimpath -race $(NORACE:%=-gcflags=%=-race=false)
+RACEFLAGS := -trimpath -tags $(TAGS) -race $(NORACE:%=-gcflags=%=-race=false)
 RACE     = GORACE=atexit_sleep_ms=0 go test -vet=off $(RACEFLAGS)
-CROSS   := CGO_ENABLED=0 go build -trimpath -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null ./cmd/kontiki
+CROSS   := CGO_ENABLED=0 go build -trimpath -tags $(TAGS) -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null ./cmd/kontiki
 SYSTEM  := ^TestSystem[A-Z]
 # make test-system runs these packages in full. make test runs only the quick tests of LONG, and the SMOKE tests of AREAS.
 # The slowest packages are listed first, so that they start first.
@@ -30,7 +33,7 @@ help: ## list the targets
 
 build: ## build bin/kontiki, one static binary
 	@command -v go >/dev/null || { echo "Kontiki is built with Go 1.26, and there is none in PATH: see https://go.dev/doc/install"; exit 1; }
-	CGO_ENABLED=0 go build -trimpath -tags nomsgpack,grpcnotrace -ldflags '-s -w -X kontiki/internal/base/buildinfo.Version=$(VERSION)' -o $(BIN) ./cmd/kontiki
+	CGO_ENABLED=0 go build -trimpath -tags $(TAGS) -ldflags '-s -w -X kontiki/internal/base/buildinfo.Version=$(VERSION)' -o $(BIN) ./cmd/kontiki
 
 install: ## install kontiki, its man pages and shell completions under PREFIX (default /usr/local)
 	@if command -v go >/dev/null || [[ ! -x bin/kontiki ]]; then $(MAKE) --no-print-directory build; else echo "no Go in PATH: installing bin/kontiki as it was built"; fi
@@ -77,8 +80,8 @@ flakes: ## repeat the quick tests 30 times (COUNT=n), shuffled, with the race de
 	scripts/setup compiler && $(RACE) -short -shuffle=on -count=$(COUNT) -timeout 0 ./...
 
 demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, containers and a Compose application; no failed request (KEEP=1 leaves it running)
-	@go build -o bin/pebble github.com/letsencrypt/pebble/v2/cmd/pebble
-	@CGO_ENABLED=0 go build -o examples/compose/counter ./examples/compose
+	@CGO_ENABLED=0 go build -trimpath -o bin/pebble github.com/letsencrypt/pebble/v2/cmd/pebble
+	@CGO_ENABLED=0 go build -trimpath -o examples/compose/counter ./examples/compose
 	@env=$$(scripts/setup look) && eval "$$env" && bin/kontiki demo --compose examples/compose $(if $(filter 1,$(KEEP)),--keep)
 
 screenshots: ## retake the screenshots in docs/images, using a temporary cluster
@@ -104,8 +107,8 @@ cover: ## check that tests run at least 80 % of all statements, and 85 % of the 
 
 lint: ## gofmt, go vet, staticcheck, and apidiff against the released versions
 	@files=$$(gofmt -l .); [[ -z $$files ]] || { echo "not formatted, run make fmt:"; echo "$$files"; exit 1; }
-	go vet -tags 'bench faults soak' ./... && go tool staticcheck ./...
-	go test -count=1 ./systemtest/apidiff
+	$(AS_BUILD) export CGO_ENABLED=0 && go vet -tags $(TAGS),bench,faults,soak ./... && \
+		go tool staticcheck -tags $(TAGS) ./... && go test -count=1 ./systemtest/apidiff
 
 fmt: ## format the Go files
 	gofmt -w .

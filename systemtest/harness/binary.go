@@ -11,13 +11,13 @@ import (
 )
 
 // Binary returns the path of the static kontiki binary under test.
-var Binary = sync.OnceValues(func() (string, error) { return build("KONTIKI_BINARY", "kontiki", "CGO_ENABLED=0") })
+var Binary = sync.OnceValues(build)
 
-// build returns the binary that an environment variable names, or else builds kontiki. All packages build to one file
+// build returns the binary that KONTIKI_BINARY names, or else builds kontiki. All packages build to one file
 // in the user's cache, which go build relinks only if the source has changed. Each process runs its own link or copy of
 // that file, so that a build in another checkout cannot replace it.
-func build(variable, name, cgo string, flags ...string) (string, error) {
-	if path := os.Getenv(variable); path != "" {
+func build() (string, error) {
+	if path := os.Getenv("KONTIKI_BINARY"); path != "" {
 		return path, nil
 	}
 	cache, err := os.UserCacheDir()
@@ -25,7 +25,7 @@ func build(variable, name, cgo string, flags ...string) (string, error) {
 	if err := cmp.Or(err, os.MkdirAll(cache, 0o755)); err != nil {
 		return "", fmt.Errorf("create a cache for the binary: %w", err)
 	}
-	cached := filepath.Join(cache, name)
+	cached := filepath.Join(cache, "kontiki")
 	lock, err := os.Create(cached + ".lock")
 	if err != nil {
 		return "", err
@@ -34,10 +34,10 @@ func build(variable, name, cgo string, flags ...string) (string, error) {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		return "", fmt.Errorf("lock %s: %w", lock.Name(), err)
 	}
-	cmd := exec.Command("go", append(append([]string{"build", "-o", cached}, flags...), "kontiki/cmd/kontiki")...)
-	cmd.Env = append(os.Environ(), cgo)
+	cmd := exec.Command("go", "build", "-o", cached, "kontiki/cmd/kontiki")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build %s: %w\n%s", name, err, out)
+		return "", fmt.Errorf("build kontiki: %w\n%s", err, out)
 	}
 	dir, err := NewRunDir()
 	if err != nil {
@@ -47,7 +47,7 @@ func build(variable, name, cgo string, flags ...string) (string, error) {
 	if os.Link(cached, path) != nil {
 		// A child process copies it: a file that this process had open for writing could fail to run with ETXTBSY.
 		if out, err := exec.Command("cp", cached, path).CombinedOutput(); err != nil {
-			return "", fmt.Errorf("copy %s: %w\n%s", name, err, out)
+			return "", fmt.Errorf("copy kontiki: %w\n%s", err, out)
 		}
 	}
 	return path, nil
