@@ -13,6 +13,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/httpapi"
 	"kontiki/inventory"
 )
@@ -413,6 +414,21 @@ func TestPromotingAPreviewNamesWhatItReplaces(t *testing.T) {
 	preview := g.image(t, c, api.Deploy{Preview: true, Spec: api.Spec{Env: map[string]string{"DATABASE_URL": "scratch"}}}, "n1")
 	plan, err := c.RollbackPlanWith(t.Context(), "app", api.Rollback{Deployment: preview.ID})
 	if err != nil || !slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return c.Warning && c.Name == "DATABASE_URL" }) {
+		t.Errorf("the plan has %+v: %v", plan.Changes, err)
+	}
+}
+
+func TestPromotingAComposePreviewNamesWhatItOmits(t *testing.T) {
+	g := current(t, 1, nil)
+	g.deployShop(t, "1", "db1")
+	spec, id := fsm.DefaultSpec(), fsm.NewID()
+	spec.Env = map[string]fsm.Sealed{"NEW_CHECKOUT": {Key: "k1", Box: []byte("on")}}
+	live := g.State().ActiveOf(g.State().Project("shop"))
+	g.must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Preview: true, Spec: spec, Source: live.Source, Nodes: []string{"n1"}},
+		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	g.FinishServices(t, id, fsmtest.Service("web", "2", fsm.Route{}))
+	plan, err := g.client(t, adminSecret, 0).RollbackPlan(t.Context(), "shop", id)
+	if err != nil || !slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return c.Warning && strings.Contains(c.Message, "NEW_CHECKOUT") }) {
 		t.Errorf("the plan has %+v: %v", plan.Changes, err)
 	}
 }

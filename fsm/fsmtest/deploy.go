@@ -63,7 +63,7 @@ func (l *Log) FinishServices(t testing.TB, id string, services ...fsm.Service) {
 			}
 		}
 	}
-	if d := l.State().Deployment(id); d.Status != fsm.StatusActive {
+	if d := l.State().Deployment(id); d.Status != fsm.StatusActive && d.Status != fsm.StatusPreview {
 		t.Fatalf("the deployment is %s: %+v", d.Status, d.Failure)
 	}
 }

@@ -127,9 +127,27 @@ func (p Promotion) missingVariables(s *fsm.State) []string {
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(env)), func(name string) bool {
 		_, has := p.Next.Spec.Env[name]
-		generated := p.From.VariableUse != nil && strings.HasPrefix(name, "SERVICE_") // the other project gets its own
-		return has || generated
+		return has || isGenerated(p.From, name)
 	})
+}
+
+// DroppedVariables returns a warning if d makes a preview live without variables that the preview has. It omits those from the
+// project file and generated ones, which d gets when it is built.
+func DroppedVariables(preview, d *fsm.Deployment) []api.PlanChange {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(withoutFiles(preview.Spec.Env))), func(name string) bool {
+		_, has := d.Spec.Env[name]
+		return has || preview.SetBy[fsm.EnvKey(name)] == fsm.SetByFile || isGenerated(preview, name)
+	})
+	if !preview.Preview || len(names) == 0 {
+		return nil
+	}
+	return []api.PlanChange{{Action: api.PlanRemove, Kind: api.ChangeVariable, Warning: true,
+		Message: "omit the variables that only the preview has: " + strings.Join(names, ", ") + "; to keep one, store it with kontiki env set"}}
+}
+
+// isGenerated reports whether a variable of d is generated for a template. Each project gets its own value.
+func isGenerated(d *fsm.Deployment, name string) bool {
+	return d.VariableUse != nil && strings.HasPrefix(name, "SERVICE_")
 }
 
 // missingSettings returns the settings that From has apart from its project file, and that the draft leaves at their defaults.

@@ -97,7 +97,7 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 		return err
 	}
 	plan := api.RollbackPlan{Plan: deploy.Redeployment(d).Plan(state, s.Hosts(c.Request.Context())), Target: *state.WithServices(target)}
-	plan.Changes = restoredVariables(c, state, d, plan.Changes)
+	plan.Changes = append(restoredVariables(c, state, d, plan.Changes), deploy.DroppedVariables(target, d)...)
 	for _, live := range state.StatefulChanges(d) {
 		plan.Stateful = append(plan.Stateful, cmp.Or(live.Service, live.Project))
 	}
