@@ -40,7 +40,10 @@ func PeerRows(peers []api.Peer) [][]string {
 	for i, p := range peers {
 		reachable, index, lag := "yes", fmt.Sprint(p.MatchIndex), fmt.Sprint(p.Lag)
 		if !p.Reachable {
-			reachable, index, lag = "no", "-", "-"
+			reachable = "no"
+		}
+		if !p.Reachable || p.MatchIndex == 0 { // a token that is limited to projects sees no index
+			index, lag = "-", "-"
 		}
 		rows[i] = []string{p.ID, p.Role, string(p.Shown()), cli.OrDash(string(p.Health.Status)), reachable, index, lag, cli.OrDash(p.Engine), cli.OrDash(buildinfo.Display(p.Version)), p.APIAddr, p.IngressAddr}
 	}

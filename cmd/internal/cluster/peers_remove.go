@@ -28,7 +28,8 @@ func newPeerRemove(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "remove <node>", Short: "Permanently remove a node from the cluster", Args: cobra.ExactArgs(1),
 		Long: `Permanently removes a node from the cluster. Replicas that run only on this node are moved to other nodes first. The node's ID can never be
-reused, but the machine can rejoin with a new ID. The removal is refused if the cluster would lose quorum.
+reused, but the machine can rejoin with a new ID. The removal is refused if the cluster would lose quorum, or while a service
+runs there with its data in a host path or driver volume; stop that service first.
 
 This command does not move volumes. Move them first with kontiki volume move or, if the node is lost, fail over with kontiki node failover.
 Otherwise, projects with volumes on this node stay stopped until you run kontiki node failover, kontiki volume restore or kontiki volume accept-empty.
