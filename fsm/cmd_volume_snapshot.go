@@ -290,7 +290,7 @@ func applySnapshotReport(t *tx, _ Command, b SnapshotReport) (any, error) {
 	if b.Error == "" {
 		v.Status, v.Root, v.Size, v.Added, v.Pause, v.Copies = SnapshotComplete, b.Root, b.Size, b.Added, b.Pause, []string{v.Node}
 		if len(b.Sizes) > 0 {
-			v.Sizes = map[string]int64{}
+			v.Sizes, v.SizesOmitWAL = map[string]int64{}, t.has(feature.SafetySnapshots)
 			for _, name := range v.Volumes {
 				v.Sizes[name] = max(b.Sizes[name], 0)
 			}

@@ -57,7 +57,7 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 				holds++
 			}
 		}
-		if previous == nil || holds >= maxShrinkHolds || !lostMost(previous.Sizes[name], v.Sizes[name]) {
+		if previous == nil || !previous.SizesOmitWAL || holds >= maxShrinkHolds || !lostMost(previous.Sizes[name], v.Sizes[name]) {
 			continue
 		}
 		t.markShrunk(previous, name, v.Sizes[name])
@@ -85,5 +85,5 @@ func (s *State) StillShrunk(v *VolumeSnapshot, volume string) bool {
 			break
 		}
 	}
-	return shrunk && v.inLineage(volume) && slices.Contains(s.SnapshotVolumes(s.Project(v.Project), v.Node), volume)
+	return shrunk && v.SizesOmitWAL && v.inLineage(volume) && slices.Contains(s.SnapshotVolumes(s.Project(v.Project), v.Node), volume)
 }

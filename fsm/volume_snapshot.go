@@ -73,6 +73,8 @@ type VolumeSnapshot struct {
 	WrittenBy map[string]VolumeWriter `json:"written_by,omitempty" level:"9,optional"`
 	// PauseExceeded is set if the snapshot failed because it needed a longer pause than MaxPause.
 	PauseExceeded bool `json:"-" cbor:"pause_exceeded,omitempty" level:"9,optional"`
+	// SizesOmitWAL is set if Sizes is known to leave out PostgreSQL's WAL. Below Level9, that depends on the node's version.
+	SizesOmitWAL bool `json:"-" cbor:"sizes_omit_wal,omitempty" level:"9,optional"`
 	// Uptime is the cluster's uptime when the snapshot was finished or imported.
 	Uptime Millis `json:"-" cbor:"uptime,omitempty" level:"9,optional"`
 	Indexes

@@ -45,3 +45,24 @@ func TestShrinkAlert(t *testing.T) {
 	}
 	want("")
 }
+
+// Version 0.3.0 counted PostgreSQL's WAL in the sizes.
+func TestShrinkAlertIgnoresSizesFromLevel8(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	log.DeployImage(t, "db", "n1", api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}.WithDefaults())
+	snapshot := func(size int64) []api.Alert {
+		log.Must(t, fsm.SnapshotCreate{Project: "db"})
+		s := log.State()
+		log.Must(t, fsm.SnapshotReport{Ref: s.VolumeSnapshot("db", s.Project("db").LastSnapshot).Ref(), Root: aDigest, Sizes: map[string]int64{"data": size}})
+		return View{State: log.State(), Now: fsm.Now()}.shrinkAlerts(log.State().Project("db"))
+	}
+	snapshot(1 << 30)
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	if got, old := snapshot(100<<20), log.State().VolumeSnapshot("db", 1); len(got) > 0 || len(old.Shrunk) > 0 || old.Sizes["data"] != 1<<30 {
+		t.Errorf("got %+v for the snapshot %+v", got, old)
+	}
+	if got := snapshot(10 << 20); len(got) != 1 || !strings.Contains(got[0].Hint, "--snapshot 2 ") {
+		t.Errorf("after a loss, got %+v", got)
+	}
+}
