@@ -26,6 +26,7 @@ func (t *tx) migrate(c *Cluster, before Level) {
 		t.adoptLineages()
 		for _, p := range collect(t.state().Projects("")) {
 			t.dropInferredOverlap(p.Name)
+			t.adoptWriters(p)
 		}
 	}
 }
@@ -85,6 +86,20 @@ func (t *tx) adoptLineages() {
 			}
 		}
 		t.putDiscarded(v, discarded)
+	}
+}
+
+// adoptWriters records a project's running databases as the writers of their volumes when the cluster reaches Level9. A stopped one
+// is recorded when it starts, because its data may have been restored from a snapshot of another image.
+func (t *tx) adoptWriters(project *Project) {
+	for _, db := range t.state().Databases(project) {
+		if w := db.Workload; !w.Stopped {
+			t.editVolumes(project.Name, func(p *Project) {
+				for _, v := range w.createdVolumes() {
+					t.recordWriter(p, w, v)
+				}
+			})
+		}
 	}
 }
 

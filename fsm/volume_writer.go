@@ -46,6 +46,11 @@ func (p *Project) dropWriters() {
 // recordMount records in p that d has mounted the volume v on a node.
 func (t *tx) recordMount(p *Project, d *Deployment, v Volume, node string) {
 	p.record(v.Name, node).Path = v.Path
+	t.recordWriter(p, d, v)
+}
+
+// recordWriter records d in p as the writer of the volume v, if d is a database.
+func (t *tx) recordWriter(p *Project, d *Deployment, v Volume) {
 	if !t.has(feature.Databases) || d.DatabaseEngine() == "" || v.ReadOnly {
 		return
 	}
