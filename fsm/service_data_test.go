@@ -149,3 +149,30 @@ func TestOperationsTakeOverWritableSourceFolders(t *testing.T) {
 		t.Error("nothing moves the folders of a stopped service to the trash")
 	}
 }
+
+func TestChangingDiscardWritesTakesEffect(t *testing.T) {
+	for _, createdAt := range []Level{Level8, Level9} {
+		m := forServices(t)
+		deploy := func(n int, discard bool) *Deployment {
+			return m.member(m.deployServices(n, []Service{service("web", 1, func(s *Service) {
+				s.Spec.Container.Compose = &Compose{Worker: true, Files: creation(1, "shop").Source.Digest, ExactFiles: createdAt == Level9,
+					Mounts: []Mount{{Type: MountTree, Source: "app.ini", Target: "/app.ini", DiscardWrites: discard}}}
+			})}), "web")
+		}
+		if createdAt == Level9 {
+			m.ok(ClusterLevel{Level: Level9})
+		}
+		last := deploy(1, false)
+		if createdAt == Level8 {
+			m.ok(ClusterLevel{Level: Level9})
+		}
+		// Level 8 does not record the setting, so the service may have had it all along.
+		for i, step := range []struct{ discard, replaced bool }{{true, createdAt == Level9}, {true, false}, {false, true}, {false, false}} {
+			w := deploy(i+2, step.discard)
+			if (w.ID != last.ID) != step.replaced || (len(w.Spec.WritableFolders()) == 0) != step.discard {
+				t.Errorf("level %d, step %d: the service is #%d and keeps writes to %v", createdAt, i, w.Number, w.Spec.WritableFolders())
+			}
+			last = w
+		}
+	}
+}

@@ -201,10 +201,11 @@ func (t *tx) resize(d, template, first *Deployment) {
 }
 
 // carryOver adds the live child deployments of an unchanged service to d, so that they keep running. c is the child
-// that would have replaced them; only its replica count is used.
+// that would have replaced them; only its replica count and Mount.DiscardWrites are used.
 func (t *tx) carryOver(d, c *Deployment, why eventCode) {
 	m, live := d.Member(c.Service), t.state().ActiveOf(t.state().Project(d.Project)).Member(c.Service)
 	m.Deployment, m.Replicas = live.Deployment, live.Replicas
+	t.adoptDiscardWrites(*m, c)
 	if before, after := 1+len(live.Replicas), max(c.Scale, 1); before != after {
 		t.resize(d, c, t.state().Deployment(live.Deployment))
 		t.event(d, "", eventServiceScaled, c.Service, strconv.Itoa(before), strconv.Itoa(after))
@@ -226,6 +227,8 @@ func (s *State) Unchanged(c *Deployment) *Deployment {
 	live := s.ActiveFor(c)
 	switch {
 	case live == nil || c.Preview || c.OneShot || live.Input != c.Input || !maps.Equal(live.Connections, c.Connections) || !live.Scheduling.equal(c.Scheduling):
+		return nil
+	case s.Has(feature.SourceFolders) && changesDiscardWrites(live, c):
 		return nil
 	case live.Scale != c.Scale && checkScale(live, Replicas(max(c.Scale, 1))) != nil:
 		// The live replica cannot be scaled to the new count, so it must be replaced.

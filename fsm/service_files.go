@@ -27,6 +27,25 @@ func (s Spec) WritableFolders() (paths []string) {
 	return paths
 }
 
+// changesDiscardWrites reports whether c must replace live, which has the same input, because it keeps the writes to other paths.
+// A service that was created below Level9 may have had discard_writes all along, so it gets new entries from adoptDiscardWrites.
+func changesDiscardWrites(live, c *Deployment) bool {
+	was, now := live.Spec.WritableFolders(), c.Spec.WritableFolders()
+	return slices.ContainsFunc(now, func(p string) bool { return !slices.Contains(was, p) }) || len(now) < len(was) && live.Spec.Container.Compose.ExactFiles
+}
+
+// adoptDiscardWrites gives the running workloads of m the discard_writes of c, which otherwise has the same mounts.
+func (t *tx) adoptDiscardWrites(m Member, c *Deployment) {
+	for _, id := range m.Children() {
+		if w := t.state().Deployment(id); t.has(feature.SourceFolders) && w != nil && len(c.Spec.WritableFolders()) < len(w.Spec.WritableFolders()) {
+			changed := *w.Spec.Container.Compose
+			w = w.clone()
+			changed.Mounts, w.Spec.Container.Compose = c.Spec.Container.Options().Mounts, &changed
+			put(t, tableDeployments, w, &w.Indexes)
+		}
+	}
+}
+
 // FilesOwner returns the ID of the workload for which d's copy of the mounted source files was created.
 func (d *Deployment) FilesOwner() string { return cmp.Or(d.FilesOf, d.ID) }
 

@@ -110,7 +110,8 @@ type Mount struct {
 	// directory may be discarded. Such a directory must not be mounted where the image stores data.
 	MayHoldData bool `json:"may_hold_data,omitempty"`
 	// DiscardWrites is set if the compose file declares that writes to a file or directory of the source may be discarded.
-	DiscardWrites bool `json:"discard_writes,omitempty" level:"9,optional"`
+	// It is not part of Service.Input, which must equal that of earlier versions; State.Unchanged compares it instead.
+	DiscardWrites bool `json:"-" cbor:"discard_writes,omitempty" level:"9,optional"`
 	// Shared identifies the copy of a MountTree that all services with the same value use on a node. It is "" if the service
 	// has its own copy.
 	Shared string `json:"shared,omitempty" level:"9"`

@@ -113,6 +113,18 @@ func TestInputIsStableAcrossVersions(t *testing.T) {
 	}
 }
 
+// Version 0.3.0 has no Mount.DiscardWrites, and gives a file that discard_writes lists the same input as any other.
+func TestInputOmitsDiscardWrites(t *testing.T) {
+	declare := func(discard string) fsm.Service {
+		tree := map[string]string{"app.ini": "1", "compose.yaml": `services: {web: {image: a, volumes: ["./app.ini:/app.ini"], x-kontiki: {discard_writes: [` + discard + `]}}}`}
+		return declareIn(t, composeCluster(t), uploadOf(t, "", nil), tree, nil).Services[0]
+	}
+	keeps, discards := declare(""), declare("/app.ini")
+	if digest, _, _ := strings.Cut(keeps.Input, "."); !strings.HasPrefix(discards.Input, digest) || len(discards.Spec.WritableFolders()) > 0 {
+		t.Errorf("the input is %s instead of %s, and writes to %v are kept", discards.Input, digest, discards.Spec.WritableFolders())
+	}
+}
+
 func TestRemovingAServiceIsAWarning(t *testing.T) {
 	log := composeCluster(t)
 	log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "1"), fsmtest.Service("cache", "1"))
