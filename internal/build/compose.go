@@ -100,7 +100,7 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	if a.d.Preview || fsm.IsPreviewName(a.d.Project) {
 		isolatePreview(app, a.d)
 	} else {
-		app.Warnings = append(a.removedFromServices(state, app), app.Warnings...)
+		app.Warnings = slices.Concat(a.removedFromServices(state, app), a.lostOverlap(state, app), app.Warnings)
 	}
 	out = agent.Declaration{Hosts: app.Hosts(), Notes: app.Notes, Warnings: append(compose.UnusedSettings(a.spec), app.Warnings...)}
 	if out.VariableUse = variableUse(app); out.VariableUse != nil {
