@@ -27,6 +27,7 @@ func (t *tx) migrate(c *Cluster, before Level) {
 		for _, p := range collect(t.state().Projects("")) {
 			t.dropInferredOverlap(p.Name)
 			t.adoptWriters(p)
+			t.snapshotForFailover(p.Name)
 		}
 	}
 }
@@ -99,6 +100,21 @@ func (t *tx) adoptWriters(project *Project) {
 					t.recordWriter(p, w, v)
 				}
 			})
+		}
+	}
+}
+
+// snapshotForFailover requests the snapshots that an automatic failover requires from Level9 on, if the project has run a migration
+// since its last ones.
+func (t *tx) snapshotForFailover(project string) {
+	s := t.state()
+	p, nodes, err := s.snapshotNodes(project)
+	if err != nil || s.FailoverPolicy(p).MaxLoss == 0 {
+		return
+	}
+	for _, node := range nodes {
+		if s.PlanFailover(p, node, "", 0).Migration != 0 {
+			t.snapshotAfter(project, node, SnapshotPostMigration)
 		}
 	}
 }

@@ -136,8 +136,10 @@ func TestRecoveryFromS3FollowsTheLineage(t *testing.T) {
 	}
 }
 
-func TestFailoverReportsAMigration(t *testing.T) {
-	l := newLineageLog(t, fsm.SnapshotPolicy{Every: 60_000})
+// deployMigration enables automatic failover with a deployment that runs a migration. The snapshot before it is copied to n3.
+func (l snapshotLog) deployMigration() {
+	t := l.t
+	t.Helper()
 	spec := l.State().ActiveOf(l.project()).Spec
 	spec.Failover.MaxLoss, spec.Container.Release = 120_000, []fsm.ReleaseCommand{{Command: []string{"migrate"}}}
 	id := fsm.NewID()
@@ -147,6 +149,31 @@ func TestFailoverReportsAMigration(t *testing.T) {
 	l.Must(t, fsm.TaskReport{Deployment: id, Node: "n1", Running: true}, fsm.TaskReport{Deployment: id, Node: "n1", Done: 1})
 	l.FinishImage(t, id, "n1")
 	l.renewLease(0)
+}
+
+func TestUpgradeSnapshotsAfterAMigration(t *testing.T) {
+	for _, outdated := range []bool{true, false} {
+		l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)
+		l.deployMigration()
+		if !outdated {
+			l.snapshotTo("n3")
+		}
+		l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+		if v := l.State().VolumeSnapshot("db", l.project().LastSnapshot); v.Number != 2 || (v.Trigger == fsm.SnapshotPostMigration) != outdated {
+			t.Fatalf("outdated %t: the newest snapshot is %+v, and an automatic failover returns %v", outdated, v, l.wantChoice(v.Number).CheckAutomatic(l.State().LogTime))
+		}
+		if outdated {
+			l.replicate("n3")
+		}
+		if err := l.wantChoice(2).CheckAutomatic(l.State().LogTime); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestFailoverReportsAMigration(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{Every: 60_000})
+	l.deployMigration()
 	plan := l.wantChoice(1)
 	if err := plan.CheckAutomatic(l.State().LogTime); plan.Migration != 2 || plan.Refused != nil || err == nil || !strings.Contains(err.Message, "migration of deployment #2") {
 		t.Fatalf("the plan is %+v, and an automatic failover returns %v", plan, err)
