@@ -11,9 +11,9 @@ import (
 // SnapshotCreate requests a snapshot of a project's volumes on each node that has some. Its result is a SnapshotsCreated.
 type SnapshotCreate struct {
 	Project  string `cbor:"project"`
-	MaxPause Millis `cbor:"max_pause,omitempty"` // 0 for the project's setting
-	NoHook   bool   `cbor:"no_hook,omitempty"`   // pause all services instead of running the project's hook
-	Volume   string `cbor:"volume,omitempty"`    // take a snapshot only on the node of this volume
+	MaxPause Millis `cbor:"max_pause,omitempty"`        // 0 for the project's setting
+	NoHook   bool   `cbor:"no_hook,omitempty"`          // pause all services instead of running the project's hook
+	Volume   string `cbor:"volume,omitempty" level:"9"` // take a snapshot only on the node of this volume
 }
 
 // Kind implements Body.

@@ -276,3 +276,15 @@ func TestLowerRetentionSparesExistingSnapshots(t *testing.T) {
 		t.Errorf("%d snapshots are left after the old limit has expired, want 5", len(l.State().VolumeSnapshots("db")))
 	}
 }
+
+// Version 0.3.0 ignores the field, so it would create snapshots that a later version does not.
+func TestSnapshotOfOneVolumeRequiresLevel9(t *testing.T) {
+	cmd := fsm.NewCommand(fsm.SnapshotCreate{Project: "db", Volume: "other"}, "test")
+	if got := cmd.Needs; got != fsm.Level9 {
+		t.Errorf("the command needs level %d", got)
+	}
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	if r := l.Append(cmd)[0]; r.Err != nil || l.project().LastSnapshot != 1 {
+		t.Errorf("level 8 did not ignore the volume: %v", r.Err)
+	}
+}
