@@ -37,13 +37,14 @@ func catalogCipher(key []byte) (cipher.AEAD, error) {
 }
 
 // sealCatalog returns the name and content of a new catalog. Catalogs are never overwritten, so neither a failed write nor
-// a deposed leader can destroy the newest one. index is the log index of the state that it describes.
-func sealCatalog(key, plain []byte, index uint64) (name string, sealed []byte, err error) {
+// a deposed leader can destroy the newest one. index is the log index of the state that it describes, and logID identifies
+// that log; see fsm.FSM.LogID.
+func sealCatalog(key, plain []byte, index uint64, logID string) (name string, sealed []byte, err error) {
 	gcm, err := catalogCipher(key)
 	if err != nil {
 		return "", nil, err
 	}
-	return fmt.Sprintf("%s/%020d-%s", catalogDir, index, fsm.NewID()), gcm.Seal(nil, nil, plain, nil), nil
+	return fmt.Sprintf("%s/%020d-%s-%s", catalogDir, index, fsm.NewID(), logID), gcm.Seal(nil, nil, plain, nil), nil
 }
 
 func decodeCatalog(key, sealed []byte) (c catalog, err error) {
@@ -75,21 +76,35 @@ func catalogIndex(e store.Entry) uint64 {
 	return index
 }
 
-// lastWrite returns the latest time and the highest log index of a generation's catalogs.
-func lastWrite(ctx context.Context, generation directory) (at time.Time, index uint64, err error) {
+// catalogLogID returns the log ID in a catalog's name, or "" for the catalog of an earlier version.
+func catalogLogID(e store.Entry) string {
+	_, rest, _ := strings.Cut(e.Name, "-")
+	_, id, _ := strings.Cut(rest, "-")
+	return id
+}
+
+// allCatalogs returns the catalogs of all projects in a generation.
+func allCatalogs(ctx context.Context, generation directory) (all []store.Entry, err error) {
 	projects, err := generation.list(ctx)
 	for _, p := range projects {
 		catalogs, err := listCatalogs(ctx, generation.sub(p.Name))
 		if err != nil {
-			return at, index, err
+			return nil, err
 		}
-		for _, c := range catalogs {
-			if index = max(index, catalogIndex(c)); c.Modified.After(at) {
-				at = c.Modified
-			}
+		all = append(all, catalogs...)
+	}
+	return all, err
+}
+
+// lastWrite returns the latest time of a generation's catalogs.
+func lastWrite(ctx context.Context, generation directory) (at time.Time, err error) {
+	catalogs, err := allCatalogs(ctx, generation)
+	for _, c := range catalogs {
+		if c.Modified.After(at) {
+			at = c.Modified
 		}
 	}
-	return at, index, err
+	return at, err
 }
 
 // readCatalog returns the newest catalog of a project's directory, or nil if there is none.

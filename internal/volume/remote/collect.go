@@ -10,6 +10,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/backup/store"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/feature"
@@ -37,11 +38,7 @@ func (p *pass) collect(ctx context.Context, own *inventory) error {
 	if err := p.publish(ctx, own, nil); err != nil { // the catalog must stop listing a snapshot before its files are deleted
 		return err
 	}
-	catalogs, err := listCatalogs(ctx, own.directory)
-	if n := len(catalogs); n > 0 && catalogIndex(catalogs[n-1]) > p.Replica.State().Index {
-		_, err := p.checkGeneration(ctx, true)
-		return cmp.Or[error](err, errs.New(errs.Conflict, "%s has a snapshot catalog that is newer than the cluster's state", own.url))
-	}
+	catalogs, err := p.checkCatalogs(ctx, own)
 	for i := 0; err == nil && i < len(catalogs)-keepCatalogs; i++ {
 		err = own.sub(catalogDir).remove(ctx, catalogs[i].Name)
 	}
@@ -49,6 +46,17 @@ func (p *pass) collect(ctx context.Context, own *inventory) error {
 		return err
 	}
 	return p.removeUnused(ctx, own, snapshots)
+}
+
+// checkCatalogs returns the directory's catalogs, oldest first. If one is foreign, it starts a new generation and fails. A virtual
+// machine can be rolled back together with its memory, so an earlier check proves nothing.
+func (p *pass) checkCatalogs(ctx context.Context, own *inventory) ([]store.Entry, error) {
+	catalogs, err := listCatalogs(ctx, own.directory)
+	if slices.ContainsFunc(catalogs, p.foreign) {
+		_, err := p.checkGeneration(ctx, true)
+		return nil, cmp.Or[error](err, errs.New(errs.Conflict, "%s has a snapshot catalog that is newer than the cluster's state", own.url))
+	}
+	return catalogs, err
 }
 
 // removeUnused deletes the listed files that none of the snapshots uses.

@@ -306,7 +306,7 @@ func chooseGeneration(ctx context.Context, all directory, c *fsm.Cluster, wanted
 	var first time.Time
 	ambiguous := c.FormerGeneration != "" && names[0] != c.FormerGeneration
 	for i, name := range names {
-		at, _, err := lastWrite(ctx, all.sub(name))
+		at, err := lastWrite(ctx, all.sub(name))
 		if err != nil {
 			return "", err
 		}

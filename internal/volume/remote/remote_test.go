@@ -588,33 +588,67 @@ func TestRetentionKeepsTheNewestSnapshotInS3(t *testing.T) {
 }
 
 func TestARolledBackStateDeletesNoNewerSnapshots(t *testing.T) {
-	for _, running := range []bool{false, true} { // whether the memory of the process is rolled back too
-		c := newCluster(t)
-		c.snapshot("db", "first")
-		must(t, c.sync("db"))
-		old := c.cluster(c.Until(c.Applied()))
-		if running {
-			must(t, old.sync("db"))
+	for name, advance := range map[string]func(old *cluster, past uint64){
+		"lower index": func(*cluster, uint64) {},
+		"higher index": func(old *cluster, past uint64) {
+			for old.Applied() <= past {
+				old.Must(old.t, fsm.SnapshotS3Status{Project: "db"})
+			}
+		},
+		"numbers reused and deleted": func(old *cluster, past uint64) {
+			for old.Applied() <= past {
+				old.snapshot("db", "other")
+				old.Must(old.t, fsm.SnapshotDelete{Project: "db", Number: old.State().Project("db").LastSnapshot})
+			}
+		},
+	} {
+		for _, running := range []bool{false, true} { // whether the memory of the process is rolled back too
+			t.Run(fmt.Sprintf("%s, running %t", name, running), func(t *testing.T) {
+				c := newCluster(t)
+				c.snapshot("db", "first")
+				must(t, c.sync("db"))
+				old := c.cluster(c.Until(c.Applied()))
+				if running {
+					must(t, old.sync("db"))
+				}
+				c.deploy("later")
+				for _, project := range []string{"db", "later"} {
+					c.snapshot(project, "newer")
+					must(t, c.sync(project))
+				}
+				generation := c.State().Cluster().Generation
+				before := c.objects(generation)
+				advance(old, c.Applied())
+				if err := old.sync("db"); (err != nil) != running {
+					t.Errorf("the first pass returned %v", err)
+				}
+				for range 2 {
+					must(t, old.uploader.expire(t.Context(), time.Now().Add(2*keepDeleted)))
+				}
+				if after := c.objects(generation); !slices.Equal(before, after) {
+					t.Fatalf("the bucket has %q, want %q", after, before)
+				}
+				if imported, err := old.importSnapshots(""); err != nil || len(imported.Projects) != 2 || imported.Projects[0].Snapshots != 2 {
+					t.Errorf("imported %+v: %v", imported, err)
+				}
+			})
 		}
-		c.deploy("later")
-		for _, project := range []string{"db", "later"} {
-			c.snapshot(project, "newer")
-			must(t, c.sync(project))
-		}
-		generation := c.State().Cluster().Generation
-		before := c.objects(generation)
-		if err := old.sync("db"); (err != nil) != running {
-			t.Errorf("running %t: %v", running, err)
-		}
-		for range 2 {
-			must(t, old.uploader.expire(t.Context(), time.Now().Add(2*keepDeleted)))
-		}
-		if after := c.objects(generation); !slices.Equal(before, after) {
-			t.Fatalf("the bucket has %q, want %q", after, before)
-		}
-		if imported, err := old.importSnapshots(""); err != nil || len(imported.Projects) != 2 || imported.Projects[0].Snapshots != 2 {
-			t.Errorf("imported %+v: %v", imported, err)
-		}
+	}
+}
+
+func TestANewLeaderKeepsTheGeneration(t *testing.T) {
+	c := newCluster(t)
+	c.snapshot("db", "first")
+	must(t, c.sync("db"))
+	dir := path.Dir(c.objects("/catalog/")[0])
+	c.overwrite(fmt.Sprintf("%s/%020d-%s", dir, 1, fsm.NewID()), "named as in version 0.3.0")
+	c.Must(t, fsm.SnapshotDelete{Project: "db", Number: 1})
+	c.snapshot("db", "second")
+	next := c.cluster(c.Until(c.Applied()))
+	must(t, next.sync("db"))
+	next.want("db", 3, 2)
+	if former := next.State().Cluster().FormerGeneration; former != "" {
+		t.Errorf("it has left the generation %s", former)
 	}
 }
 

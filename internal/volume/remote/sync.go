@@ -81,6 +81,9 @@ func (u *Uploader) sync(ctx context.Context, project string, w *progress) error 
 		if err != nil {
 			return err
 		}
+		if _, err := p.checkCatalogs(ctx, own); err != nil { // a new catalog would supersede a foreign one
+			return err
+		}
 		if err := cmp.Or(p.uploadAll(ctx, own), p.collect(ctx, own)); err != nil {
 			return err
 		}
@@ -365,7 +368,7 @@ func (p *pass) publish(ctx context.Context, own *inventory, uploaded *fsm.Volume
 	if err := fault.Point("snapshot.s3.catalog.before"); err != nil {
 		return err
 	}
-	name, sealed, err := sealCatalog(key, plain, s.Index)
+	name, sealed, err := sealCatalog(key, plain, s.Index, p.Replica.LogID())
 	if err != nil {
 		return err
 	}

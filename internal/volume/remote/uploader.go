@@ -7,12 +7,14 @@ import (
 	"io"
 	"iter"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/backup/store"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/loop"
 	"kontiki/internal/blob"
@@ -98,8 +100,8 @@ func (u *Uploader) Lead(ctx context.Context) {
 	}
 }
 
-// checkGeneration returns the directory to write to, or "". It starts a new generation if the current one has a catalog
-// from a later log index than the state. The state has then been rolled back, for example with the disk of a virtual
+// checkGeneration returns the directory to write to, or "". It starts a new generation if the current one has a foreign
+// catalog. The state has then been rolled back, for example with the disk of a virtual
 // machine, and lacks snapshots that must not be deleted. Unless force is set, it checks each generation only once.
 func (u *Uploader) checkGeneration(ctx context.Context, force bool) (string, error) {
 	u.checking.Lock()
@@ -114,14 +116,14 @@ func (u *Uploader) checkGeneration(ctx context.Context, force bool) (string, err
 	if err != nil {
 		return "", err
 	}
-	_, index, err := lastWrite(ctx, dir)
+	catalogs, err := allCatalogs(ctx, dir)
 	if err == nil {
 		err = u.CatchUp(ctx)
 	}
 	if err != nil {
 		return "", err
 	}
-	if index <= u.Replica.State().Index {
+	if !slices.ContainsFunc(catalogs, u.foreign) {
 		u.checked = s.S3Endpoint() + url
 		return url, nil
 	}
@@ -130,6 +132,11 @@ func (u *Uploader) checkGeneration(ctx context.Context, force bool) (string, err
 		return "", err
 	}
 	return layout.OwnGeneration(u.Replica.State()), nil
+}
+
+// foreign reports whether a catalog was written after log entries that the state does not have.
+func (u *Uploader) foreign(catalog store.Entry) bool {
+	return catalogIndex(catalog) > u.Replica.Applied() || u.Replica.Lacks(catalogLogID(catalog))
 }
 
 func (u *Uploader) passes(ctx context.Context) iter.Seq[*loop.Pace] {
