@@ -101,31 +101,60 @@ func (m *Snapshotter) keep(ctx context.Context, v *fsm.VolumeSnapshot, verified 
 	return err
 }
 
-// fetch downloads the missing and damaged files of a snapshot. It tries the nodes that have a copy first, and then the
-// others, because two damaged copies can repair each other. S3 comes last.
-func (m *Snapshotter) fetch(ctx context.Context, v *fsm.VolumeSnapshot, verified map[string]bool) error {
+// sourceS3 stands for S3 in a list of nodes to download from.
+const sourceS3 = ""
+
+// sources returns where to download a snapshot's files from, in order. Ready nodes come first, and S3 last. Nodes without a copy
+// follow those that have one, because two damaged copies can repair each other.
+func (m *Snapshotter) sources(v *fsm.VolumeSnapshot) []string {
 	s, nodes := m.Replica.State(), slices.Clone(v.Copies)
 	for n := range s.Nodes() {
 		if !slices.Contains(nodes, n.ID) {
 			nodes = append(nodes, n.ID)
 		}
 	}
-	nodes = slices.DeleteFunc(nodes, func(id string) bool { return id == m.Node || s.Node(id) == nil || s.Node(id).State == fsm.NodeLost })
+	var ready, others []string
+	for _, id := range nodes {
+		switch n := s.Node(id); {
+		case id == m.Node || n == nil || n.State == fsm.NodeLost:
+		case n.State == fsm.NodeReady:
+			ready = append(ready, id)
+		default:
+			others = append(others, id)
+		}
+	}
+	return slices.Concat(ready, others, []string{sourceS3})
+}
+
+// fetch downloads the missing and damaged files of a snapshot. A node that does not respond moves behind all other sources, so
+// that it does not delay each file.
+func (m *Snapshotter) fetch(ctx context.Context, v *fsm.VolumeSnapshot, verified map[string]bool) error {
+	sources := m.sources(v)
+	without := func(source string) []string {
+		return slices.DeleteFunc(slices.Clone(sources), func(s string) bool { return s == source })
+	}
 	return m.Store.Fetch(ctx, v.Root, verified, func(ctx context.Context, digest string) error {
-		for i, node := range nodes {
-			err := m.download(ctx, node, digest)
-			if err == nil {
-				nodes[0], nodes[i] = nodes[i], nodes[0]
+		var failed error = errs.New(errs.Digest, "snapshot %d is damaged or incomplete: no reachable node has an intact copy of %s", v.Number, digest).
+			WithHint("start the nodes that have a copy, or choose another snapshot")
+		for _, source := range sources {
+			var err error
+			if source != sourceS3 {
+				if err = m.download(ctx, source, digest); err == nil {
+					sources = slices.Insert(without(source), 0, source)
+				} else if errs.CodeOf(err) == errs.Unavailable {
+					sources = append(without(source), source)
+				}
+			} else if now := m.Replica.State().VolumeSnapshot(v.Project, v.Number); now != nil && now.S3 != "" {
+				err = m.downloadS3(ctx, now, digest)
+				failed = err
+			} else {
+				continue
 			}
 			if err == nil || ctx.Err() != nil || errs.CodeOf(err) == errs.DiskFull {
 				return err
 			}
 		}
-		if now := m.Replica.State().VolumeSnapshot(v.Project, v.Number); now != nil && now.S3 != "" {
-			return m.downloadS3(ctx, now, digest)
-		}
-		return errs.New(errs.Digest, "snapshot %d is damaged or incomplete: no reachable node has an intact copy of %s", v.Number, digest).
-			WithHint("start the nodes that have a copy, or choose another snapshot")
+		return failed
 	})
 }
 
@@ -135,9 +164,9 @@ func (m *Snapshotter) download(ctx context.Context, node, digest string) error {
 		return err
 	}
 	if _, err := m.Store.Blobs.Stat(digest); err == nil {
-		return m.Store.Blobs.Refetch(ctx, m.Peers.Client.HTTP, base+"/snapshots", digest)
+		return m.Store.Blobs.Refetch(ctx, m.Peers.Client.Downloads(), base+"/snapshots", digest)
 	}
-	_, err = m.Store.Blobs.Fetch(ctx, m.Peers.Client.HTTP, base+"/snapshots", digest)
+	_, err = m.Store.Blobs.Fetch(ctx, m.Peers.Client.Downloads(), base+"/snapshots", digest)
 	return err
 }
 

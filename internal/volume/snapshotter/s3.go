@@ -20,7 +20,7 @@ func (m *Snapshotter) OpenFile(ctx context.Context, node, digest string) (io.Rea
 	if err != nil {
 		return nil, err
 	}
-	return blob.Read(ctx, m.Peers.Client.HTTP, base+"/snapshots", digest)
+	return blob.Read(ctx, m.Peers.Client.Downloads(), base+"/snapshots", digest)
 }
 
 // downloadS3 stores a file of a snapshot from its copy in S3, replacing a damaged file.

@@ -123,7 +123,7 @@ func (t *Volumes) OpenStaged(ctx context.Context, kept fsm.KeptVolumes) (io.Read
 	if holder == nil {
 		return nil, errs.New(errs.NodeLost, "node %s held the volume data, but is no longer a member of the cluster", kept.Holder).WithHint("restore the cluster from its backup again, or delete the project and redeploy it")
 	}
-	return blob.Read(ctx, t.Peers.Client.HTTP, peer.URL(holder.ID, holder.ClusterAddr)+"/kept", kept.Digest)
+	return blob.Read(ctx, t.Peers.Client.Downloads(), peer.URL(holder.ID, holder.ClusterAddr)+"/kept", kept.Digest)
 }
 
 // pruneInterval is how often a node checks whether its staged volume data is still needed.

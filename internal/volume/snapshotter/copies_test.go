@@ -1,0 +1,117 @@
+package snapshotter
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/blob"
+	"kontiki/internal/peer"
+	"kontiki/internal/volume/snapshot"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// newHolder returns the snapshotter of n1, which has the volume of the project "db". The other nodes are ready.
+func newHolder(t *testing.T, others ...string) (*Snapshotter, *fsmtest.Log) {
+	nodes := []fsm.Node{{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}}
+	for _, id := range others {
+		nodes = append(nodes, fsm.Node{ID: id, ClusterAddr: id + ":1"})
+	}
+	log := fsmtest.New(t, fsm.DefaultSettings(), nodes...)
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	for _, id := range others {
+		log.Must(t, fsm.NodeStatus{ID: id, State: fsm.NodeReady})
+	}
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	log.DeployImage(t, "db", "n1", spec)
+	return &Snapshotter{Node: "n1", Replica: log.FSM, Propose: log.Propose, Store: newStore(t), Logger: slog.New(slog.DiscardHandler),
+		CatchUp: func(context.Context) error { return nil }}, log
+}
+
+func newStore(t *testing.T) *snapshot.Store {
+	store, err := snapshot.Open(t.TempDir())
+	must(t, err)
+	store.Space = func() (int64, int64, error) { return 1 << 40, 1 << 40, nil }
+	return store
+}
+
+// addSnapshot stores and reports a snapshot with one pack.
+func addSnapshot(t *testing.T, log *fsmtest.Log, store *snapshot.Store, manifest, pack string) (*fsm.VolumeSnapshot, blob.Ref) {
+	put := func(content []byte) blob.Ref {
+		ref, err := store.Blobs.Put(t.Context(), bytes.NewReader(content), 0)
+		must(t, err)
+		return ref
+	}
+	packRef := put([]byte(pack))
+	root, err := json.Marshal(snapshot.Root{Version: snapshot.Version, Manifest: put([]byte(manifest)), Packs: []snapshot.Pack{{Ref: packRef}}})
+	must(t, err)
+	log.Must(t, fsm.SnapshotCreate{Project: "db"})
+	number := log.State().Project("db").LastSnapshot
+	log.Must(t, fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", number).Ref(), Root: put(root).Digest})
+	return log.State().VolumeSnapshot("db", number), packRef
+}
+
+// frozenPeers serves the files of a store from every node except n2, which never responds.
+type frozenPeers struct{ store *snapshot.Store }
+
+func (p frozenPeers) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Hostname() == "n2" {
+		<-r.Context().Done()
+		return nil, context.Cause(r.Context())
+	}
+	f, err := p.store.Blobs.Get(strings.TrimPrefix(r.URL.Path, "/snapshots/blobs/"))
+	return &http.Response{StatusCode: http.StatusOK, Body: f, ContentLength: -1}, err
+}
+
+func TestAFrozenNodeDelaysAFetchOnlyOnce(t *testing.T) {
+	for name, c := range map[string]struct {
+		others []string
+		state  fsm.NodeState // of n2
+		delay  time.Duration
+	}{
+		"another node": {[]string{"n2", "n3"}, fsm.NodeReady, time.Minute},
+		"not ready":    {[]string{"n2", "n3"}, fsm.NodeAway, 0},
+		"S3":           {[]string{"n2"}, fsm.NodeReady, time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m, log := newHolder(t, c.others...)
+				source := newStore(t)
+				v, _ := addSnapshot(t, log, source, "manifest", "pack")
+				log.Must(t, fsm.SnapshotCopy{Ref: v.Ref(), Node: "n2"}, fsm.SnapshotS3Copy{Ref: v.Ref(), S3: "s3://bucket/db"}, fsm.NodeStatus{ID: "n2", State: c.state})
+				m.Peers = peer.Members{Client: peer.Client{HTTP: &http.Client{Transport: frozenPeers{source}}}, Addr: func(id string) (string, bool) { return id + ":1", true }}
+				m.DownloadS3 = func(_ context.Context, _, digest string, read func(io.Reader) error) error {
+					if len(c.others) > 1 {
+						t.Error("S3 was preferred to a node")
+					}
+					f, err := source.Blobs.Get(digest)
+					must(t, err)
+					defer f.Close()
+					return read(f)
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+				defer cancel()
+				start := time.Now()
+				if err := m.fetch(ctx, log.State().VolumeSnapshot("db", 1), map[string]bool{}); err != nil || time.Since(start) != c.delay {
+					t.Errorf("the fetch took %s, want %s: %v", time.Since(start), c.delay, err)
+				}
+			})
+		})
+	}
+}
