@@ -52,8 +52,8 @@ func (n *Node) openStorage() error {
 func (n *Node) openTransfers() {
 	n.images = &imagetransfer.Images{Node: n.ID(), State: n.fsm.State, Peers: n.peers(), Engine: n.containers, Logger: n.cfg.Logger,
 		CheckLocal: func(ctx context.Context, d *fsm.Deployment) error { return n.agent.Obtainable(ctx, d) }}
-	n.volumes = &volumetransfer.Volumes{Node: n.ID(), Replica: n.fsm, Propose: n.cluster.Propose, Peers: n.peers(), Engine: n.containers,
-		Read: n.snapshots.ReadVolumes, Staging: n.staging, Logger: n.cfg.Logger}
+	n.volumes = &volumetransfer.Volumes{Node: n.ID(), Replica: n.fsm, CatchUp: n.catchUp, Propose: n.cluster.Propose, Peers: n.peers(),
+		Engine: n.containers, Read: n.snapshots.ReadVolumes, Staging: n.staging, Logger: n.cfg.Logger}
 	n.snapshots.Peers, n.snapshots.Secrets, n.snapshots.Engine = n.peers(), n.secrets, n.containers
 	n.snapshots.ExportBackup = n.volumes.ExportQueued
 }

@@ -134,7 +134,7 @@ func (t *Volumes) PruneStaged(ctx context.Context) {
 	tick := time.NewTicker(pruneInterval)
 	defer tick.Stop()
 	for {
-		if err := t.Staging.prune(t.Replica.State); err != nil {
+		if err := t.Staging.prune(t.Replica.State, func() error { return t.CatchUp(ctx) }); err != nil {
 			t.Logger.Warn("failed to clean up the backup data after restoring a volume", "error", err)
 		}
 		select {

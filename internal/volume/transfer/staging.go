@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
+	"slices"
 	"sync"
 
 	"kontiki/errs"
@@ -28,6 +29,7 @@ type Staging struct {
 	mu      sync.Mutex
 	store   *blob.Store // nil while the directory does not exist
 	uploads int         // uploads that may not be in the state yet; prune does nothing while there are any
+	started int         // counts all uploads, so that prune notices one that overlaps with it
 }
 
 // OpenStaging opens the store in dir, without creating it.
@@ -72,6 +74,7 @@ func (k *Staging) hold() (store *blob.Store, release func(), err error) {
 		}
 	}
 	k.uploads++
+	k.started++
 	return k.store, func() {
 		k.mu.Lock()
 		defer k.mu.Unlock()
@@ -127,29 +130,42 @@ func stageVolumes(ctx context.Context, store *blob.Store, dir string, archive io
 	return data, fault.Point("restore.stage.after")
 }
 
-// prune removes the data that the state no longer refers to, and the directory once it is empty.
-func (k *Staging) prune(state func() *fsm.State) error {
+// prune removes the data that the state no longer refers to, and the directory once it is empty. It calls catchUp first, because an
+// upload's command may be committed although its request failed. If catchUp fails, the next call retries.
+func (k *Staging) prune(state func() *fsm.State, catchUp func() error) error {
 	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.store == nil || k.uploads > 0 {
+	store, busy, started := k.store, k.uploads > 0, k.started
+	k.mu.Unlock()
+	if store == nil || busy {
 		return nil
 	}
-	needed := map[string]bool{}
-	for _, data := range state().KeptOn(k.node) {
-		needed[data.Digest] = true
+	all, err := store.List()
+	if err != nil || len(all) > 0 && (len(k.unused(all, state())) == 0 || catchUp() != nil) {
+		return err
 	}
-	all, err := k.store.List()
-	left := 0
-	for _, ref := range all {
-		if needed[ref.Digest] {
-			left++
-		} else if err == nil {
-			err = k.store.Remove(ref.Digest)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.started != started { // the state may lack that upload's command
+		return nil
+	}
+	unused := k.unused(all, state())
+	for _, ref := range unused {
+		if err := store.Remove(ref.Digest); err != nil {
+			return err
 		}
 	}
-	if err != nil || left > 0 {
-		return err
+	if len(unused) < len(all) {
+		return nil
 	}
 	k.store = nil
 	return os.RemoveAll(k.dir)
+}
+
+// unused returns the files that the state does not refer to.
+func (k *Staging) unused(files []blob.Ref, s *fsm.State) []blob.Ref {
+	needed := map[string]bool{}
+	for _, data := range s.KeptOn(k.node) {
+		needed[data.Digest] = true
+	}
+	return slices.DeleteFunc(slices.Clone(files), func(f blob.Ref) bool { return needed[f.Digest] })
 }

@@ -2,14 +2,17 @@ package transfer
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/volume"
 )
@@ -29,7 +32,7 @@ func TestStagedVolumeDataIsRemovedUnlessTheStateNeedsIt(t *testing.T) {
 	}
 	wantKept := func(want bool) {
 		t.Helper()
-		if err := k.prune(fsm.New().State); err != nil {
+		if err := k.prune(fsm.New().State, func() error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := os.Stat(k.dir); errors.Is(err, fs.ErrNotExist) == want {
@@ -58,4 +61,52 @@ func TestStagedVolumeDataIsRemovedUnlessTheStateNeedsIt(t *testing.T) {
 	wantKept(true)
 	release()
 	wantKept(false)
+}
+
+func TestAnOutdatedStateRemovesNoStagedData(t *testing.T) {
+	root := t.TempDir()
+	var archive bytes.Buffer
+	if err := errors.Join(os.Mkdir(filepath.Join(root, "data"), 0o700), volume.Pack(root, &archive)); err != nil {
+		t.Fatal(err)
+	}
+	for _, event := range []string{"no leader", "committed", "another upload"} {
+		synctest.Test(t, func(t *testing.T) {
+			log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+			log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+			spec := fsm.DefaultSpec()
+			spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+			log.DeployImage(t, "db", "n1", spec)
+			k, err := OpenStaging(filepath.Join(t.TempDir(), "staging"), "n1")
+			if err != nil {
+				t.Fatal(err)
+			}
+			upload := func() fsm.KeptVolumes {
+				data, release, err := k.Stage(t.Context(), bytes.NewReader(archive.Bytes()), []string{"data"})
+				if err != nil {
+					t.Fatal(err)
+				}
+				release()
+				data.From = "n1"
+				return data
+			}
+			data := upload()
+			v := &Volumes{Node: "n1", Replica: log.FSM, Staging: k, CatchUp: func(context.Context) error {
+				switch event {
+				case "no leader":
+					return errs.New(errs.Unavailable, "no leader")
+				case "committed":
+					log.Must(t, fsm.VolumesKeep{Project: "db", Kept: []fsm.KeptVolumes{data}})
+				default: // its command is committed after the point that this call waits for
+					upload()
+				}
+				return nil
+			}}
+			ctx, cancel := context.WithTimeout(t.Context(), 3*pruneInterval)
+			defer cancel()
+			v.PruneStaged(ctx)
+			if r, err := v.OpenStaged(t.Context(), data); err != nil || r.Close() != nil {
+				t.Errorf("%s: %v", event, err)
+			}
+		})
+	}
 }

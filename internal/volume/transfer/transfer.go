@@ -28,6 +28,7 @@ type Engine interface {
 type Volumes struct {
 	Node    string // this node's ID
 	Replica *fsm.FSM
+	CatchUp func(ctx context.Context) error // waits until Replica has applied everything that is committed
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	Peers   peer.Members
 	Engine  Engine // nil if the node has no engine
