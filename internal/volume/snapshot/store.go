@@ -29,6 +29,7 @@ type Store struct {
 	importMemory atomic.Int64 // estimated bytes that the imports in progress use
 	// verified maps digests to their last verification. It is not stored, so a node verifies all files when it starts.
 	verified sync.Map
+	losses   atomic.Uint64 // see Losses
 }
 
 // Open opens the store in dir, and creates it if necessary.
@@ -137,6 +138,7 @@ func (s *Store) Fetch(ctx context.Context, digest string, verified map[string]bo
 			err = s.verify(ctx, f.Digest)
 		}
 		if err != nil && ctx.Err() == nil { // including I/O errors, which is how most disks report damage
+			s.markLost(f.Digest)
 			if err = s.checkSpace(f.Size); err == nil {
 				err = download(ctx, f.Digest)
 			}

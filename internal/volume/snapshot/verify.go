@@ -55,10 +55,20 @@ func (s *Store) verify(ctx context.Context, digest string) error {
 	if err == nil {
 		s.verified.Store(digest, verification{stamp, time.Now()})
 	} else if ctx.Err() == nil {
-		s.verified.Delete(digest)
+		s.markLost(digest)
 	}
 	return err
 }
+
+// markLost records that a file is missing or damaged.
+func (s *Store) markLost(digest string) {
+	if _, wasIntact := s.verified.LoadAndDelete(digest); wasIntact {
+		s.losses.Add(1)
+	}
+}
+
+// Losses returns how often a verified file has been found missing or damaged. Any number of snapshots may use such a file.
+func (s *Store) Losses() uint64 { return s.losses.Load() }
 
 // verifiedAt returns when a file was last verified. ok is false if it never was, or has changed since.
 func (s *Store) verifiedAt(digest string) (at time.Time, ok bool) {

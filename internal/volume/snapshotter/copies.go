@@ -18,8 +18,8 @@ import (
 const (
 	// otherCopies is the number of nodes that keep a copy of a snapshot, in addition to the node that has the volumes.
 	otherCopies = 2
-	// verifyInterval is how often each copy is checked. Only the files that have changed or are due are read; see
-	// snapshot.Store.Verified.
+	// verifyInterval is how often each copy is checked, unless a file is found damaged. Only the files that have changed or are due
+	// are read; see snapshot.Store.Verified.
 	verifyInterval = 24 * time.Hour
 	copyRetry      = time.Minute
 )
@@ -44,14 +44,15 @@ func assigned(s *fsm.State, v *fsm.VolumeSnapshot, node string) bool {
 type maintenance struct {
 	next      map[fsm.SnapshotRef]time.Time // time of each snapshot's next check
 	expiry    time.Time
+	losses    uint64 // snapshot.Store.Losses when next was last cleared
 	collected string // hash of the snapshot list at the last garbage collection
 }
 
 func (m *Snapshotter) maintain(ctx context.Context) {
 	var w maintenance
 	for ctx.Err() == nil {
-		if time.Now().After(w.expiry) {
-			w = maintenance{next: map[fsm.SnapshotRef]time.Time{}, expiry: time.Now().Add(verifyInterval)}
+		if losses := m.Store.Losses(); time.Now().After(w.expiry) || losses != w.losses {
+			w = maintenance{next: map[fsm.SnapshotRef]time.Time{}, expiry: time.Now().Add(verifyInterval), losses: losses}
 		}
 		changed, s := m.Replica.Changed(), m.Replica.State()
 		verified := sync.OnceValue(func() map[string]bool { return m.Store.Verified(time.Now()) })

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -110,6 +112,38 @@ func TestAFrozenNodeDelaysAFetchOnlyOnce(t *testing.T) {
 				start := time.Now()
 				if err := m.fetch(ctx, log.State().VolumeSnapshot("db", 1), map[string]bool{}); err != nil || time.Since(start) != c.delay {
 					t.Errorf("the fetch took %s, want %s: %v", time.Since(start), c.delay, err)
+				}
+			})
+		})
+	}
+}
+
+func TestDamageWithdrawsEverySnapshotThatUsesThePack(t *testing.T) {
+	for name, damage := range map[string]func(path string) error{
+		"missing": os.Remove,
+		"changed": func(path string) error {
+			return errors.Join(os.Remove(path), os.WriteFile(path, []byte("damaged"), 0o600))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m, log := newHolder(t)
+				_, pack := addSnapshot(t, log, m.Store, "first", "shared")
+				newer, _ := addSnapshot(t, log, m.Store, "second", "shared")
+				addSnapshot(t, log, m.Store, "third", "intact")
+				go m.maintain(t.Context())
+				synctest.Wait()
+				f, err := m.Store.Blobs.Get(pack.Digest)
+				must(t, err)
+				must(t, errors.Join(f.Close(), damage(f.(*os.File).Name())))
+				if m.fetch(t.Context(), newer, map[string]bool{}) == nil { // as a restore does
+					t.Fatal("the damage was not found")
+				}
+				time.Sleep(2 * retryDelay)
+				for _, v := range log.State().VolumeSnapshots("db") {
+					if (len(v.Copies) > 0) != (v.Number == 3) {
+						t.Errorf("snapshot %d has the copies %v", v.Number, v.Copies)
+					}
 				}
 			})
 		})
