@@ -19,7 +19,7 @@ import (
 
 // Pack writes everything below root as an archive. The files must not change meanwhile.
 func Pack(root string, w io.Writer) error {
-	p := packer{out: NewWriter(w), first: map[inode]string{}}
+	p := packer{out: NewWriter(w), first: map[LinkKey]string{}}
 	if err := p.addDir(root, ""); err != nil {
 		return fmt.Errorf("failed to pack %s: %w", root, err)
 	}
@@ -28,9 +28,22 @@ func Pack(root string, w io.Writer) error {
 
 type inode struct{ dev, ino uint64 }
 
+// LinkKey identifies the names that an archive stores as hard links to each other. They are in one volume, because each volume
+// can be restored without the others.
+type LinkKey struct {
+	volume string
+	inode  inode
+}
+
+// LinkKeyOf returns the key of the file with the given name in an archive.
+func LinkKeyOf(name string, dev, ino uint64) LinkKey {
+	volume, _, _ := strings.Cut(name, "/")
+	return LinkKey{volume, inode{dev, ino}}
+}
+
 type packer struct {
 	out   *Writer
-	first map[inode]string // first name of each hard-linked file
+	first map[LinkKey]string // first name of each hard-linked file
 }
 
 // addDir adds everything below a directory, in lexical order. prefix precedes the names in the archive.
@@ -80,7 +93,7 @@ func (p *packer) header(path, name string, info fs.FileInfo) (*tar.Header, error
 		h.Name += "/"
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Nlink > 1 && info.Mode().IsRegular() {
-		id := inode{uint64(st.Dev), st.Ino}
+		id := LinkKeyOf(name, uint64(st.Dev), st.Ino)
 		if first, seen := p.first[id]; seen {
 			h.Typeflag, h.Linkname, h.Size = tar.TypeLink, first, 0
 			return h, nil

@@ -56,7 +56,7 @@ func Scan(root string, in io.Reader, out io.Writer) error {
 func newScanner(root string, d *decoder, out *bufio.Writer) (*scanner, error) {
 	key := make([]byte, len(Key{}))
 	d.read(key)
-	s := &scanner{root: filepath.Clean(root), boot: bootID(), out: out, seed: maphash.MakeSeed(), files: map[inode]*scannedFile{}, links: map[inode]string{}, hookVolume: d.string()}
+	s := &scanner{root: filepath.Clean(root), boot: bootID(), out: out, seed: maphash.MakeSeed(), files: map[inode]*scannedFile{}, links: map[volume.LinkKey]string{}, hookVolume: d.string()}
 	s.header.PAXRecords = map[string]string{}
 	for range d.number(maxOnline) {
 		s.online = append(s.online, d.online())
@@ -100,7 +100,7 @@ func (s *scanner) run(d *decoder) error {
 	if d.byte(); d.err != nil {
 		return fmt.Errorf("failed to wait for the containers to pause: %w", d.err)
 	}
-	s.encoder.backlog, s.paused, s.links = maxDeferred/frameSize, true, map[inode]string{}
+	s.encoder.backlog, s.paused, s.links = maxDeferred/frameSize, true, map[volume.LinkKey]string{}
 	err = s.finalPass()
 	if s.hookVolume != "" {
 		err = cmp.Or(s.checkHookVolume(), err) // a change also explains a file that could not be read
@@ -177,8 +177,8 @@ type scanner struct {
 	online []Online
 
 	paused  bool
-	links   map[inode]string // first name of each hard-linked file
-	entries net.Buffers      // grows in small steps, unlike one slice
+	links   map[volume.LinkKey]string // first name of each hard-linked file
+	entries net.Buffers               // grows in small steps, unlike one slice
 }
 
 // livePass copies files that may be changing. It ignores read errors, because the final pass reads such a file again.
@@ -222,7 +222,8 @@ var entryTypes = map[uint32]byte{unix.S_IFREG: tar.TypeReg, unix.S_IFDIR: tar.Ty
 // addEntry completes a header and records it. Like volume.Pack, it skips sockets and devices.
 func (s *scanner) addEntry(h *tar.Header, path string, st *unix.Stat_t) (err error) {
 	name, content := h.Name, &scannedFile{}
-	switch id := inodeOf(st); {
+	id := inodeOf(st)
+	switch link := volume.LinkKeyOf(name, id.dev, id.ino); {
 	case h.Typeflag == 0:
 		return nil
 	case len(name) >= maxString:
@@ -232,11 +233,11 @@ func (s *scanner) addEntry(h *tar.Header, path string, st *unix.Stat_t) (err err
 	case h.Typeflag == tar.TypeSymlink:
 		h.Linkname, err = volume.ResultAt(path, os.Readlink)
 	case h.Typeflag == tar.TypeFifo:
-	case s.links[id] != "":
-		h.Typeflag, h.Linkname = tar.TypeLink, s.links[id]
+	case s.links[link] != "":
+		h.Typeflag, h.Linkname = tar.TypeLink, s.links[link]
 	default:
 		if st.Nlink > 1 {
-			s.links[id] = name
+			s.links[link] = name
 		}
 		f, changes := s.files[id], s.changes
 		if !f.unchanged(st) {

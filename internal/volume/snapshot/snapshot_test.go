@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -312,4 +313,21 @@ func TestVolumeSizeOmitsTheWAL(t *testing.T) {
 	if err != nil || r.Size != 3100 || r.Sizes["data"] != 100 {
 		t.Errorf("got %+v, %v", r, err)
 	}
+}
+
+func TestAVolumeIsCompleteWithoutTheOneThatItSharesAFileWith(t *testing.T) {
+	f := newFixture(t)
+	f.write("file", 0, random(2*blockSize))
+	first := filepath.Join(f.root, "cache", "file") // it precedes the volume "data"
+	must(t, errors.Join(os.Mkdir(filepath.Dir(first), 0o700), os.Link(f.path("file"), first), os.Link(first, f.path("twin"))))
+	root := f.create(f.create("", func() {}).Root, func() {}).Root
+	var packed, selected bytes.Buffer
+	must(t, volume.Pack(f.root, &packed))
+	_, err := volume.Select(&selected, &packed, []string{"data"})
+	must(t, errors.Join(err, os.RemoveAll(filepath.Dir(first))))
+	to := t.TempDir()
+	if err := volume.Unpack(to, &selected); err != nil || !maps.Equal(entries(t, to), entries(t, f.root)) {
+		t.Errorf("the volume differs after packing: %v", err)
+	}
+	f.restore(root)
 }
