@@ -274,10 +274,26 @@ func TestDamageIsRepairedOrWithdrawn(t *testing.T) {
 
 	// Without another copy, the snapshot is no longer offered, and its other files are kept in case the damage is undone.
 	c.Must(t, fsm.SnapshotCopy{Ref: c.State().VolumeSnapshot("db", 1).Ref(), Node: "n1", Lost: true})
+	delete(c.files, digest)
 	c.overwrite(key, "short")
 	must(t, c.sync("db"))
 	c.want("db", 3)
 	c.overwrite(key, pack)
+	must(t, c.sync("db"))
+	c.want("db", 3, 1)
+}
+
+func TestAWithdrawnCopyRepairsTheOneInS3(t *testing.T) {
+	c := newCluster(t)
+	c.snapshot("db", "pack")
+	must(t, c.sync("db"))
+	v, pack := c.State().VolumeSnapshot("db", 1), c.file([]byte("pack")).Digest
+	files, err := snapshot.Files(c.files[v.Root])
+	must(t, err)
+	c.files[files[0].Digest] = []byte("damaged on the node")
+	c.Must(t, fsm.SnapshotCopy{Ref: v.Ref(), Node: "n1", Lost: true})
+	_, err = c.DeleteObject("bucket", c.objects(fileName(pack))[0])
+	must(t, err)
 	must(t, c.sync("db"))
 	c.want("db", 3, 1)
 }

@@ -306,7 +306,8 @@ func (p *pass) filesOf(ctx context.Context, own *inventory, v *fsm.VolumeSnapsho
 	return files, err
 }
 
-// fromNodes calls f for each node that has a copy of a snapshot, this node first, until it succeeds.
+// fromNodes calls f for each node that has a copy of a snapshot, this node first, until it succeeds. It then tries the other ready
+// nodes, because a copy that was withdrawn may have the file that S3 lacks.
 func (p *pass) fromNodes(v *fsm.VolumeSnapshot, f func(node string) error) (err error) {
 	s, nodes := p.Replica.State(), slices.Clone(v.Copies)
 	if i := slices.Index(nodes, p.Node); i > 0 {
@@ -316,8 +317,18 @@ func (p *pass) fromNodes(v *fsm.VolumeSnapshot, f func(node string) error) (err 
 	for _, id := range nodes {
 		if n := s.Node(id); n != nil && n.State != fsm.NodeLost {
 			if err = f(id); err == nil {
-				break
+				return nil
 			}
+		}
+	}
+	for n := range s.Nodes() {
+		if n.State != fsm.NodeReady || slices.Contains(nodes, n.ID) {
+			continue
+		}
+		if other := f(n.ID); other == nil {
+			return nil
+		} else if lost(err) && !lost(other) { // the file is not certain to be lost, so the pass must be repeated
+			err = other
 		}
 	}
 	return err
