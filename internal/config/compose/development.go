@@ -68,7 +68,12 @@ func (s *service) developmentServer(image stage) (server, key string) {
 	if s.out.Image == nil {
 		manifest, _ = readRegular(s.tree, path.Join(s.spec.Build.Context, "package.json"), MaxSealedFile) // the file is optional
 	}
-	return detect.DevelopmentServer(entrypoint+" "+command, string(manifest)), key
+	server = detect.DevelopmentServer(entrypoint+" "+command, string(manifest))
+	if server == "" && entrypoint == "" && s.in.Build == nil && strings.HasPrefix(command, "serve") { // a tool's image has the tool as its entrypoint
+		tool, _, _ := strings.Cut(path.Base(s.in.Image), ":")
+		server = detect.DevelopmentServer(tool+" "+command, "")
+	}
+	return server, key
 }
 
 // warnOfDevelopment points out a compose file that is meant for development, although it runs the application.

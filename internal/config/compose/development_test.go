@@ -32,6 +32,18 @@ func TestDevelopmentServerIsFoundBehindAnEntrypoint(t *testing.T) {
 	contains(t, strings.Join(app.Warnings, "\n"), `"nodemon" runs a development server`)
 }
 
+func TestDevelopmentServerIsFoundInAToolImage(t *testing.T) {
+	for service, want := range map[string]bool{
+		"image: example/hugo:1, command: server -D":             true,
+		"image: example/hugo:1, command: --minify":              false,
+		"image: example/hugo:1, entrypoint: a, command: server": false,
+		"image: example/store:1, command: server":               false,
+	} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {" + service + ", volumes: ['.:/src']}}", "hugo.toml": "a"}, Options{})
+		equal(t, service, strings.Contains(strings.Join(app.Warnings, "\n"), `"hugo server" runs a development server`), want)
+	}
+}
+
 func TestDevelopmentStageIsReported(t *testing.T) {
 	for target, want := range map[string]bool{"dev": true, "api-dev": true, "devices": false, "final": false} {
 		app := mustLoad(t, files{"compose.yaml": "services: {web: {build: {context: ., target: " + target + "}}}", "Dockerfile": "FROM a AS " + target}, Options{})
