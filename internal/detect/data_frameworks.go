@@ -36,7 +36,9 @@ func (p *project) findDjangoData(root string, files []string) {
 		settings += text + "\n"
 	}
 	_, databases, _ := strings.Cut(settings, "DATABASES")
-	if strings.Contains(databases, "backends.sqlite3") && find(`backends\.(postg|mysql|oracle)`, settings) == "" {
+	const server = `backends\.(postg|mysql|oracle)`
+	// Code above the setting may name a server only to parse DATABASE_URL.
+	if strings.Contains(databases, "backends.sqlite3") && (find(server, settings) == "" || find(server, databases) == "" && strings.Contains(databases, "DATABASE_URL")) {
 		if file, unless := djangoPath(base, find(`["']NAME["']\s*:(.*)`, databases)); file != "" && !strings.Contains(file, ":memory:") {
 			if unless == "" && find(`(DATABASE_URL|dj_database_url|heroku\.settings|env\.db)`, settings) != "" {
 				unless = "DATABASE_URL"

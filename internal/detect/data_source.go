@@ -26,7 +26,7 @@ var (
 
 const (
 	// sqliteFile matches the path of a database in a string or a URL.
-	sqliteFile = `(?:["'\x60](?:file:)?|sqlite3?:(?:///?)?)([\w./-]{0,100}\w\.(?:db|sqlite3?))(?:["'\x60?]|\s*$)`
+	sqliteFile = `(?:["'\x60](?:file:)?|[%}]/|sqlite3?:(?:///?)?)([\w./-]{0,100}\w\.(?:db|sqlite3?))(?:["'\x60?]|\s*$)`
 	// jdbcFile matches the path of a database that runs inside a Java process.
 	jdbcFile = `jdbc:(?:h2|hsqldb|derby):(?:file:([\w~./-]+)|([~./][\w./-]+))`
 	// dataFile matches the path of a file whose format is used for records.
@@ -50,7 +50,9 @@ func (p *project) searchSources() {
 		return slices.ContainsFunc(p.names, func(name string) bool { return slices.Contains(frameworks, name) })
 	}
 	if is("Rails", "Laravel", "Strapi") { // their settings have been read, and variables override them
-		p.addEnvFile(nil)
+		sources := p.readSources(p.glob("app/Providers/*.php", "app/models/*.rb"))
+		p.addEnvFile(sources)
+		p.findIgnoredData(sources)
 		return
 	}
 	names := p.nearestFiles()
@@ -72,10 +74,14 @@ func (p *project) searchSources() {
 	}
 	p.findUploads(sources)
 	if p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
+		warned := len(p.warnings)
 		if committed < 0 {
 			p.reportSQLite(sources)
 		}
-		p.reportDataFiles(sources)
+		if p.reportDataFiles(sources); len(p.warnings) == warned {
+			p.findIgnoredData(sources)
+			p.reportHiddenData(sources)
+		}
 	}
 	if len(p.existing("migrations", "db/migrations", "db/migrate", "prisma", "alembic", "drizzle")) > 0 && !slices.ContainsFunc(sources, func(s sourceFile) bool {
 		return find(`(migrate[!(]|embed_migrations!|AutoMigrate|goose\.Up|migrate\.(?:New|latest)|create_all\(|\bupgrade\()`, s.text) != ""
@@ -158,7 +164,7 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 				found = append(found, m[1]+m[2]+" ("+s.name+")")
 			}
 		}
-		if !slices.ContainsFunc([]string{"File", "file_put", "open(", "writeJ", "TinyDB"}, func(word string) bool { return strings.Contains(s.text, word) }) {
+		if isToolConfig(s.name) || !slices.ContainsFunc([]string{"File", "file_put", "open(", "writeJ", "TinyDB"}, func(word string) bool { return strings.Contains(s.text, word) }) {
 			continue
 		}
 		calls := findAll(fileWrite, s.text)
@@ -186,6 +192,40 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 	p.reportUnkept("data", found, "To keep it, add", more)
 }
 
+// findIgnoredData records a directory that Git ignores and the code uses as a path, which suggests that the application writes to it.
+func (p *project) findIgnoredData(sources []sourceFile) {
+	if len(p.stores) > 0 || len(mountedPaths(p.spec)) > 0 {
+		return
+	}
+	for _, dir := range findAll(`^/?(data|files|attachments)(?:/\*?)?[ \t]*$`, p.read(".gitignore")) {
+		if i := slices.IndexFunc(sources, func(s sourceFile) bool {
+			return find(`((?i:dir|path|root|folder).{0,60}["'](?:\.{0,2}/)*`+dir+`/?["'])`, s.text) != ""
+		}); i >= 0 {
+			p.addStore(store{what: "the application's files", dir: dir, setting: "the directory in " + sources[i].name, guessed: true})
+		}
+		return
+	}
+}
+
+// reportHiddenData warns about data whose path the code does not spell out: in the home directory, or in an embedded database.
+func (p *project) reportHiddenData(sources []sourceFile) {
+	if len(p.stores) > 0 || len(mountedPaths(p.spec)) > 0 {
+		return
+	}
+	const save = "If the project is live, first save the files with kontiki exec"
+	first := func(pattern string) int {
+		return slices.IndexFunc(sources, func(s sourceFile) bool { return find(pattern, s.text) != "" })
+	}
+	_, elsewhere := p.spec.Env["SPRING_DATASOURCE_URL"]
+	if i := first(`\b(os\.(?:homedir|UserHomeDir|UserConfigDir)\(\)|Path\.home\(\))`); i >= 0 {
+		p.warn("%s uses the home directory, which is lost when the container is replaced. If it stores data there, add volumes: [\"home:/home/app\"] to kontiki.yaml. %s", sources[i].name, save)
+	} else if slices.Contains(p.names, "Spring Boot") && !elsewhere && first(`(jdbc:|datasource)`) < 0 &&
+		p.mentions(`<artifactId>(?:h2|hsqldb|derby)</artifactId>\s*(?:<version>.*\s*)?(?:<scope>(?:runtime|compile)|</dependency>)`, "pom.xml", "*/pom.xml") {
+		p.warn("the application depends on an embedded database, whose data is lost when the container is replaced. "+
+			"Set SPRING_DATASOURCE_URL to a database server, or add the application's data directory to volumes in kontiki.yaml. %s", save)
+	}
+}
+
 // reportUnkept warns about files that no volume keeps. add and more are the beginning and the end of the fix.
 func (p *project) reportUnkept(what string, files []string, add, more string) {
 	if files != nil {
@@ -205,7 +245,7 @@ func (p *project) manifestText() (text string) {
 // mayBeKept reports whether a database that a line of source names is temporary, or may be on one of the project's volumes.
 func (p *project) mayBeKept(file, line string) bool {
 	mounted := mountedPaths(p.spec)
-	computed := find(`(?i)(env|join|resolve|\bdir|\+)`, line) != "" // the literal is only a part of the path, or a default
+	computed := find(`(?i)(env|join|resolve|\bdir|\+|[%}]/)`, line) != "" // the literal is only a part of the path, or a default
 	if !path.IsAbs(file) {
 		file = path.Join(appDir, file)
 	}
@@ -215,7 +255,7 @@ func (p *project) mayBeKept(file, line string) bool {
 // isTestName reports whether a file's name has a word such as test.
 func isTestName(name string) bool {
 	return slices.ContainsFunc(strings.FieldsFunc(path.Base(name), func(r rune) bool { return strings.ContainsRune("._-", r) }), func(word string) bool {
-		return slices.Contains([]string{"test", "tests", "testing", "testdata", "conftest", "spec"}, word)
+		return slices.Contains([]string{"test", "tests", "tst", "testing", "testdata", "conftest", "spec"}, word)
 	})
 }
 

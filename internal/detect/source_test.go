@@ -103,3 +103,28 @@ func TestUnrecognizedSourceNamesTheContext(t *testing.T) {
 		t.Errorf("got %q", hint)
 	}
 }
+
+func TestDataWithoutALiteralPathGetsAWarning(t *testing.T) {
+	const silent = "!is lost"
+	ignored, volume := files(".gitignore", "/files/*"), files("kontiki.yaml", `volumes: ["data:/data"]`)
+	written := "fs.appendFile('tags.json', a)"
+	embedded := func(scope string) string {
+		return files("pom.xml", "spring-boot-maven-plugin\n<artifactId>h2</artifactId>\n<scope>"+scope+"</scope>")
+	}
+	checkCases(t, map[string]productionCase{
+		"ignored directory": {files("index.php", "$dir = 'files';") + ignored, []string{"files in /app/files", "!VOLUME"}},
+		"in a Rails model":  {files("Gemfile", "gem 'rails'", "config/application.rb", "", "app/models/a.rb", `Rails.root.join("files")`) + ignored, []string{"files in /app/files"}},
+		"ignored, unused":   {files("index.php", "$key = 'files';") + ignored, []string{silent}},
+		"used, not ignored": {files("index.php", "$dir = 'files';"), []string{silent}},
+		"placeholder":       {flaskWith(`sqlite3.connect(f"{HERE}/shop.db")`), []string{"SQLite data in shop.db"}},
+		"home":              {expressWith("join(os.homedir(), name)"), []string{`app.js uses the home directory`}},
+		"home and volume":   {expressWith("join(os.homedir(), name)") + volume, []string{silent}},
+		"embedded database": {embedded("runtime"), []string{"depends on an embedded database"}},
+		"only for tests":    {embedded("test"), []string{silent}},
+		"with a server":     {embedded("runtime") + files("src/main/resources/application.properties", "url=jdbc:postgresql://db/a"), []string{silent}},
+		"build tool":        {expressWith("") + files("content.config.ts", written), []string{silent}},
+		"tests":             {expressWith("") + files("tst/a.js", written), []string{silent}},
+		"Django's fallback": {djangoFiles + files("shop/settings.py", "ENGINE = 'django.db.backends.postgresql'\n"+
+			"DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'a.db'}}\nif getenv('DATABASE_URL'): pass"), []string{"unless DATABASE_URL is set, no volume"}},
+	})
+}
