@@ -52,9 +52,20 @@ func detectGo(p *project) error {
 	for i, dir := range programs {
 		programs[i] = strings.TrimSuffix("./"+dir, "/.")
 	}
-	p.build = []string{"go build -trimpath -o bin/ " + quote(programs...)}
+	p.build = []string{"go build -trimpath " + p.sqliteTags(mod) + "-o bin/ " + quote(programs...)}
 	p.addAssets(true)
 	return nil
+}
+
+// sqliteTags returns the flag for the features of go-sqlite3 that the project's own build enables, or "". Without it, the program
+// compiles and its queries fail. Other tags may select a desktop or debug build.
+func (p *project) sqliteTags(mod string) string {
+	lines := findAll(`(?i)^([^#\n]*tags\b.*)`, p.read(p.first("Makefile", "makefile", "justfile")))
+	tags := findAll(`\b(sqlite_(?:fts5|json1?|foreign_keys|math_functions|vtable)|fts5)\b`, strings.Join(lines, "\n"))
+	if tags == nil || !strings.Contains(mod, "/go-sqlite3 ") {
+		return ""
+	}
+	return "-tags " + strings.Join(slices.Compact(slices.Sorted(slices.Values(tags))), ",") + " "
 }
 
 // mainPackages returns the directories of the module's programs. It reads one file per directory.

@@ -121,7 +121,13 @@ func (p *project) nodeEntry(manifest packageJSON, manager string) error {
 		p.build = []string{f.build}
 	}
 	server, unwatched := p.serverFile(manifest), manifest.withoutWatcher(start)
-	switch main := p.first(path.Clean(manifest.Main), "server.js", "index.js", "app.js", "server.mjs", "index.mjs", "src/server.js", "src/index.js"); {
+	main := p.first(path.Clean(manifest.Main), "server.js", "index.js", "app.js", "server.mjs", "index.mjs", "src/server.js", "src/index.js")
+	if f.name == "Express" || f.name == "Fastify" {
+		if other := p.serverFile(manifest, "*.js", "*.[cm]js", "bin/www"); other != "" && p.onlyExports(main, other) {
+			main = other
+		}
+	}
+	switch {
 	case !p.needsStart():
 	case f.output != "" && len(p.build) > 0 && (!production || f.dependency == "next" || find(`\b(serve|http-server|sirv)\s`, start+" ") != ""):
 		p.output = f.output

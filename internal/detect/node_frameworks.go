@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"io/fs"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -160,8 +161,16 @@ func (p *project) reportDevelopmentProxy(output string) {
 	}
 }
 
-// serverFile returns a file that starts a server, or "".
-func (p *project) serverFile(manifest packageJSON) string {
+// onlyExports reports whether a module would exit at once: it starts nothing, and loads neither the server nor a local module for
+// its effects.
+func (p *project) onlyExports(file, server string) bool {
+	text, stem := p.read(file), regexp.QuoteMeta(strings.TrimSuffix(path.Base(server), path.Ext(server)))
+	return find(`^(export |module\.exports\b)`, text) != "" && find(`(?i)\b(listen|start|boot|bootstrap|main|run|serve)(?:server|app)?\(`, text) == "" &&
+		find(`(["']\.[\w./-]*/`+stem+`(?:\.\w+)?["']|^(?:import |require\()["']\.)`, text) == ""
+}
+
+// serverFile returns a file that starts a server, or "". patterns are further places to look.
+func (p *project) serverFile(manifest packageJSON, patterns ...string) string {
 	names := []string{path.Clean(manifest.Main), path.Clean(manifest.Module)}
 	for _, dir := range []string{".", "src", "server", "backend", "api", "src/server"} {
 		for _, name := range []string{"server", "index", "app", "main"} {
@@ -170,7 +179,7 @@ func (p *project) serverFile(manifest packageJSON) string {
 			}
 		}
 	}
-	others := slices.DeleteFunc(p.glob("server/*.[jt]s", "backend/*.[jt]s"), func(name string) bool { return isAuxiliary(name) || isTestName(name) })
+	others := slices.DeleteFunc(p.glob(append(patterns, "server/*.[jt]s", "backend/*.[jt]s")...), func(name string) bool { return isAuxiliary(name) || isTestName(name) })
 	names = append(names, others[:min(len(others), 20)]...)
 	if i := slices.IndexFunc(names, func(name string) bool {
 		return p.has(name) && find(`(\.listen\(\s*(?:\d|\{|(?i:[\w.(]*port))|\bBun\.serve\(|@hono/node-server)`, p.read(name)) != ""

@@ -25,6 +25,10 @@ func (p *project) reportOmissions(s stack, undecided project) {
 		}
 	}
 	p.reportAppJSON()
+	if program := find(`^(?:\./)?([\w/-]+\.sh|bin/start-[\w-]+)\s`, p.start+" "); p.startFrom == "Procfile" && program != "" && !path.IsAbs(program) &&
+		p.first(program, "bin/"+program) == "" && !p.settings.CustomizesAuto() {
+		p.warn("the Procfile runs %s, which is not in the source. If it comes from a Heroku buildpack, remove it from the commands", program)
+	}
 	if p.startFrom == "Procfile" && DevelopmentServer(p.start, p.read("package.json")) != "" {
 		p.warn("the web process in the Procfile runs a development server. Remove that line to use the detected production server, or change the command")
 	}

@@ -47,6 +47,7 @@ func detectRuby(p *project) error {
 		if old := find(`^    railties \(([1-4]\.[\d.]+)`, lock); old != "" {
 			p.warn("Gemfile.lock has Rails %s, and the generated build is likely to fail before Rails 5. Upgrade Rails, or add a Dockerfile", old)
 		}
+		p.checkRailsSetup(gemfile)
 		start, from = "bundle exec rails server --binding 0.0.0.0 --port $PORT", "Rails"
 	case p.needsStart() && uses("jekyll|github-pages") && p.has("_config.yml"):
 		p.names, p.env = append(p.names, "Jekyll"), append(p.env, "JEKYLL_ENV=production")
@@ -88,6 +89,19 @@ func (p *project) checkJekyllSettings(uses func(string) bool) {
 	}
 	if find(`^(paginate): *\d`, config) != "" && !uses(`jekyll-paginate\S*?|github-pages`) && find(`^\s*(gemspec)`, p.read("Gemfile")) == "" {
 		p.warn("_config.yml sets paginate, but the plugin is missing, so lists of posts are empty. Add jekyll-paginate to the Gemfile, and to plugins in _config.yml")
+	}
+}
+
+// checkRailsSetup warns about what a Rails application leaves to whoever installs it.
+func (p *project) checkRailsSetup(gemfile string) {
+	if example := cmp.Or(p.glob("config/database*example*", "config/database*sample*", "config/database*dist*")...); example != "" && !p.has("config/database.yml") {
+		p.warn("config/database.yml is not in the source. Unless DATABASE_URL is enough for the application, create it from %s, read its secrets from variables, "+
+			"and check that .gitignore does not exclude it", example)
+	}
+	const server = `^\s*gem\s+["'](puma|thin|unicorn|falcon|webrick|passenger|iodine)["']`
+	production := regexp.MustCompile(`(?ms)^group(?:[ ,]+:(?:development|test))+ do$.*?^end\b`).ReplaceAllString(gemfile, "")
+	if gem := find(server, gemfile); gem != "" && find(server, production) == "" && p.needsStart() {
+		p.warn("the Gemfile has %s only for development or tests, so no web server is installed. Move it out of that group", gem)
 	}
 }
 

@@ -3,6 +3,7 @@ package detect
 import (
 	"cmp"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -97,6 +98,15 @@ func (p *project) findFixedPort() {
 		p.because("port %d (%s)", n, from)
 	} else if port == "" && p.spec.Container.Port == 0 && !strings.Contains(text, "PORT") {
 		p.reportConfiguredPort()
+		p.reportAddressFlag(text)
+	}
+}
+
+// reportAddressFlag warns about a Go program whose flag for the listen address has a default that requests do not reach.
+func (p *project) reportAddressFlag(text string) {
+	m := regexp.MustCompile(`flag\.String\w*\((?:&[\w.]+, )?"(addr|address|bind|http|(?:http|listen)[.-]addr(?:ess)?|listen)", .*?"([\w.]*:\d{2,5})"`).FindStringSubmatch(text)
+	if m != nil && !strings.Contains(p.start, "-"+m[1]) && strings.TrimPrefix(m[2], "0.0.0.0") != ":"+strconv.Itoa(defaultPort) {
+		p.warn("%s listens on %s by default, so it receives no requests. Set build.start in kontiki.yaml to: %s --%s 0.0.0.0:$PORT", p.mainFile, m[2], p.start, m[1])
 	}
 }
 
@@ -104,6 +114,12 @@ func (p *project) findFixedPort() {
 func (p *project) reportConfiguredPort() {
 	name := p.first("config.yaml", "config.yml", "config/config.yaml", "config/config.yml", "configs/config.yaml", "config.toml", "config/config.toml")
 	port := find(`^(?:(?:http|server):.*\n(?:[ \t]+.*\n)*?[ \t]+port:|\[(?:http|server)\]\n(?:[^\[\n].*\n)*?port\s*=) *["']?(\d{2,5})\b`, p.read(name))
+	if port == "" && strings.HasPrefix(p.runtimeImage, "node:") { // a key of the outermost object, unless it is a database's port
+		name = cmp.Or(p.glob("config.js", "config.json", "config/default.js*", "*/config.js")...)
+		if text := p.read(name); find(`(PORT|\b(?:3306|5432|6379)\b)`, text) == "" {
+			port = find(`^(?:\t|  )"?port"?: *(\d{4})\b`, text)
+		}
+	}
 	if port != "" && port != strconv.Itoa(defaultPort) {
 		p.warn("%s sets port %s, and requests are sent to port %d. Unless the application reads PORT, add port: %s to kontiki.yaml", name, port, defaultPort, port)
 	}

@@ -1,0 +1,59 @@
+package detect
+
+import "testing"
+
+func goWith(code string) string {
+	return files("go.mod", "module example.org/shop\nrequire github.com/mattn/go-sqlite3 v1.14.0", "main.go", "package main\n"+code)
+}
+
+func TestModuleThatOnlyExportsIsNotStarted(t *testing.T) {
+	const exports = "module.exports = app"
+	express := nodeFiles("express") + files("web.js", listens)
+	checkCases(t, map[string]productionCase{
+		"server beside it": {express + files("index.js", exports), []string{"start command: node web.js"}},
+		"bin/www":          {nodeFiles("express") + files("app.js", exports, "bin/www", listens), []string{"start command: node bin/www"}},
+		"listens":          {express + files("index.js", listens+"\n"+exports), []string{"start command: node index.js"}},
+		"loads the server": {express + files("index.js", "module.exports = require('./web')"), []string{"start command: node index.js"}},
+		"loads a module":   {express + files("index.js", "require('./boot')\n"+exports), []string{"start command: node index.js"}},
+		"starts a server":  {express + files("index.js", "startServer(app)\n"+exports), []string{"start command: node index.js"}},
+		"no other server":  {nodeFiles("express") + files("index.js", exports), []string{"start command: node index.js"}},
+	})
+}
+
+func TestUnreachableDefaultAddressGetsAWarning(t *testing.T) {
+	const silent = "!receives no requests"
+	local := goWith(`flag.StringVar(&a, "addr", env("A", "127.0.0.1:8080"), "")`)
+	checkCases(t, map[string]productionCase{
+		"loopback":        {local, []string{"listens on 127.0.0.1:8080 by default", "to: bin/shop --addr 0.0.0.0:$PORT"}},
+		"after the fix":   {local + files("kontiki.yaml", "build: {start: 'bin/shop --addr 0.0.0.0:$PORT'}"), []string{silent}},
+		"other port":      {goWith(`flag.String("listen", ":4000", "")`), []string{"--listen 0.0.0.0:$PORT"}},
+		"reachable":       {goWith(`flag.String("listen", ":8080", "")`), []string{silent}},
+		"other flag":      {goWith(`flag.String("cache-addr", "localhost:6379", "")`), []string{silent}},
+		"settings module": {expressWith("") + files("etc/config.js", "module.exports = {\n\tport: 7000,\n}"), []string{"add port: 7000 to"}},
+		"nested port":     {expressWith("") + files("config.js", "module.exports = {\n  cache: {\n    port: 7000}}"), []string{"!sets port"}},
+		"database's port": {expressWith("") + files("db/config.js", "module.exports = {\n  port: 3306}"), []string{"!sets port"}},
+	})
+}
+
+func TestIncompleteProgramsAreCompletedOrReported(t *testing.T) {
+	crate := files("Cargo.toml", "[package]\nname = 'a'")
+	rails := func(gems string) string { return files("config/application.rb", "", "Gemfile", "gem 'rails'\n"+gems) }
+	const testServer = "group :development, :test do\n  gem 'puma'\nend\n"
+	wrapped := flaskWith("") + files("Procfile", "web: tuned.sh gunicorn app:app")
+	checkCases(t, map[string]productionCase{
+		"SQLite's tags":     {goWith("") + files("Makefile", "TAGS = desktop sqlite_fts5"), []string{"-trimpath -tags sqlite_fts5 -o"}},
+		"other tags":        {goWith("") + files("Makefile", "TAGS = desktop\nfts5:"), []string{"!-tags"}},
+		"generator":         {crate + files("src/main.rs", "render(SUPPORTED);"), []string{"src/main.rs does not appear to start a server"}},
+		"generator, fixed":  {crate + files("src/main.rs", "", "kontiki.yaml", "build: {command: cargo run --release, output: out}"), []string{"static site in out", "!warning"}},
+		"socket":            {crate + files("src/main.rs", "", "src/net.rs", "TcpListener::bind(a)"), []string{"!does not appear"}},
+		"server for tests":  {rails(testServer), []string{"has puma only for development or tests"}},
+		"production server": {rails(testServer + "gem 'falcon'"), []string{"!only for development"}},
+		"example database":  {rails("") + files("config/database.yml.sample", ""), []string{"create it from config/database.yml.sample"}},
+		"settings for CI":   {rails("") + files("config/database.ci.yml", ""), []string{"!create it from"}},
+		"database settings": {rails("") + files("config/database.yml.sample", "", "config/database.yml", ""), []string{"!create it from"}},
+		"buildpack's tool":  {wrapped, []string{"runs tuned.sh, which is not in the source"}},
+		"own script":        {wrapped + files("tuned.sh", ""), []string{"!which is not"}},
+		"Laravel reads .env": {files("composer.json", `{"require": {"laravel/framework": "*"}}`, "public/index.php", "", "app/Providers/A.php", "is_file(base_path('.env'));"),
+			[]string{"touch .env"}},
+	})
+}
