@@ -36,7 +36,12 @@ func (c *Content) ScanFolder(project string, spec *api.Spec) error {
 	}
 	defer folder.Close()
 	uses, files := UsesCompose(folder, *spec)
-	if detected, err := c.scanDetected(folder, spec.WithDefaults(), files); detected || err != nil {
+	complete := spec.WithDefaults()
+	complete.Env = map[string]fsm.Sealed{}
+	for name := range spec.Env { // detection reads only the names
+		complete.Env[name] = fsm.Sealed{}
+	}
+	if detected, err := c.scanDetected(folder, complete, files); detected || err != nil {
 		return err
 	}
 	if uses {
@@ -45,9 +50,9 @@ func (c *Content) ScanFolder(project string, spec *api.Spec) error {
 	if spec.Build != nil && spec.Build.Context != "" {
 		err, files = c.scanContext(folder, *spec.Build), nil
 	} else if err = c.Scan(spec.Build); err == nil {
-		err = c.checkSite(folder, spec.WithDefaults())
+		err = c.checkSite(folder, complete)
 	}
-	c.warnOfProcfile(folder, spec.WithDefaults())
+	c.warnOfProcfile(folder, complete)
 	if unused := source.UnusedCompose(files); unused != "" && !slices.Contains(c.Warnings, unused) {
 		c.Warnings = append(c.Warnings, unused)
 	}

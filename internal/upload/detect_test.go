@@ -37,3 +37,19 @@ func TestScanKeepsLiveSitesThatLookLikeApplications(t *testing.T) {
 		}
 	}
 }
+
+func TestDetectionSeesTheVariablesOfTheRequest(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, fstest.MapFS{
+		"package.json": {Data: []byte(`{"scripts": {"start": "node server.js"}, "dependencies": {"better-sqlite3": "11"}}`)},
+		"server.js":    {Data: []byte(`new Database(process.env.DATABASE_URL || "app.db"); app.listen(process.env.PORT)`)},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for want, env := range map[bool]map[string]string{true: nil, false: {"DATABASE_URL": "postgres://db/app"}} {
+		c := Content{Path: dir}
+		if err := c.ScanFolder("p", &api.Spec{Env: env}); err != nil || strings.Contains(strings.Join(c.Detected.Warnings, "\n"), "app.db") != want {
+			t.Errorf("with %v: plan %+v, error %v", env, c.Detected, err)
+		}
+	}
+}
