@@ -122,6 +122,10 @@ func (p *project) findLaravelData() {
 	if config := p.read("config/database.php"); !moved && (find(`^\s*["']default["']\s*=>.*["'](sqlite)["']`, config) != "" ||
 		find(`^\s*["'](default)["']\s*=>`, config) == "" && strings.Contains(p.read("bootstrap/app.php"), "Application::configure")) {
 		p.addStore(store{what: sqliteData, dir: "database", file: "database.sqlite", setting: "the variable DB_DATABASE", unless: "DB_CONNECTION", driver: true})
+	} else if find(`^\s*["']default["']\s*=>.*["'](mysql|pgsql)["']`, config) != "" && len(mountedPaths(p.spec)) == 0 &&
+		find(`^DB_CONNECTION=["']?(sqlite)`, p.read(".env.example")) != "" {
+		p.warn(".env.example selects SQLite, whose file is lost when the container is replaced. Unless production uses another database, " +
+			"add volumes: [\"data:/data\"] to kontiki.yaml, and make DB_DATABASE name a file there. If the project is live, first save the file with kontiki exec")
 	}
 	remote := find(`^\s*["']default["']\s*=>.*["'](s3)["']`, p.read("config/filesystems.php")) != ""
 	if !remote && (p.mentions(`Storage::|->store(?:Publicly)?(?:As)?\(|FileUpload::`, "routes/*.php", "app/Http/Controllers/*.php", "app/Http/Controllers/*/*.php", "app/*/*.php", "app/*/*/*.php") ||

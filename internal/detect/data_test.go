@@ -220,7 +220,9 @@ func FuzzUploadStore(f *testing.F) {
 func TestLaravelWithoutDatabaseSettingsUsesSQLite(t *testing.T) {
 	laravel := files("composer.json", `{"require": {"laravel/framework": "*"}}`, "public/index.php", "", "database/seeders/A.php", "")
 	checkCases(t, map[string]productionCase{
-		"Laravel 11":   {laravel + files("bootstrap/app.php", "Application::configure()"), []string{"database.sqlite"}},
+		"Laravel 11": {laravel + files("bootstrap/app.php", "Application::configure()"), []string{"database.sqlite"}},
+		"SQLite in the example": {laravel + files("config/database.php", "'default' => env('DB_CONNECTION', 'mysql'),", ".env.example", "DB_CONNECTION=sqlite"),
+			[]string{".env.example selects SQLite"}},
 		"partial file": {laravel + files("bootstrap/app.php", "Application::configure()", "config/database.php", "'migrations' => []"), []string{"database.sqlite"}},
 		"earlier":      {laravel, []string{"!database.sqlite"}},
 	})
