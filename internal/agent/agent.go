@@ -226,6 +226,9 @@ func (a *Agent) sweepSteps(ctx context.Context, s *fsm.State) {
 
 func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 	for r := range s.PendingRepairs(a.cfg.Node) {
+		if awaitsCleanup(s, r) {
+			continue
+		}
 		key := jobKey{kind: "repair", id: r.ID, attempt: r.Attempt}
 		a.start(ctx, key, func(ctx context.Context) {
 			if a.backOff.wait(ctx, r) != nil {

@@ -123,6 +123,20 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 	return a.repairRelease(ctx, d)
 }
 
+// awaitsCleanup reports whether r places a deployment on a node that has yet to finish an earlier cleanup of it, which would
+// remove the new replica.
+func awaitsCleanup(s *fsm.State, r *fsm.Repair) bool {
+	if d := s.Deployment(r.Deployment); r.Kind != fsm.RepairPlace || d == nil || d.Serves(r.Node) {
+		return false
+	}
+	for earlier := range s.PendingRepairs(r.Node) {
+		if earlier.Kind == fsm.RepairCleanup && earlier.Deployment == r.Deployment && earlier.CreateIndex <= r.CreateIndex {
+			return true
+		}
+	}
+	return false
+}
+
 // ensureServed brings this node's instance of a live deployment to its expected state. If the deployment was replaced
 // while its container started, the container is stopped again, because the retire repair may have run before the
 // container existed. The caller holds one of the slots.

@@ -162,6 +162,21 @@ func TestCleanupOfADeploymentLiveOnOtherNodes(t *testing.T) {
 	})
 }
 
+// A member can join a database on a node that was just left out of its deployment.
+func TestPlaceWaitsForAnEarlierCleanup(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.elsewhere(1, "blog")
+		s.disk.failing("Sites.Prune", 2, errs.New(errs.DiskFull, "no room"))
+		s.order(fsm.RepairOrder{Repair: fsm.RepairCleanup, Project: "blog", Deployment: id(1)})
+		s.order(fsm.RepairOrder{Repair: fsm.RepairPlace, Project: "blog", Deployment: id(1)})
+		pass(time.Minute)
+		if !s.get(1).Serves("n1") || len(open(s)) != 0 {
+			t.Errorf("the replicas are %v, and the pending repairs %+v", s.get(1).Instances, open(s))
+		}
+		s.wantDisk(served(1, "blog")...)
+	})
+}
+
 func TestForgetAndCleanupRetry(t *testing.T) {
 	for _, call := range []string{"SiteServers.RemoveServer", "Sites.Prune"} {
 		onStage(t, nil, func(s *stage) {
