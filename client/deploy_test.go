@@ -209,3 +209,16 @@ func TestStreamIsSentOnlyOnce(t *testing.T) {
 		t.Errorf("the node received %q: %v", got, err)
 	}
 }
+
+func TestAnInterruptedImportMayHaveStarted(t *testing.T) {
+	node := start(t, func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		refuse(w, errs.Timeout)
+	})
+	c := newClient(t, Config{Patience: time.Millisecond}, node, node)
+	for _, archive := range []io.Reader{strings.NewReader("file"), io.MultiReader(strings.NewReader("stream"))} {
+		if _, err := c.ImportVolume(t.Context(), "shop", "data", api.ImportVolume{}, archive); err == nil || !strings.Contains(errs.From(err).Hint, "may have started") {
+			t.Errorf("%T: %v", archive, err)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"sync/atomic"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -25,9 +26,14 @@ func (c *Client) ImportVolume(ctx context.Context, project, volume string, in ap
 	if !ok || !atStart(body) {
 		body = &oneShot{from: archive}
 	}
-	out, err := receive[api.Snapshots](ctx, c, call{method: http.MethodPost, path: volumesPath(project) + "/import", query: query, header: header, body: body, size: -1, longer: prepareBackup})
+	var sent atomic.Bool
+	out, err := receive[api.Snapshots](ctx, c, call{method: http.MethodPost, path: volumesPath(project) + "/import", query: query, header: header, body: body, size: -1,
+		sent: func(int64) { sent.Store(true) }, longer: prepareBackup})
 	if errors.Is(err, errUnrepeatable) {
-		err = errs.New(errs.Unavailable, "the upload was interrupted").WithHint("the import may have started anyway; check with kontiki volume snapshots %s, and retry if it has not", project)
+		err = errs.New(errs.Unavailable, "the upload was interrupted")
+	}
+	if code := errs.CodeOf(err); sent.Load() && (code == errs.Unavailable || code == errs.Timeout) {
+		err = errs.From(err).WithHint("the import may have started anyway; check with kontiki volume snapshots %s, and retry if it has not", project)
 	}
 	return out, err
 }
