@@ -66,6 +66,32 @@ func TestPlaceOfADeploymentReplacedWhileStarting(t *testing.T) {
 	})
 }
 
+// A drain can retire a replica while the node is still starting it after a reboot.
+func TestAReplicaThatIsRetiredWhileItResumesIsStopped(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.imageElsewhere(1)
+		s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+		s.wantDone(s.order(fsm.RepairOrder{Repair: fsm.RepairPlace, Project: "shop", Deployment: id(1)}))
+		s.stop()
+		s.disk.set(func() { clear(s.disk.containers) })
+		retired := make(chan struct{})
+		s.disk.on(func(_ context.Context, call string) error {
+			if call == "Containers.EnsureContainer" {
+				<-retired
+			}
+			return nil
+		})
+		s.start()
+		synctest.Wait()
+		r := s.order(fsm.RepairOrder{Repair: fsm.RepairRetire, Project: "shop", Deployment: id(1)})
+		pass(time.Minute)
+		close(retired)
+		s.wantDone(r)
+		pass(time.Second)
+		s.wantRunning()
+	})
+}
+
 // Repairing a release that already serves does not wait until it is healthy. It gets traffic in any case, and other
 // repairs must not wait for a release that stays unhealthy.
 func TestPlaceOfALiveDeploymentDoesNotWait(t *testing.T) {

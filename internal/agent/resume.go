@@ -42,7 +42,22 @@ func (a *Agent) resume(ctx context.Context, was *fsm.Deployment) {
 	}
 	log := &stepLog{logger: a.cfg.Logger}
 	_, _, err = a.ensureServed(ctx, a.repairSlots, d, log)
+	if d.IsImage() && ctx.Err() == nil && a.retiredSince(d) { // the retire repair may have run before the container existed
+		err = errors.Join(a.stopApp(ctx, d.Project, d.ID, d, a.graceOf(d)), a.releaseFiles(ctx, d.Project, d))
+	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, errReplaced) {
 		a.cfg.Logger.Warn("cannot resume a deployment after startup", "project", d.Project, "deployment", d.ID, "error", log.masked(err.Error()))
 	}
+}
+
+// retiredSince reports whether d is still live, but this node neither serves it any more nor has an order to.
+func (a *Agent) retiredSince(d *fsm.Deployment) bool {
+	s := a.cfg.Replica.State()
+	for r := range s.PendingRepairs(a.cfg.Node) {
+		if r.Kind == fsm.RepairPlace && r.Deployment == d.ID {
+			return false
+		}
+	}
+	now := s.Deployment(d.ID)
+	return now != nil && now.Live() && !now.Serves(a.cfg.Node)
 }
