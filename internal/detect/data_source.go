@@ -202,8 +202,8 @@ func (p *project) findIgnoredData(sources []sourceFile) {
 			return find(`((?i:dir|path|root|folder).{0,60}["'](?:\.{0,2}/)*`+dir+`/?["'])`, s.text) != ""
 		}); i >= 0 {
 			p.addStore(store{what: "the application's files", dir: dir, setting: "the directory in " + sources[i].name, guessed: true})
+			return
 		}
-		return
 	}
 }
 
