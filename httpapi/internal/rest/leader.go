@@ -9,7 +9,6 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/backoff"
 	"kontiki/internal/monitor"
 	"kontiki/internal/reconcile/placement"
 )
@@ -68,11 +67,9 @@ const electionWait = 2 * time.Second
 // AwaitLeaderStatus is like LeaderStatus, but waits for an election. It is for plans, which would otherwise lack warnings or
 // choose other nodes.
 func (s *Observer) AwaitLeaderStatus(ctx context.Context) (*api.LeaderStatus, string) {
-	ctx, cancel := context.WithTimeout(ctx, electionWait)
-	defer cancel()
-	for {
+	for until := time.Now().Add(electionWait); ; time.Sleep(electionWait / 20) {
 		status, unknown := s.LeaderStatus(ctx)
-		if status != nil || s.Monitor == nil || backoff.For(ctx, electionWait/20) != nil {
+		if status != nil || s.Monitor == nil || ctx.Err() != nil || time.Now().After(until) {
 			return status, unknown
 		}
 	}
