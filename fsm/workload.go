@@ -139,6 +139,8 @@ func (s *State) Excludes(next, other *Deployment) bool {
 		return !apart && (len(other.Spec.Container.Volumes) > 0 || other.Spec.Container.Options().exclusive())
 	case other.Status == StatusActive:
 		return next.Status == StatusRunning && slices.ContainsFunc(s.Displaced(next), func(w *Deployment) bool { return w.ID == other.ID })
+	case other.Status.InVain() && slices.ContainsFunc(s.Displaced(other), func(w *Deployment) bool { return w.ID == next.ID }):
+		return true // other took over the data of next, and then failed
 	case other.Service == next.Service:
 		return other.Spec.Exclusive() || other.Spec.SharesVolume(next.Spec)
 	}

@@ -226,7 +226,7 @@ func (a *Agent) sweepSteps(ctx context.Context, s *fsm.State) {
 
 func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 	for r := range s.PendingRepairs(a.cfg.Node) {
-		if awaitsCleanup(s, r) {
+		if awaitsRemoval(s, r) {
 			continue
 		}
 		key := jobKey{kind: "repair", id: r.ID, attempt: r.Attempt}

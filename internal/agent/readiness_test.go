@@ -74,18 +74,12 @@ func TestAReplicaThatIsRetiredWhileItResumesIsStopped(t *testing.T) {
 		s.wantDone(s.order(fsm.RepairOrder{Repair: fsm.RepairPlace, Project: "shop", Deployment: id(1)}))
 		s.stop()
 		s.disk.set(func() { clear(s.disk.containers) })
-		retired := make(chan struct{})
-		s.disk.on(func(_ context.Context, call string) error {
-			if call == "Containers.EnsureContainer" {
-				<-retired
-			}
-			return nil
-		})
+		unblock := s.block("Containers.EnsureContainer")
 		s.start()
 		synctest.Wait()
 		r := s.order(fsm.RepairOrder{Repair: fsm.RepairRetire, Project: "shop", Deployment: id(1)})
 		pass(time.Minute)
-		close(retired)
+		unblock()
 		s.wantDone(r)
 		pass(time.Second)
 		s.wantRunning()

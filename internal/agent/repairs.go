@@ -123,14 +123,15 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 	return a.repairRelease(ctx, d)
 }
 
-// awaitsCleanup reports whether r places a deployment on a node that has yet to finish an earlier cleanup of it, which would
-// remove the new replica.
-func awaitsCleanup(s *fsm.State, r *fsm.Repair) bool {
+// awaitsRemoval reports whether r places a deployment on a node that has yet to finish an earlier cleanup or retirement of it,
+// which would remove the new replica.
+func awaitsRemoval(s *fsm.State, r *fsm.Repair) bool {
 	if d := s.Deployment(r.Deployment); r.Kind != fsm.RepairPlace || d == nil || d.Serves(r.Node) {
 		return false
 	}
 	for earlier := range s.PendingRepairs(r.Node) {
-		if earlier.Kind == fsm.RepairCleanup && earlier.Deployment == r.Deployment && earlier.CreateIndex <= r.CreateIndex {
+		removes := earlier.Kind == fsm.RepairCleanup || earlier.Kind == fsm.RepairRetire
+		if removes && earlier.Deployment == r.Deployment && earlier.CreateIndex <= r.CreateIndex {
 			return true
 		}
 	}
@@ -142,14 +143,14 @@ func awaitsCleanup(s *fsm.State, r *fsm.Repair) bool {
 // container existed. The caller holds one of the slots.
 func (a *Agent) ensureServed(ctx context.Context, slots *lock.Semaphore, d *fsm.Deployment, log *stepLog) (fsm.Instance, []fsm.Held, error) {
 	inst, held, err := a.ensureCopied(ctx, d, log)
-	if err != nil {
-		return inst, nil, err
-	}
-	if now := a.cfg.Replica.State().Deployment(d.ID); d.IsImage() && (now == nil || !now.Live()) {
+	if now := a.cfg.Replica.State().Deployment(d.ID); d.IsImage() && ctx.Err() == nil && (now == nil || !now.Live()) {
 		if err := a.stopApp(ctx, d.Project, d.ID, now, a.graceOf(d)); err != nil {
 			return inst, nil, fmt.Errorf("failed to stop the container of deployment %s, which was replaced: %w", d.ID, err)
 		}
 		return inst, nil, errReplaced
+	}
+	if err != nil {
+		return inst, nil, err
 	}
 	if err := a.ensureLinked(ctx, d, log); err != nil || d.Serves(a.cfg.Node) || d.Replicated() { // a member may copy data for hours
 		return inst, held, err

@@ -71,8 +71,8 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 	}
 	defer unlock()
 	// Wait for a start that has already passed its checks, because a move or restore relies on the report that nothing
-	// writes to the volumes.
-	if d != nil && d.HasVolumes() {
+	// writes to the volumes. So does a start on another node with the same host path or driver volume.
+	if d != nil && (d.HasVolumes() || d.Spec.Exclusive()) {
 		release, err := a.starts.Exclusive(ctx, startLock(d), nil)
 		if err != nil {
 			return err
