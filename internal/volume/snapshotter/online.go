@@ -30,6 +30,7 @@ type baseBackups struct {
 	dirs      []snapshot.Online
 	bases     []fsm.DatabaseBase // complete after pause
 	paused    []string           // the result of pausing
+	services  []*fsm.Deployment  // all of the project's workloads
 }
 
 // startBackups starts a base backup of each supervised database whose data is in the given volumes. A database that cannot run one,
@@ -40,6 +41,7 @@ func (m *Snapshotter) startBackups(ctx context.Context, project string, volumes 
 	if m.Databases == nil || p == nil {
 		return all
 	}
+	all.services = s.ActiveWorkloads(p)
 	for _, db := range s.Databases(p) {
 		if w := db.Workload; db.Mode() != "" && !w.Stopped && w.Serves(m.Node) {
 			if err := all.start(ctx, m.Databases.Archive, w, volumes, remote.ProjectURL(s, p)); err != nil {
@@ -73,9 +75,20 @@ func (all *baseBackups) start(ctx context.Context, archive *wal.Archive, w *fsm.
 // pausing returns the volumes whose containers must still be paused.
 func (all *baseBackups) pausing(volumes []string) []string {
 	all.paused = slices.DeleteFunc(slices.Clone(volumes), func(name string) bool {
-		return slices.ContainsFunc(all.bases, func(b fsm.DatabaseBase) bool { return b.Volume == name })
+		i := slices.IndexFunc(all.bases, func(b fsm.DatabaseBase) bool { return b.Volume == name })
+		return i >= 0 && !all.sharesVolume(i)
 	})
 	return all.paused
+}
+
+// sharesVolume reports whether another service may write beside the data directory of the ith database. The base backup does
+// not cover those files.
+func (all *baseBackups) sharesVolume(i int) bool {
+	volume := all.bases[i].Volume
+	return all.dirs[i].Dir != volume && slices.ContainsFunc(all.services, func(w *fsm.Deployment) bool {
+		writes := slices.ContainsFunc(w.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == volume && !v.ReadOnly })
+		return writes && w.ID != all.workloads[i].ID && !w.Stopped && !w.OneShot
+	})
 }
 
 // pause is like the engine's pause, and stops the backups. It does that while the other services are paused, so that all volumes
