@@ -33,11 +33,12 @@ func (m *Snapshotter) runHook(ctx context.Context, v *fsm.VolumeSnapshot) error 
 	limit := v.Hook.TimeLimit().Std()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	// A hook outlives a node that is killed, and two of them could garble each other's dump.
-	if v.Attempts > 0 {
+	// A hook outlives a node that is killed or fails to stop it, and two of them could garble each other's dump.
+	if _, left := m.hooks.Load(v.Project); left || v.Attempts > 0 {
 		if err := m.Engine.AwaitExecs(ctx, w); err != nil {
 			return errs.New(errs.Invalid, "the hook command of an interrupted snapshot may still be running: %s", describe(err)).WithHint("try again when the hook command has finished")
 		}
+		m.hooks.Delete(v.Project)
 	}
 	var stderr tail
 	code, err := m.exec(ctx, w, v.Hook.Command, &stderr)
@@ -69,6 +70,7 @@ func (m *Snapshotter) exec(ctx context.Context, w *fsm.Deployment, command []str
 	}
 	defer func() {
 		if err := process.Close(); err != nil {
+			m.hooks.Store(w.Project, true)
 			m.Logger.Warn("cannot stop a snapshot hook", "project", w.Project, "error", err)
 		}
 	}()

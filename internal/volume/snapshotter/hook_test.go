@@ -1,11 +1,17 @@
 package snapshotter
 
 import (
+	"context"
 	"fmt"
+	"io"
+	"log/slog"
 	"strings"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/engine"
 )
 
 func TestHookOutputIsMaskedBeforeItIsCut(t *testing.T) {
@@ -31,5 +37,39 @@ func TestHooksDoNotBlockOtherSnapshots(t *testing.T) {
 	}
 	if pool := slots.pool(&fsm.VolumeSnapshot{}); cap(pool)-len(pool) != maxCreating {
 		t.Errorf("hooks occupy %d of the slots for other snapshots", len(pool))
+	}
+}
+
+// stuckHooks is an engine whose commands can neither be stopped nor awaited.
+type stuckHooks struct {
+	Engine
+	engine.Process
+	started int
+}
+
+func (e *stuckHooks) StartExec(context.Context, *fsm.Deployment, api.ExecCommand) (engine.Process, error) {
+	e.started++
+	return e, nil
+}
+
+func (*stuckHooks) Wait(context.Context, io.Writer, io.Writer) (int, error) {
+	return 0, io.ErrUnexpectedEOF
+}
+func (*stuckHooks) Close() error { return io.ErrUnexpectedEOF }
+func (*stuckHooks) AwaitExecs(context.Context, *fsm.Deployment) error {
+	return context.DeadlineExceeded
+}
+
+func TestAHookDoesNotRunBesideOneThatCouldNotBeStopped(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "dumps", Path: "/dumps"}}
+	log.DeployImage(t, "db", "n1", spec)
+	e := new(stuckHooks)
+	m := &Snapshotter{Node: "n1", Replica: log.FSM, Engine: e, Logger: slog.New(slog.DiscardHandler)}
+	for range 2 {
+		if err := m.runHook(t.Context(), &fsm.VolumeSnapshot{Project: "db", Hook: &fsm.SnapshotHook{Volume: "dumps"}}); err == nil || e.started != 1 {
+			t.Errorf("%d hooks have started: %v", e.started, err)
+		}
 	}
 }

@@ -63,6 +63,7 @@ type Snapshotter struct {
 	files   lock.Locks    // held exclusively during garbage collection
 	stages  sync.Map      // the set of engine.Stage that may exist on this node
 	silent  sync.Map      // by node, when a query about pauses last timed out
+	hooks   sync.Map      // the set of projects whose last hook could not be stopped
 	imports atomic.Uint64 // number of finished uploads and backups, each of which may have left garbage
 }
 
