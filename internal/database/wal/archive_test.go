@@ -44,11 +44,12 @@ func clientOf(server *httptest.Server) archiver.Client {
 // cluster has the project "shop", whose database on n1 is a spool in memory.
 type cluster struct {
 	*fsmtest.Log
-	t     *testing.T
-	nodes map[string]*Archive
-	down  sync.Map // the IDs of the nodes that do not respond, and "S3"
-	puts  atomic.Int64
-	keys  *secret.Keyring
+	t      *testing.T
+	nodes  map[string]*Archive
+	down   sync.Map // the IDs of the nodes that do not respond, and "S3"
+	puts   atomic.Int64
+	keys   *secret.Keyring
+	bucket *s3mem.Backend // set by useS3
 
 	mu     sync.Mutex
 	status archiver.Status
@@ -129,9 +130,9 @@ func (c *cluster) deploy() {
 }
 
 func (c *cluster) useS3() {
-	backend := s3mem.New()
-	must(c.t, backend.CreateBucket("bucket"))
-	s3 := gofakes3.New(backend).Server()
+	c.bucket = s3mem.New()
+	must(c.t, c.bucket.CreateBucket("bucket"))
+	s3 := gofakes3.New(c.bucket).Server()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, down := c.down.Load("S3"); down {
 			w.WriteHeader(http.StatusForbidden)
@@ -412,6 +413,20 @@ func TestExpiry(t *testing.T) {
 	if names, err := former.List(t.Context()); err != nil || len(names) != 1 || len(left) != 0 {
 		t.Errorf("after the project's deletion, S3 has %v (%v) and the node %v", names, err, left)
 	}
+}
+
+// A cluster that is rolled back with its virtual machine lacks the bases that need the newer WAL in S3.
+func TestARolledBackStateExpiresNoWALInS3(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.useS3()
+	c.write(1, 2)
+	c.finishSnapshot(base(first, 1, 2))
+	a := c.nodes["n1"]
+	catalog := fmt.Sprintf("%s/catalog/%020d-%s", strings.TrimPrefix(remote.ProjectURL(c.State(), c.project()), "s3://bucket/"), c.Applied()+100, fsm.NewID())
+	_, err := c.bucket.PutObject("bucket", catalog, map[string]string{}, strings.NewReader("x"), 1, nil)
+	must(t, err)
+	must(t, a.collect(t.Context(), dirName(c.project())))
+	c.want("n1", "[{200 201}] gaps [], node n1: 1, S3: 2")
 }
 
 func TestInterruptedStepsAreRepeated(t *testing.T) {

@@ -34,6 +34,28 @@ type branch struct {
 	histories []spool.File
 	segments  []spool.File    // by position; some may be missing
 	abandoned []api.TimeRange // the times at which the database had commits that are not on this branch
+	rewrites  []spool.File    // the segments that replaced another at their position, after a disk was rolled back
+}
+
+// rolledBack reports whether something at a position and time belongs to the history that a disk's rollback has replaced.
+func (b branch) rolledBack(position uint64, at fsm.Time) bool {
+	return slices.ContainsFunc(b.rewrites, func(f spool.File) bool { return position >= f.End && at < fsm.Time(f.LastCommit-maxClockSkew) })
+}
+
+// add appends a segment. If its position was written before, the commits since the previous segment may be from either history.
+func (b *branch) add(f spool.File) {
+	if f.LastCommit != 0 && b.rolledBack(f.Start, fsm.Time(f.LastCommit)) {
+		return
+	}
+	if n := len(b.segments); n > 0 && b.segments[n-1].Start == f.Start {
+		b.segments, b.rewrites = b.segments[:n-1], append(b.rewrites, f)
+		lost := api.TimeRange{Until: fsm.Time(f.LastCommit - 1)}
+		for _, earlier := range b.segments {
+			lost.From = max(lost.From, fsm.Time(earlier.LastCommit))
+		}
+		b.abandoned = append(b.abandoned, lost)
+	}
+	b.segments = append(b.segments, f)
 }
 
 // branchOf returns the branch of an archive. files must be sorted.
@@ -61,10 +83,7 @@ func branchOf(archive string, bases []Base, files []spool.File) branch {
 		if f.Archive != archive || f.History() || f.End <= begins[f.Timeline] || f.End > b.ends[f.Timeline] {
 			continue
 		}
-		if n := len(b.segments); n > 0 && b.segments[n-1].Start == f.Start {
-			b.segments = b.segments[:n-1] // the same position was written again, after a disk was rolled back
-		}
-		b.segments = append(b.segments, f)
+		b.add(f)
 	}
 	for _, h := range b.histories {
 		if times := abandonedBy(h, files); times.From < times.Until {
@@ -138,7 +157,7 @@ func reaches(bases []Base, files []spool.File) (out []reach) {
 			b = branchOf(base.Archive, bases, files)
 			branches[base.Archive] = b
 		}
-		r := reach{Base: base, histories: b.histories, abandoned: b.abandoned, broken: base.Position > b.ends[base.Timeline]}
+		r := reach{Base: base, histories: b.histories, abandoned: b.abandoned, broken: base.Position > b.ends[base.Timeline] || b.rolledBack(base.Position, base.Time)}
 		if first := slices.IndexFunc(b.segments, func(f spool.File) bool { return f.End > base.Position }); first >= 0 && !r.broken {
 			next := first
 			for at := base.Position; next < len(b.segments) && b.segments[next].Start <= at; next++ {

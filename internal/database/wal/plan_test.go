@@ -49,6 +49,8 @@ func TestRecoverableRanges(t *testing.T) {
 	ahead[2].LastCommit += 3_600_000
 	promoted := segments(first, 2, 2, 3)
 	promoted[0].LastCommit, promoted[1].LastCommit = 900, 1000
+	rewritten := segments(first, 1, 3, 4)
+	rewritten[0].LastCommit, rewritten[1].LastCommit = 90_000, 91_000
 	for name, c := range map[string]struct {
 		bases  []Base
 		files  []spool.File
@@ -74,6 +76,8 @@ func TestRecoverableRanges(t *testing.T) {
 			"[{100 402}]", []bool{false, true}},
 		"a base on an abandoned timeline": {[]Base{base(first, 2, 3)}, sorted(history(2, 1, 2*size), history(3, 1, 2*size), segments(first, 2, 2, 3), segments(first, 3, 2, 3)),
 			"[]", []bool{true}},
+		"a disk is rolled back": {[]Base{base(first, 1, 1), base(first, 1, 5)}, sorted(segments(first, 1, 1, 2, 3, 4, 5, 6), rewritten),
+			"[{100 201} {90000 91000}]", []bool{false, true}},
 		"restored data reuses positions": {[]Base{base(first, 1, 1), base(second, 1, 2)}, sorted(segments(first, 1, 1), segments(second, 1, 2, 3)),
 			"[{100 101} {200 301}]", []bool{false, false}},
 	} {

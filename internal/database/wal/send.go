@@ -140,12 +140,12 @@ func (a *Archive) collect(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	var bucket s3Store
+	var url string
 	var stored listing
 	var unlisted error
 	if p := projectOf(s, dir); p != nil && remote.ProjectURL(s, p) != "" {
-		bucket = s3Store{a.S3.WAL(remote.ProjectURL(s, p))}
-		stored, unlisted = bucket.list(ctx)
+		url = remote.ProjectURL(s, p)
+		stored, unlisted = s3Store{a.S3.WAL(url)}.list(ctx)
 	}
 	// Catch up after the listings, so that the state has every snapshot that needs a listed file. The next pass retries.
 	if a.CatchUp(ctx) != nil {
@@ -169,8 +169,15 @@ func (a *Archive) collect(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	for _, f := range slices.DeleteFunc(stored.Files, keep) {
-		if err := bucket.wal.Remove(ctx, f.String()); err != nil {
+	expired := slices.DeleteFunc(stored.Files, keep)
+	if len(expired) == 0 {
+		return unlisted
+	}
+	if back, err := a.S3.RolledBack(ctx, url, a.Replica); back || err != nil {
+		return err
+	}
+	for _, f := range expired {
+		if err := a.S3.WAL(url).Remove(ctx, f.String()); err != nil {
 			return err
 		}
 	}

@@ -135,9 +135,11 @@ func (u *Uploader) checkGeneration(ctx context.Context, force bool) (string, err
 }
 
 // foreign reports whether a catalog was written after log entries that the state does not have.
-func (u *Uploader) foreign(catalog store.Entry) bool {
-	return catalogIndex(catalog) > u.Replica.Applied() || u.Replica.Lacks(catalogLogID(catalog))
+func foreign(replica *fsm.FSM, catalog store.Entry) bool {
+	return catalogIndex(catalog) > replica.Applied() || replica.Lacks(catalogLogID(catalog))
 }
+
+func (u *Uploader) foreign(catalog store.Entry) bool { return foreign(u.Replica, catalog) }
 
 func (u *Uploader) passes(ctx context.Context) iter.Seq[*loop.Pace] {
 	return loop.Pace{Interval: idleInterval, MinDelay: pollInterval, Changed: u.Replica.Changed}.Passes(ctx)

@@ -3,8 +3,10 @@ package remote
 import (
 	"context"
 	"io"
+	"slices"
 
 	"kontiki/fsm"
+	"kontiki/internal/backup/store"
 	"kontiki/internal/volume/remote/layout"
 )
 
@@ -14,6 +16,17 @@ func ProjectURL(s *fsm.State, p *fsm.Project) string {
 		return generation + "/" + projectDir(p)
 	}
 	return ""
+}
+
+// RolledBack reports whether the project directory at url has a catalog that is newer than the replica's state. That state then
+// lacks snapshots, whose WAL must not be deleted.
+func (r *Storage) RolledBack(ctx context.Context, url string, replica *fsm.FSM) (bool, error) {
+	dir, err := r.open(ctx, url)
+	if err != nil {
+		return false, err
+	}
+	catalogs, err := listCatalogs(ctx, dir)
+	return slices.ContainsFunc(catalogs, func(c store.Entry) bool { return foreign(replica, c) }), err
 }
 
 // WAL is the archived WAL in a project's directory. Unlike snapshots, any node writes it.
