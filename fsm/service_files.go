@@ -34,7 +34,7 @@ func changesDiscardWrites(live, c *Deployment) bool {
 	return slices.ContainsFunc(now, func(p string) bool { return !slices.Contains(was, p) }) || len(now) < len(was) && live.Spec.Container.Compose.ExactFiles
 }
 
-// adoptDiscardWrites gives the running workloads of m the discard_writes of c, which otherwise has the same mounts.
+// adoptDiscardWrites copies the discard_writes setting of c to the running workloads of m, whose mounts are otherwise equal.
 func (t *tx) adoptDiscardWrites(m Member, c *Deployment) {
 	for _, id := range m.Children() {
 		if w := t.state().Deployment(id); t.has(feature.SourceFolders) && w != nil && len(c.Spec.WritableFolders()) < len(w.Spec.WritableFolders()) {

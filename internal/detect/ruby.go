@@ -92,7 +92,7 @@ func (p *project) checkJekyllSettings(uses func(string) bool) {
 	}
 }
 
-// checkRailsSetup warns about what a Rails application leaves to whoever installs it.
+// checkRailsSetup warns if a Rails application lacks config/database.yml or a production web server.
 func (p *project) checkRailsSetup(gemfile string) {
 	if example := cmp.Or(p.glob("config/database*example*", "config/database*sample*", "config/database*dist*")...); example != "" && !p.has("config/database.yml") {
 		p.warn("config/database.yml is not in the source. Unless DATABASE_URL is enough for the application, create it from %s, read its secrets from variables, "+
