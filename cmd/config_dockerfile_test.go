@@ -27,3 +27,16 @@ func TestUnrecognizedFolderIsRefusedBeforeUpload(t *testing.T) {
 		}
 	}
 }
+
+func TestConfigDockerfileSeesTheVariablesOfTheProjectFile(t *testing.T) {
+	for warns, file := range map[bool]string{true: "port: 5000", false: "env: {DATABASE_URL: 'postgres://db/app'}"} {
+		code, _, messages := kontiki(t, "config", "dockerfile", siteFolder(t, map[string]string{
+			"kontiki.yaml": file,
+			"package.json": `{"scripts": {"start": "node server.js"}, "dependencies": {"better-sqlite3": "11"}}`,
+			"server.js":    `new Database(process.env.DATABASE_URL || "app.db"); app.listen(process.env.PORT)`,
+		}))
+		if code != cli.ExitOK || strings.Contains(messages, "app.db") != warns {
+			t.Errorf("%s: exit code %d:\n%s", file, code, messages)
+		}
+	}
+}

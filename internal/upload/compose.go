@@ -36,11 +36,7 @@ func (c *Content) ScanFolder(project string, spec *api.Spec) error {
 	}
 	defer folder.Close()
 	uses, files := UsesCompose(folder, *spec)
-	complete := spec.WithDefaults()
-	complete.Env = map[string]fsm.Sealed{}
-	for name := range spec.Env { // detection reads only the names
-		complete.Env[name] = fsm.Sealed{}
-	}
+	complete := specForDetection(*spec)
 	if detected, err := c.scanDetected(folder, complete, files); detected || err != nil {
 		return err
 	}

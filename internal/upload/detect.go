@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/detect"
@@ -15,8 +16,22 @@ import (
 )
 
 // Detect returns the plan for a generated build of a folder, based on the files that would be uploaded.
-func Detect(folder *source.Folder, spec fsm.Spec) (*detect.Plan, error) {
+func Detect(folder *source.Folder, spec api.Spec) (*detect.Plan, error) {
+	return detectFolder(folder, specForDetection(spec))
+}
+
+func detectFolder(folder *source.Folder, spec fsm.Spec) (*detect.Plan, error) {
 	return detect.Detect(folder.Checkout(detect.Excludes), spec)
+}
+
+// specForDetection applies the defaults, and keeps only the names of the variables.
+func specForDetection(spec api.Spec) fsm.Spec {
+	complete := spec.WithDefaults()
+	complete.Env = map[string]fsm.Sealed{}
+	for name := range spec.Env {
+		complete.Env[name] = fsm.Sealed{}
+	}
+	return complete
 }
 
 // scanDetected selects the files for a generated build. It reports false if the folder is deployed in another way.
@@ -32,7 +47,7 @@ func (c *Content) scanDetected(folder *source.Folder, spec fsm.Spec, composeFile
 	if !requested && b.Context == "" && c.deploysSubfolder(folder) {
 		return false, nil
 	}
-	plan, err := Detect(folder, spec)
+	plan, err := detectFolder(folder, spec)
 	switch {
 	case err == nil:
 	case requested, b.Context != "":
@@ -97,7 +112,7 @@ func (c *Content) deploysSubfolder(folder *source.Folder) bool {
 func (c *Content) resolve(doubt *detect.Doubt, folder *source.Folder, spec fsm.Spec) (bool, error) {
 	build, warnings, err := doubt.Resolve(c.Live.Kind)
 	if build {
-		plan, err := Detect(folder, spec)
+		plan, err := detectFolder(folder, spec)
 		if err != nil {
 			return false, doubt.Err()
 		}

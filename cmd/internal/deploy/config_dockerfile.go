@@ -38,7 +38,7 @@ func printDockerfile(a *cli.App, dir, environment string) error {
 	if err != nil {
 		return cli.ConfigError(err)
 	}
-	plan, err := upload.Detect(folder, p.Spec.WithDefaults())
+	plan, err := upload.Detect(folder, p.Spec)
 	if err != nil {
 		return cli.ConfigError(err)
 	}
