@@ -148,7 +148,7 @@ func (d *deployCmd) check(ctx context.Context, content *upload.Content, in *api.
 	if err != nil {
 		return rejected
 	}
-	plan, err := fetchPlan(ctx, c, d.project, *in, upload.Content{})
+	plan, err := fetchPlan(ctx, c, d.project, in, upload.Content{})
 	switch {
 	case err != nil:
 		return err
@@ -168,7 +168,7 @@ func (d *deployCmd) inheritsBuild(ctx context.Context, in api.Deploy) (bool, err
 	if err != nil {
 		return false, err
 	}
-	plan, err := fetchPlan(ctx, c, d.project, in, upload.Content{})
+	plan, err := fetchPlan(ctx, c, d.project, &in, upload.Content{})
 	return !plan.DefaultBuild && !plan.CreateProject, err
 }
 
@@ -182,7 +182,7 @@ func (d *deployCmd) run(command *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	plan, err := fetchPlan(ctx, c, d.project, in, content)
+	plan, err := fetchPlan(ctx, c, d.project, &in, content)
 	if err != nil {
 		return err
 	}

@@ -18,11 +18,15 @@ import (
 	"kontiki/internal/upload"
 )
 
-// fetchPlan asks the cluster for the plan of a deployment.
-func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Deploy, content upload.Content) (api.Plan, error) {
-	request := api.PlanRequest{Deploy: in, Kind: content.Kind, Services: content.Services(), VolumeUses: content.App.VolumeUses()}
+// fetchPlan asks the cluster for the plan of a deployment. If the node runs an earlier version, it removes the fields from in
+// that the node neither accepts nor needs.
+func fetchPlan(ctx context.Context, c *client.Client, project string, in *api.Deploy, content upload.Content) (api.Plan, error) {
+	request := api.PlanRequest{Deploy: *in, Kind: content.Kind, Services: content.Services(), VolumeUses: content.App.VolumeUses()}
 	plan, err := c.PlanDeployWithValues(ctx, project, request)
-	if errs.CodeOf(err) == errs.UnknownField && request.VolumeUses != nil { // the node runs an earlier version
+	if errs.CodeOf(err) == errs.UnknownField {
+		if policy := in.Spec.Snapshots; policy != nil { // earlier versions have no default schedule
+			policy.Off = false
+		}
 		request.VolumeUses = nil
 		plan, err = c.PlanDeployWithValues(ctx, project, request)
 	}
@@ -36,7 +40,7 @@ func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Dep
 		return plan, errs.New(errs.UpgradePending, "compose files are not supported by this node's version").WithHint("upgrade all nodes first: see `kontiki upgrade`")
 	}
 	// A node of an earlier version reports no changes, only the domains and whether there are access rules.
-	if plan, err = c.Plan(ctx, project, legacyPlanRequest(in, content)); err != nil || plan.Preview {
+	if plan, err = c.Plan(ctx, project, legacyPlanRequest(*in, content)); err != nil || plan.Preview {
 		return plan, err
 	}
 	before, after := fsm.Spec{Domains: plan.Domains}, in.Spec.Over(fsm.Spec{Domains: plan.Domains})

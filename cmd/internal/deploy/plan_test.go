@@ -1,11 +1,17 @@
 package deploy
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/api"
+	"kontiki/client"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/upload"
 )
@@ -159,5 +165,29 @@ func TestLegacyPlanRequest(t *testing.T) {
 		if got := legacyPlanRequest(tt.in, tt.content); got.Exclusive != tt.exclusive || got.Unread != tt.unread || got.Overlap != (tt.in.Spec.Overlap != nil) {
 			t.Errorf("%s: %+v", tt.name, got)
 		}
+	}
+}
+
+func TestAnEarlierNodeAcceptsAHookWithoutASchedule(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), `"off"`) {
+			w.WriteHeader(http.StatusBadRequest)
+			io.WriteString(w, `{"error": {"code": "`+string(errs.UnknownField)+`", "message": "unknown field off"}}`)
+			return
+		}
+		io.WriteString(w, `{"number": 2}`)
+	}))
+	defer node.Close()
+	c, err := client.New(client.Config{Addresses: []string{node.URL}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	hook := &fsm.SnapshotHook{Command: []string{"dump"}, Volume: "dumps"}
+	in := api.Deploy{Spec: api.Spec{Snapshots: &fsm.SnapshotPolicy{Hook: hook, Off: true}}}
+	plan, err := fetchPlan(t.Context(), c, "shop", &in, upload.Content{})
+	if err != nil || plan.Number != 2 || *in.Spec.Snapshots != (fsm.SnapshotPolicy{Hook: hook}) {
+		t.Errorf("plan %+v, policy %+v, error %v", plan, in.Spec.Snapshots, err)
 	}
 }
