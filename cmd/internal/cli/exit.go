@@ -17,7 +17,7 @@ const (
 	ExitFailed      = 1   // the command ran and failed
 	ExitUsage       = 2   // invalid command line or configuration; nothing was attempted
 	ExitUnreachable = 3   // no node is reachable, or there is no leader
-	ExitDeployment  = 4   // the deployment failed or was cancelled, or the archive is invalid
+	ExitDeployment  = 4   // the deployment failed, was cancelled or has no running replica, or the archive is invalid
 	ExitDenied      = 5   // the token is missing, unknown or not allowed to do this, or the node was removed
 	ExitNotFound    = 6   // the named object does not exist
 	ExitWentBack    = 7   // kontiki upgrade: the previous binary was restored
@@ -31,7 +31,7 @@ const exitCodesHelp = `All commands use these exit codes:
     1  the command failed
     2  invalid command line or configuration; nothing was attempted
     3  no node is reachable, or the cluster has no leader: try again later
-    4  the deployment failed or was cancelled, or would fail because of the archive's content
+    4  the deployment failed, was cancelled or has no running replica, or would fail because of the archive's content
     5  the token is missing, unknown, revoked or not allowed to do this, or the node was removed
     6  the named object does not exist
     7  kontiki upgrade: the new version failed, and the previous one was restored
