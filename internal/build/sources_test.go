@@ -308,6 +308,8 @@ func TestInspectReadsTheProjectFile(t *testing.T) {
 		{name: "output", requested: "{}", files: map[string]string{"public/index.html": "", "kontiki.yaml": "project: shop\nbuild:\n  output: public\n"}, want: fsm.ArtifactStatic},
 		{name: "bad project file", requested: "{}", files: map[string]string{"index.html": "", "kontiki.yaml": "nme: shop\n"}, code: errs.Invalid},
 		{name: "unknown environment", environment: "moon", requested: "{}", files: map[string]string{"index.html": "", "kontiki.yaml": file}, code: errs.Invalid},
+		{name: "short name", requested: "{}", files: map[string]string{"index.html": "", "kontiki.yml": "", ".kontikiignore": "!*.yml\n/kontiki.yml\n"}, want: fsm.ArtifactStatic},
+		{name: "published project file", requested: "{}", files: map[string]string{"index.html": "", "kontiki.yml": "", ".kontikiignore": "!*.yml\n"}, code: errs.Invalid},
 		{name: "nothing", requested: "{}", files: map[string]string{"README": "x"}, code: errs.NoIndex},
 	} {
 		t.Run(c.name, func(t *testing.T) {

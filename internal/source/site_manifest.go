@@ -25,11 +25,21 @@ func Build(ctx context.Context, file disk.File, format Format, limits Limits, ou
 	if err != nil {
 		return Manifest{}, err
 	}
-	return s.Site(ctx, output)
+	return s.site(ctx, output)
 }
 
-// Site returns the manifest of the site in a surveyed tree, like Build.
+// Site returns the manifest for a new deployment of a surveyed tree, like Build. It rejects a site that includes ProjectFileShort,
+// which Build cannot omit without changing the manifests of stored sites.
 func (s Survey) Site(ctx context.Context, output string) (Manifest, error) {
+	m, err := s.site(ctx, output)
+	if m.Root == s.Root && slices.ContainsFunc(m.Files, func(f File) bool { return f.Path == ProjectFileShort }) {
+		return Manifest{}, errs.New(errs.Invalid, "%s would publish the project file %s", ignoreFile, ProjectFileShort).WithField(ignoreFile).
+			WithHint("rename the file to %s, or add the line \"/%s\" at the end of %s", ProjectFile, ProjectFileShort, ignoreFile)
+	}
+	return m, err
+}
+
+func (s Survey) site(ctx context.Context, output string) (Manifest, error) {
 	root, err := siteRoot(s.top, output, s.has)
 	if err != nil {
 		return Manifest{}, err
