@@ -265,8 +265,6 @@ func (a application) applyProjectSettings(state *fsm.State, s *fsm.Service) {
 // and host-based routes.
 func isolatePreview(app *compose.App, d *fsm.Deployment) {
 	app.Services = slices.DeleteFunc(app.Services, func(s compose.Service) bool { return s.ZeroReplicas }) // a preview cannot be scaled
-	var routed *compose.Service
-	catchAll := false
 	for i := range app.Services {
 		s := &app.Services[i]
 		if n := &s.Spec.Network; len(n.Links)+len(n.Ports) > 0 {
@@ -282,14 +280,33 @@ func isolatePreview(app *compose.App, d *fsm.Deployment) {
 		} else if d.Preview && (s.OneShot || len(s.Spec.Container.Release) > 0) { // a pull request has no production variables
 			describePreviewTasks(app, s)
 		}
-		if routed == nil && len(s.Routes) > 0 {
-			routed = s
-		}
-		s.Routes = slices.DeleteFunc(s.Routes, func(r fsm.Route) bool { return r.Host != "" })
-		catchAll = catchAll || slices.Contains(s.Routes, fsm.Route{})
 	}
-	if routed != nil && !catchAll {
-		routed.Routes = append(routed.Routes, fsm.Route{})
+	routePreview(app)
+}
+
+// routePreview replaces the host-based routes, because a preview has only one host. That host serves what one of the live hosts
+// serves, so a path without a route stays private.
+func routePreview(app *compose.App) {
+	var all []fsm.Route
+	for _, s := range app.Services {
+		all = append(all, s.Routes...)
+	}
+	host := ""
+	if i := slices.IndexFunc(all, func(r fsm.Route) bool { return r.Path == "" }); len(all) > 0 && !slices.Contains(all, fsm.Route{}) {
+		host = all[max(i, 0)].Host
+	}
+	if host != "" {
+		app.Notes = append(app.Notes, "the preview has the routes of "+host)
+	}
+	for i := range app.Services {
+		s := &app.Services[i]
+		var routes []fsm.Route
+		for _, r := range s.Routes {
+			if r.Host == host || r.Host == "" && !slices.Contains(all, fsm.Route{Host: host, Path: r.Path}) {
+				routes = append(routes, fsm.Route{Path: r.Path})
+			}
+		}
+		s.Routes = routes
 	}
 }
 

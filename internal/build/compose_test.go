@@ -240,3 +240,22 @@ func TestSharedFilesAreReplacedForAllServices(t *testing.T) {
 		t.Error("the copy does not depend on exactly its content")
 	}
 }
+
+func TestAPreviewServesOnlyRoutedPaths(t *testing.T) {
+	for _, row := range []struct{ api, web, want string }{
+		{"{path: /api}", "", "[*/api] []"},
+		{"{host: a.example.org, path: /api}", "", "[*/api] []"},
+		{"{host: a.example.org, path: /api}", "{host: a.example.org}", "[*/api] [*/]"},
+		{"{host: a.example.org, path: /api}", "{host: b.example.org}", "[] [*/]"},
+		{"{host: a.example.org}", "{path: /}", "[] [*/]"},
+		{"{path: /api}", "{host: a.example.org}, {host: a.example.org, path: /api}", "[] [*/ */api]"},
+	} {
+		file := fmt.Sprintf("services: {api: {image: a, expose: [80], x-kontiki: {routes: [%s]}}, web: {image: a, expose: [80], x-kontiki: {routes: [%s]}}}", row.api, row.web)
+		d := uploadOf(t, "", nil)
+		d.Preview = true
+		services := declareIn(t, composeCluster(t), d, map[string]string{"compose.yaml": file}, nil).Services
+		if got := fmt.Sprint(services[0].Routes, services[1].Routes); got != row.want {
+			t.Errorf("%s and %s: routes %s, want %s", row.api, row.web, got, row.want)
+		}
+	}
+}
