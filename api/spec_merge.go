@@ -25,8 +25,11 @@ func (s Spec) OverFile(file Spec, d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
 	for _, key := range spec.ChangedKeys(withFile) {
 		setBy[key] = fsm.SetByRequest
 	}
-	if d.Rebuilds != "" { // the file is not new, and a rollback to it may have kept a later schedule
+	if d.Rebuilds != "" { // the file is not new, and a rollback to it may have kept a later schedule and later access rules
 		spec.Snapshots, spec.Failover, setBy = d.Spec.Snapshots, d.Spec.Failover, setBy.WithProtection(d.SetBy)
+		if d.Spec.Edge.Access.Restricted() {
+			spec.Edge.Access = d.Spec.Edge.Access
+		}
 	}
 	return spec, setBy
 }

@@ -21,3 +21,12 @@ func TestRebuildKeepsTheSchedule(t *testing.T) {
 		t.Errorf("a rebuild has %+v and %+v, set by %v", spec.Snapshots, spec.Failover, setBy)
 	}
 }
+
+func TestRebuildDoesNotRestoreRevokedAccess(t *testing.T) {
+	d := &fsm.Deployment{Spec: fsm.DefaultSpec()}
+	d.Rebuilds, d.SetBy, d.Spec.Edge.Access.Networks = fsm.NewID(), fsm.SetBy{"access.networks": fsm.SetByFile}, []string{"10.0.0.0/8"}
+	file := Spec{Edge: &EdgeSpec{Access: &fsm.Access{Networks: []string{"10.0.0.0/8", "192.0.2.0/24"}}}}
+	if spec, _ := (Spec{}).OverFile(file, d); len(spec.Edge.Access.Networks) != 1 {
+		t.Errorf("a rebuild allows %v", spec.Edge.Access.Networks)
+	}
+}
