@@ -63,10 +63,12 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	if next.ServicesKnown() {
 		changes = append(changes, ServiceVolumes(s, live, s.VolumeUses(next), nil)...)
 	}
+	reused := s.Deployment(cmp.Or(next.RollbackOf, next.Rebuilds))
+	changes = append(changes, republished(s, live, reused)...)
 	for running := range s.NumberedIn(fsm.StatusRunning) {
-		if running.Project == next.Project && running.ID != next.ID && !running.Preview && (next.RollbackOf == live.ID || next.Rebuilds == live.ID) {
+		if reused != nil && running.Project == next.Project && running.ID != next.ID && !running.Preview {
 			changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeSetting, Warning: true,
-				Message: fmt.Sprintf("revert deployment #%d, which is still in progress. When it finishes, it is replaced by a redeployment of #%d", running.Number, live.Number)})
+				Message: fmt.Sprintf("revert deployment #%d, which is still in progress. When it finishes, it is replaced by a redeployment of #%d, which lacks its changes, including those to access rules", running.Number, reused.Number)})
 		}
 	}
 	if next.Reverts != "" {

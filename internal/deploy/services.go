@@ -94,3 +94,38 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out changeList) {
 	}
 	return out
 }
+
+// republished warns about the ports and routes that are public in an earlier deployment, which may be nil, but not in the live one.
+func republished(s *fsm.State, live, earlier *fsm.Deployment) (out changeList) {
+	if earlier == nil || earlier.Preview {
+		return nil
+	}
+	for _, m := range earlier.Members {
+		var now []string
+		if current := live.Member(m.Name); current != nil {
+			now = published(s, *current)
+		}
+		for _, what := range published(s, m) {
+			if m.Name != "" && !m.Attached && !slices.Contains(now, what) {
+				out.add(api.PlanUpdate, true, m.Name, "service %s: publish %s again", m.Name, what)
+			}
+		}
+	}
+	return out
+}
+
+// published describes each way to reach a service from outside the cluster.
+func published(s *fsm.State, m fsm.Member) (out []string) {
+	for _, route := range m.Routes {
+		out = append(out, "route "+route.String())
+	}
+	for _, host := range m.Passthrough.Hosts {
+		out = append(out, "TLS passthrough for "+host)
+	}
+	if w := s.Deployment(m.Deployment); w != nil {
+		for _, port := range w.Spec.Network.Ports {
+			out = append(out, "port "+port.String())
+		}
+	}
+	return out
+}

@@ -143,3 +143,28 @@ func TestARollbackWarnsOfADeletedVolume(t *testing.T) {
 		}
 	}
 }
+
+func TestARollbackWarnsOfWhatItPublishesOrReverts(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	db, web := fsmtest.Service("db", "1"), fsmtest.Service("web", "1", fsm.Route{Path: "/api"}, fsm.Route{Path: "/admin"})
+	db.Spec.Network = fsm.Network{Private: true, Ports: []fsm.PublishedPort{{Port: 5432, Target: 5432, Protocol: "tcp"}}}
+	first := log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), db, web)
+	log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("db", "2"), fsmtest.Service("web", "1", fsm.Route{Path: "/api"}))
+	warnings := func() []string {
+		next, err := log.State().Redeployment(log.State().Project("shop"), fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", Target: first})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return Warnings(Changes(log.State(), next))
+	}
+	if got := warnings(); !slices.Equal(got, []string{"service db: publish port 5432/tcp again", "service web: publish route */admin again"}) {
+		t.Errorf("warnings %q", got)
+	}
+
+	id := fsm.NewID()
+	log.Must(t, fsm.DeploymentRollback{ID: id, Project: "shop", Variables: true}, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	if got := warnings(); len(got) != 3 || !strings.HasPrefix(got[2], "revert deployment #3") || !strings.Contains(got[2], "redeployment of #1") {
+		t.Errorf("during a deployment: warnings %q", got)
+	}
+}
