@@ -6,7 +6,6 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
-	"kontiki/fsm"
 	"kontiki/internal/base/input"
 )
 
@@ -52,9 +51,21 @@ func (h hookPart) Repository() string {
 	return strings.TrimSuffix(strings.TrimPrefix(h.Git.URL, "https://"), ".git")
 }
 
+// setHook applies the submitted fields to the project's webhook, and generates a new secret.
 func setHook(v *request) (string, error) {
-	in := api.HookSet{Git: fsm.Git{URL: strings.TrimSpace(v.PostForm.Get("url")), Credential: v.PostForm.Get("credential")}, Branches: input.List(v.PostForm.Get("branches")),
-		Environment: strings.TrimSpace(v.PostForm.Get("environment")), StatusCredential: strings.TrimSpace(v.PostForm.Get("status_credential"))}
+	hook, err := v.api.Hook(v.Context(), v.project())
+	if err != nil && errs.CodeOf(err) != errs.NotFound {
+		return "", err
+	}
+	in := api.HookSet{Git: hook.Git, Branches: hook.Branches, Environment: hook.Environment, StatusCredential: hook.StatusCredential}
+	for name, value := range map[string]*string{"url": &in.Git.URL, "credential": &in.Git.Credential, "environment": &in.Environment, "status_credential": &in.StatusCredential} {
+		if v.PostForm.Has(name) {
+			*value = v.submitted(name)
+		}
+	}
+	if v.PostForm.Has("branches") {
+		in.Branches = input.List(v.submitted("branches"))
+	}
 	made, err := v.api.SetHook(v.Context(), v.project(), in)
 	if err != nil {
 		return "", err
