@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/plantext"
 )
 
 // nodePage shows a node's deployments, resource usage and actions.
@@ -20,6 +21,7 @@ type nodePage struct {
 	Impact      *impactSection   // nil for a node that is already unreachable
 	Failovers   []failoverRow    // only for an unreachable node
 	Removal     *api.PeerRemoval // effects of removing the node, if requested
+	Warnings    []plantext.Line  // data that the removal leaves behind
 	Levels      []string
 	Level       string // the log level that was just set
 	Leaving     bool
@@ -100,7 +102,7 @@ func node(v *request) (view, error) {
 		p.Level = level
 	}
 	if v.URL.Query().Has("remove") && v.layout.Lacks("GET /api/cluster/peers/:id/removal", "") == "" {
-		p.Removal = new(api.PeerRemoval)
+		p.Removal, p.Warnings = new(api.PeerRemoval), plantext.NodeRemoval(plan)
 		if *p.Removal, err = v.api.PeerRemoval(v.Context(), id); err != nil {
 			return view{}, err
 		}

@@ -14,6 +14,7 @@ import (
 	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/plantext"
 	"kontiki/inventory"
 )
 
@@ -57,13 +58,8 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 		return fsm.RefuseKept(id, has.Kept)
 	}
 	p.app.Say("- remove node %s; its ID can never be used again\n  ! projects with volumes on this node stay stopped until you restore the volumes or choose to start with empty volumes%s", id, removalPlan(has))
-	for _, m := range moves.Moves {
-		if m.Unmanaged && m.StaysWith == "" {
-			p.app.Say("  ! project %s restarts on another node, which must have the data of its host path or driver volume", m.Project)
-		}
-		if m.Databases != "" {
-			p.app.Say("  ! project %s loses its data outside volumes: %s. Save it first with kontiki cp", m.Project, m.Databases)
-		}
+	for _, line := range plantext.NodeRemoval(moves) {
+		p.app.Say("  %s %s", line.Mark, line.Text)
 	}
 	if err := p.app.Confirm(p.yes, fmt.Sprintf("Permanently remove node %s?", id)); err != nil {
 		return err
