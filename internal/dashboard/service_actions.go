@@ -87,7 +87,9 @@ func (v *request) readEdit(form url.Values) (p editPage, in api.UpdateServices, 
 	}
 	p = editPage{Project: project.Name, service: services[i], Live: live.ID, Before: services[i].Settings(), Values: services[i].Settings(), Changed: map[string]string{}}
 	for key, current := range p.Values {
-		if text := strings.ReplaceAll(form.Get(key), "\r\n", "\n"); form.Has(key) && text != current {
+		// The field "was.<key>" has the value that the form showed. An untouched field must not undo a later change.
+		untouched := form.Has("was."+key) && form.Get("was."+key) == form.Get(key)
+		if text := strings.ReplaceAll(form.Get(key), "\r\n", "\n"); form.Has(key) && !untouched && text != current {
 			p.Values[key], p.Changed[key] = text, text
 		}
 	}

@@ -1,8 +1,11 @@
 package dashboard_test
 
 import (
+	"html"
 	"net/http"
 	"net/url"
+	"regexp"
+	"strings"
 	"testing"
 
 	"kontiki/fsm"
@@ -97,6 +100,29 @@ func TestEditASingleContainer(t *testing.T) {
 	res, body := c.submit(t, c.signIn(t), "/projects/api/edit?service=&review=1&port=9000&volumes=data:/data%0D%0Acache:/cache:ro", "/projects/api/services", nil)
 	wantRedirect(t, "apply", res, body, "/projects/api")
 	if got := c.inProgress(t, "api").Spec.Container; got.Port != 9000 || len(got.Volumes) != 2 {
+		t.Errorf("the container is %+v", got)
+	}
+}
+
+func TestEditKeepsChangesMadeWhileTheFormWasOpen(t *testing.T) {
+	c := newServicesCluster(t)
+	c.image(t, "api")
+	_, body := c.get(t, "/projects/api/edit?service=")
+	_, body, _ = strings.Cut(body, `class="edit"`)
+	form := url.Values{}
+	for _, input := range regexp.MustCompile(`name="([^"]+)" value="([^"]*)"`).FindAllStringSubmatch(body, -1) {
+		form.Set(input[1], html.UnescapeString(input[2]))
+	}
+
+	admin := c.signIn(t)
+	res, body := c.postForm(t, admin, "/projects/api/services", url.Values{"resources.memory": {"1GiB"}})
+	wantRedirect(t, "the other edit", res, body, "/projects/api")
+	c.run(t, c.inProgress(t, "api").ID)
+
+	form.Set("port", "9000")
+	res, body = c.submit(t, admin, "/projects/api/edit?"+form.Encode(), "/projects/api/services", nil)
+	wantRedirect(t, "apply", res, body, "/projects/api")
+	if got := c.inProgress(t, "api").Spec.Container; got.Port != 9000 || got.Resources.Memory != 1<<30 {
 		t.Errorf("the container is %+v", got)
 	}
 }
