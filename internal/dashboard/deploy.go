@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -194,8 +195,7 @@ type deployPage struct {
 	Plan     *deployPlan
 }
 
-// deploy shows the form. If the query names only a project, the form is prefilled with the source of its latest
-// deployment.
+// deploy shows the form. If the query names only a project, the form is prefilled with that project's source.
 func deploy(v *request) (view, error) {
 	q := v.URL.Query()
 	q.Del("content") // a link must not be able to suggest what to deploy
@@ -214,17 +214,46 @@ func deploy(v *request) (view, error) {
 		if one.Name != p.Form.Project || q.Has("from") {
 			continue
 		}
-		newest, err := v.api.Deployments(v.Context(), client.Filter{Project: one.Name, List: client.List{Limit: 1}})
-		if err != nil {
+		if err := v.prefill(&p.Form, one); err != nil {
 			return view{}, err
-		}
-		for _, d := range newest.Items {
-			p.Form = redeployForm(d)
-			p.Form.Preview = false
-			if one.Active != "" {
-				p.Form.Inherit = api.InheritLive
-			}
 		}
 	}
 	return view{name: "deploy", title: "Deploy " + cmp.Or(p.Form.Project, "a project"), data: p}, nil
+}
+
+// prefill sets the form to the source of the live deployment or, without one, of the newest deployment that is not a preview.
+func (v *request) prefill(form *deployForm, project fsm.Project) error {
+	recent, err := v.api.Deployments(v.Context(), client.Filter{Project: project.Name, List: client.List{Limit: 100}})
+	if err != nil {
+		return err
+	}
+	candidates := slices.DeleteFunc(recent.Items, func(d fsm.Deployment) bool { return d.Preview })
+	if project.Active != "" {
+		live, err := v.api.Deployment(v.Context(), project.Active)
+		if err != nil {
+			return err
+		}
+		candidates = slices.Insert(candidates, 0, live)
+	}
+	i := slices.IndexFunc(candidates, func(d fsm.Deployment) bool { return !d.OnlyDatabases() })
+	if i < 0 {
+		return nil
+	}
+	*form = redeployForm(candidates[i])
+	form.Preview, form.Ref = false, cmp.Or(pushedBranch(candidates[i].Source, candidates), form.Ref)
+	if project.Active != "" {
+		form.Inherit = api.InheritLive
+	}
+	return nil
+}
+
+// pushedBranch returns the branch of a source that a push deployed, or "" if history has no such push. A push stores its commit
+// as the ref and its branch as the label, and restarts and rollbacks copy both.
+func pushedBranch(source fsm.Source, history []fsm.Deployment) string {
+	for _, d := range history {
+		if d.Actor == fsm.WebhookActor(d.Project) && d.Source.Label == source.Label && d.Source.Git != nil && source.Git != nil && d.Source.Git.Ref == source.Git.Ref {
+			return source.Label
+		}
+	}
+	return ""
 }

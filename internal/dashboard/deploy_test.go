@@ -270,3 +270,38 @@ func TestCancellingAndRollingBack(t *testing.T) {
 		t.Errorf("a rollback to a failed deployment is offered:\n%s", body)
 	}
 }
+
+func TestDeployFormIsPrefilledFromTheLiveSource(t *testing.T) {
+	c := newServicesCluster(t)
+	c.addHook(t, fsm.Hook{Git: fsm.Git{URL: repository}})
+	commit := strings.Repeat("a", 40)
+	wantRef := func(when, ref string) {
+		t.Helper()
+		_, body := c.get(t, "/deploy?project=shop")
+		wantText(t, when, body, `name="ref" value="`+ref+`"`)
+		wantNoText(t, when, body, "staging")
+	}
+	create := func(ref, label, environment string, preview bool) string {
+		id := fsm.NewID()
+		c.Must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Preview: preview, Environment: environment, Spec: fsm.DefaultSpec(),
+			Source: fsm.Source{Type: fsm.SourceGit, Label: label, Git: &fsm.Git{URL: repository, Ref: ref}}})
+		return id
+	}
+
+	c.Must(t, fsm.DeploymentCancel{ID: create(commit, "v1", "", false)})
+	wantRef("a pinned commit with a label", commit)
+	c.Must(t, fsm.DeploymentCancel{ID: create("feature", "", "staging", true)})
+	wantRef("after a preview", commit)
+
+	push := fsm.HookPush{ID: fsm.NewID(), Project: "shop", Delivery: "1", Ref: "main", Commit: strings.Repeat("b", 40)}
+	if _, err := c.Propose(t.Context(), fsm.NewCommand(push, fsm.WebhookActor("shop"))); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(t, push.ID, "n1", nil)
+	wantRef("after a push", "main")
+	again := fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", Variables: true}
+	c.Must(t, again)
+	c.Run(t, again.ID, "n1", nil)
+	c.Must(t, fsm.DeploymentCancel{ID: create("experiment", "", "staging", false)})
+	wantRef("after a redeploy and a cancelled deployment", "main")
+}
