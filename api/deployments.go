@@ -33,6 +33,9 @@ type Rollback struct {
 	KeepVariables bool `json:"keep_variables,omitempty"`
 	// ReplaceEnvironment allows promoting a preview that has the variables or volumes of another environment.
 	ReplaceEnvironment bool `json:"replace_environment,omitempty"`
+	// PlanDigest, if set, is the RollbackPlan.Digest that the caller reviewed. The request fails with errs.Conflict if the
+	// plan has changed.
+	PlanDigest string `json:"plan_digest,omitempty"`
 }
 
 // Promotion is the body of POST /api/projects/{project}/promotions, which releases in that project what another one runs.

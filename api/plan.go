@@ -119,6 +119,8 @@ type RollbackPlan struct {
 	// Stateful lists the services with exclusive volumes whose image would change. A rollback with such a change requires
 	// Rollback.ConfirmStateful.
 	Stateful []string `json:"stateful,omitempty"`
+	// Digest identifies the live deployment, the target and the changes; see Rollback.PlanDigest. Earlier versions omit it.
+	Digest string `json:"digest,omitempty"`
 }
 
 // PlanContainer is a deployment's container on a node.

@@ -2,6 +2,7 @@ package dashboard_test
 
 import (
 	"html"
+	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
@@ -86,4 +87,59 @@ func TestProjectPageShowsThePlansOfRollbackAndEnvApply(t *testing.T) {
 	if _, body := c.get(t, "/projects/shop"); !strings.Contains(body, warning) {
 		t.Errorf("the plan of env apply is\n%s", body)
 	}
+}
+
+func TestRedeployAppliesOnlyThePlanThatWasShown(t *testing.T) {
+	const action = "/projects/shop/rollback"
+	set := func(name string) fsm.ProjectEnv {
+		return fsm.ProjectEnv{Project: "shop", Set: map[string]fsm.Sealed{name: {Key: "k1", Box: []byte("sealed")}}}
+	}
+	for _, page := range []string{"/projects/shop", "/projects/shop?back=live"} {
+		c := newServicesCluster(t)
+		c.Must(t, fsm.ProjectCreate{Name: "shop"}, set("DATABASE_URL"))
+		c.image(t, "shop")
+		open := func() url.Values {
+			_, body := c.get(t, page)
+			_, body, _ = strings.Cut(body, `action="`+action+`"`)
+			body, _, _ = strings.Cut(body, "</form>")
+			form := url.Values{}
+			for _, f := range hidden.FindAllStringSubmatch(body, -1) {
+				form.Set(f[1], f[2])
+			}
+			return form
+		}
+		wantConflict := func(when string, form url.Values) {
+			t.Helper()
+			if res, _ := c.postForm(t, c.signIn(t), action, form); res.StatusCode != http.StatusConflict {
+				t.Fatalf("%s, %s: %s", page, when, res.Status)
+			}
+		}
+
+		c.Must(t, set("A"))
+		form := open()
+		c.image(t, "shop")
+		c.Must(t, fsm.ProjectEnv{Project: "shop", Unset: []string{"A"}})
+		wantConflict("another deployment is live", form)
+
+		form = open()
+		c.Must(t, fsm.ProjectEnv{Project: "shop", Unset: []string{"DATABASE_URL"}})
+		wantConflict("another variable is removed", form)
+
+		form = open()
+		res, body := c.postForm(t, c.signIn(t), action, form)
+		wantRedirect(t, "the current plan", res, body, "/deployments/")
+		id := c.inProgress(t, "shop").ID
+		c.run(t, id)
+		res, body = c.postForm(t, c.signIn(t), action, form)
+		wantRedirect(t, "a retry", res, body, "/deployments/"+id)
+	}
+}
+
+func TestRedeployOfServicesAcceptsAnUnchangedPlan(t *testing.T) {
+	c := newServicesCluster(t)
+	c.deployShop(t, withReportJob(shopServices(1, 1)))
+	sealed := fsm.Sealed{Key: "k1", Box: []byte("sealed")}
+	c.Must(t, fsm.ProjectEnv{Project: "shop", Set: map[string]fsm.Sealed{"A": sealed, "B": sealed, "C": sealed}})
+	res, body := c.submit(t, c.signIn(t), "/projects/shop", "/projects/shop/rollback", nil)
+	wantRedirect(t, "redeploy", res, body, "/deployments/")
 }

@@ -59,10 +59,10 @@ func (v *request) planEnvApply() *rollback {
 }
 
 // rollBack rolls back to a deployment or, if the variables field is set, redeploys the live one with the current
-// variables.
+// variables. It fails if the plan has changed since it was shown.
 func rollBack(v *request) (string, error) {
 	in := api.Rollback{Deployment: v.PostForm.Get("deployment"), Variables: v.PostForm.Get("variables") != "",
-		ConfirmStateful: v.PostForm.Get("confirm_stateful") != "", KeepVariables: v.PostForm.Get("keep_variables") != ""}
+		ConfirmStateful: v.PostForm.Get("confirm_stateful") != "", KeepVariables: v.PostForm.Get("keep_variables") != "", PlanDigest: v.PostForm.Get("plan_digest")}
 	made, err := v.api.RollbackWith(v.Context(), v.project(), in)
 	if err != nil {
 		return "", err

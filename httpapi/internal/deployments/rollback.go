@@ -2,6 +2,8 @@ package deployments
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"fmt"
 	"maps"
 	"net/http"
 	"strconv"
@@ -21,6 +23,13 @@ func (s *Handlers) Rollback(c *rest.Call, in api.Rollback) error {
 	if err != nil {
 		return err
 	}
+	if err := checkPlanDigest(c, b, in.PlanDigest); err != nil {
+		result, err := c.ReplayOr(err, c.Doc) // an earlier attempt changes the plan
+		if err != nil {
+			return err
+		}
+		return s.created(c, result, nil)
+	}
 	var warnings []string
 	state := c.Replica.State()
 	if p := state.Project(b.Project); p != nil {
@@ -34,6 +43,37 @@ func (s *Handlers) Rollback(c *rest.Call, in api.Rollback) error {
 		return err
 	}
 	return s.created(c, result, warnings)
+}
+
+// checkPlanDigest returns an error if the plan of b no longer has the digest that the caller reviewed, if any.
+func checkPlanDigest(c *rest.Call, b fsm.DeploymentRollback, reviewed string) error {
+	if reviewed == "" {
+		return nil
+	}
+	if err := c.CatchUp(); err != nil {
+		return err
+	}
+	state := c.Replica.State()
+	p := state.Project(b.Project)
+	if p == nil {
+		return fsm.NotFound("project", b.Project)
+	}
+	d, err := state.Redeployment(p, b)
+	if err != nil {
+		return err
+	}
+	if planDigest(c, state, d) != reviewed {
+		return errs.New(errs.Conflict, "project %q has changed since the plan was shown", p.Name).WithField("plan_digest").WithHint("reload the plan and review it again")
+	}
+	return nil
+}
+
+// planDigest returns api.RollbackPlan.Digest for the redeployment d. It leaves out what nodes report, so that every node
+// computes the same digest.
+func planDigest(c *rest.Call, state *fsm.State, d *fsm.Deployment) string {
+	target := state.Deployment(cmp.Or(d.RollbackOf, d.Rebuilds))
+	changes := append(restoredVariables(c, state, d, deploy.Redeployment(d).Changes(state)), deploy.DroppedVariables(target, d)...)
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%s %s %#v", state.Project(d.Project).Active, target.ID, changes)))
 }
 
 // rollbackCommand returns the command for a request.
@@ -96,7 +136,7 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 	if err := c.DryRun(b); err != nil {
 		return err
 	}
-	plan := api.RollbackPlan{Plan: deploy.Redeployment(d).Plan(state, s.Hosts(c.Request.Context())), Target: *state.WithServices(target)}
+	plan := api.RollbackPlan{Plan: deploy.Redeployment(d).Plan(state, s.Hosts(c.Request.Context())), Target: *state.WithServices(target), Digest: planDigest(c, state, d)}
 	plan.Changes = append(restoredVariables(c, state, d, plan.Changes), deploy.DroppedVariables(target, d)...)
 	for _, live := range state.StatefulChanges(d) {
 		plan.Stateful = append(plan.Stateful, cmp.Or(live.Service, live.Project))
