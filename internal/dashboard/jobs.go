@@ -17,6 +17,7 @@ import (
 type jobRow struct {
 	api.Job
 	History []runRow
+	CanStop bool // false if a service has the job's name, because a request to stop that name stops the service
 }
 
 // runRow is one run of a job.
@@ -65,7 +66,11 @@ func (v *request) readJobs(p *projectPage) error {
 		return err
 	}
 	for _, j := range jobs.Items {
-		p.Jobs = append(p.Jobs, jobRowOf(j))
+		row := jobRowOf(j)
+		row.CanStop = !j.Suspended && !slices.ContainsFunc(p.Services, func(s liveService) bool {
+			return !s.OneShot && (j.Name == cmp.Or(s.Name, "web") || j.Name == cmp.Or(s.Name, p.Name))
+		})
+		p.Jobs = append(p.Jobs, row)
 	}
 	return nil
 }

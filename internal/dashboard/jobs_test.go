@@ -2,6 +2,8 @@ package dashboard_test
 
 import (
 	"net/http"
+	"net/url"
+	"strings"
 	"testing"
 
 	"kontiki/api"
@@ -54,5 +56,33 @@ func TestJobsOnTheProjectPage(t *testing.T) {
 	for _, path := range []string{page + "?run=3", project + "/jobs/other"} {
 		res, body = c.get(t, path)
 		check(t, path, http.StatusNotFound, res, body)
+	}
+}
+
+func TestStopAndStartAJob(t *testing.T) {
+	c := newServicesCluster(t)
+	c.deployShop(t, withReportJob(shopServices(1, 1)))
+	const page = "/projects/shop"
+	deployer := c.cookie(t, c.tokenFor(t, fsm.Deployer))
+	wantNoText(t, "a viewer", c.text(t, c.cookie(t, c.tokenFor(t, fsm.Viewer)), page), "Stop job")
+	wantText(t, page, c.text(t, deployer, page), "Run now Stop job")
+
+	res, body := c.postForm(t, deployer, page+"/stop", url.Values{"service": {"report"}})
+	wantRedirect(t, "stop", res, body, page)
+	wantText(t, "a stopped job", c.text(t, deployer, page), "UTC stopped no runs yet History Start job", "3 of 3 replicas serving")
+	res, body = c.submit(t, deployer, page, page+"/start", nil)
+	wantRedirect(t, "start", res, body, page)
+	wantText(t, "a started job", c.text(t, deployer, page), "03:00 UTC no runs yet")
+}
+
+func TestJobWithTheNameOfAServiceHasNoStopButton(t *testing.T) {
+	for name, canStop := range map[string]bool{"cleanup": true, "web": false, "shop": false} {
+		c := newServicesCluster(t)
+		spec := fsm.DefaultSpec()
+		spec.Jobs = []fsm.JobSpec{{Name: name, Command: []string{"true"}}}
+		c.DeployImage(t, "shop", "n1", spec)
+		if text := c.text(t, c.signIn(t), "/projects/shop"); strings.Contains(text, "Stop job") != canStop || !strings.Contains(text, "Run now") {
+			t.Errorf("job %s is shown as\n%s", name, text)
+		}
 	}
 }
