@@ -239,7 +239,7 @@ func (c *cluster) damageVolumes(t *testing.T) []string {
 		id := fsm.NewID()
 		c.Must(t, fsm.SnapshotReport{Ref: c.State().VolumeSnapshot(project, 2).Ref(), Error: line}, fsm.RestoreStart{ID: id, Project: project, Snapshot: 1},
 			fsm.RestoreReport{Project: project, ID: id, Phase: fsm.RestoreVerifying, Error: line})
-		pages = append(pages, "/projects/"+project+"/volumes?restore=1&delete="+url.QueryEscape(text))
+		pages = append(pages, "/projects/"+project+"/volumes?restore=1&delete="+url.QueryEscape(text), "/projects/"+project+"?delete=plan")
 	}
 	return pages
 }

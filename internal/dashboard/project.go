@@ -12,6 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/input"
+	"kontiki/internal/plantext"
 )
 
 // projectPage shows a project and its deployments.
@@ -37,9 +38,9 @@ type projectPage struct {
 	PreviewOf      string // the parent project, if this is the preview of pull request PreviewNumber
 	PreviewNumber  int
 	CanEditCompose bool
-	Pass           string // maintenance bypass link, shown only once
-	VolumePaths    []string
-	CommonProblem  hostRow // why several hosts have no certificate
+	Pass           string          // maintenance bypass link, shown only once
+	DeletePlan     []plantext.Line // nil unless requested
+	CommonProblem  hostRow         // why several hosts have no certificate
 
 	Databases   api.Databases
 	Replication []replicationBox
@@ -119,6 +120,9 @@ func readProject(v *request) (*projectPage, error) {
 	if err := v.readPreviews(p); err != nil {
 		return nil, err
 	}
+	if err := v.readDeletePlan(p, found); err != nil {
+		return nil, err
+	}
 	rows := []projectRow{p.projectRow}
 	if err := v.addDetails(rows); err != nil {
 		return nil, err
@@ -151,13 +155,6 @@ func (v *request) readLive(p *projectPage) error {
 		return err
 	}
 	p.Services, p.Rights = v.liveServices(*p.Active, services), hostRightsOf(p.Project, services)
-	for _, s := range services {
-		for _, volume := range s.Spec.Container.Volumes {
-			if !slices.Contains(p.VolumePaths, volume.Path) {
-				p.VolumePaths = append(p.VolumePaths, volume.Path)
-			}
-		}
-	}
 	p.Network, err = v.readNetwork(*p.Active, services)
 	return err
 }
@@ -266,6 +263,19 @@ func createProject(v *request) (string, error) {
 		return "", err
 	}
 	return "/projects/" + url.PathEscape(in.Name), nil
+}
+
+// readDeletePlan loads the plan for deleting the project. It does so only on request, because the nodes measure every volume.
+func (v *request) readDeletePlan(p *projectPage, project api.Project) error {
+	if !v.URL.Query().Has("delete") || v.layout.Lacks("GET /api/projects/:project/volumes/delete", project.Name) != "" {
+		return nil
+	}
+	volumes, err := v.api.PlanVolumeDelete(v.Context(), project.Name, "", "")
+	if err != nil {
+		return err
+	}
+	p.DeletePlan, p.Tab = plantext.ProjectDelete(project, volumes), "settings"
+	return nil
 }
 
 // deleteProject requires the project's name as confirmation, because deletion is permanent.

@@ -123,12 +123,12 @@ func TestProjectLifecycleWithoutJavaScript(t *testing.T) {
 	if got := c.State().Project("shop").Domains; len(got) != 3 || !strings.HasPrefix(got[2], "xn--") {
 		t.Errorf("the domain is not stored in Punycode: %v", got)
 	}
-	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/delete", url.Values{"name": {"shopp"}})
+	res, body = c.submit(t, me, "/projects/shop?delete=plan", "/projects/shop/delete", url.Values{"name": {"shopp"}})
 	check(t, "another name", http.StatusBadRequest, res, body)
 	if c.State().Project("shop") == nil {
 		t.Fatal("it was deleted without confirmation")
 	}
-	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/delete", url.Values{"name": {"shop"}})
+	res, body = c.submit(t, me, "/projects/shop?delete=plan", "/projects/shop/delete", url.Values{"name": {"shop"}})
 	wantRedirect(t, "deleting", res, body, "/")
 	if c.State().Project("shop") != nil {
 		t.Error("it is still there")

@@ -83,9 +83,10 @@ func TestProjectPageShowsServices(t *testing.T) {
 		wantText(t, "the project", c.text(t, user, "/projects/shop"), "3 of 3 replicas serving",
 			"db 1 of 1 serving unchanged since #1", "Volumes data:/var/lib/db", "migrate completed in #2", "web 2 of 2 serving updated in #2",
 			"Image registry.example.org/web:2 Depends on migrate Port 8080 Routes /, /api Published ports 2222/tcp Health check automatic, every 30s",
-			"Network private", "Port 2222/tcp published to web:22", "These volumes are kept in the trash for 7 days: data on n1", "size unknown")
+			"Network private", "Port 2222/tcp published to web:22")
 		wantText(t, "the home page", c.text(t, user, "/"), "Replicas serving 3 of 3", "healthy shop #2 upload, 3 services")
 	}
+	wantText(t, "the plan for deleting it", c.text(t, c.signIn(t), "/projects/shop?delete=plan"), "move volume data on n1 (/var/lib/db, size unknown) to the trash for 7 days")
 	c.unreachable = "n1"
 	wantText(t, "the project without its node", c.text(t, c.signIn(t), "/projects/shop"), "shop unknown", "? of 2 serving updated in #2", "n1 unknown")
 }

@@ -30,3 +30,13 @@ func TestAnEmptyVolumeIsAcceptedOnlyWithConfirmation(t *testing.T) {
 		t.Errorf("%+v is still recorded", left)
 	}
 }
+
+func TestDeletePlanSaysWhichVolumesAreLost(t *testing.T) {
+	c := newCluster(t)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level7}, fsm.ProjectCreate{Name: "shop"},
+		fsm.VolumesKeep{Project: "shop", Kept: []fsm.KeptVolumes{{Digest: digest, Size: 1, Names: []string{"data"}, From: "old", Holder: "n1"}}},
+		fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.VolumesKeep{Project: "shop"}) // the volume is now missing
+	text := c.text(t, c.signIn(t), "/projects/shop?delete=plan")
+	wantText(t, "the plan", text, "delete project shop (no live deployment)", "permanently delete volume data on old (missing)")
+	wantNoText(t, "the plan", text, "trash for 7 days")
+}

@@ -14,6 +14,7 @@ import (
 	"kontiki/cmd/internal/volume"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/plantext"
 )
 
 func newProjects(a *cli.App) *cobra.Command {
@@ -92,21 +93,12 @@ func (p *projectDeleteCmd) run(ctx context.Context, c *client.Client, args []str
 	if err != nil {
 		return err
 	}
-	what := "no live deployment"
-	if project.Active != "" {
-		what = "currently live"
-	}
 	plan, err := volume.PlanProjectDelete(ctx, c, project)
 	if err != nil {
 		return err
 	}
-	p.app.Say("- delete project %s (%s) and all its deployments", name, what)
-	volume.ShowDeletePlan(p.app, plan)
-	if project.PreviewsEnabled() {
-		p.app.Say("- delete its pull request previews and their volumes")
-	}
-	if project.LastSnapshot > 0 {
-		p.app.Say("- delete all snapshots of the project's volumes")
+	for _, line := range plantext.ProjectDelete(project, plan) {
+		p.app.Say("%s %s", line.Mark, line.Text)
 	}
 	if err := p.app.Confirm(p.yes, fmt.Sprintf("Permanently delete project %s?", name)); err != nil {
 		return err

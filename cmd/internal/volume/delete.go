@@ -10,6 +10,7 @@ import (
 	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
+	"kontiki/internal/plantext"
 )
 
 type volumeDeleteCmd struct {
@@ -44,7 +45,9 @@ func (v *volumeDeleteCmd) run(ctx context.Context, project, name string) error {
 	if err != nil {
 		return err
 	}
-	ShowDeletePlan(v.app, plan)
+	for _, line := range plantext.VolumeDelete(plan) {
+		v.app.Say("%s %s", line.Mark, line.Text)
+	}
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Delete volume %s of project %s?", name, project)); err != nil {
 		return err
 	}
@@ -74,33 +77,4 @@ func PlanProjectDelete(ctx context.Context, c *client.Client, project api.Projec
 		plan.Items = append(plan.Items, api.DeletedVolume{Name: v.Name, Path: v.Path})
 	}
 	return plan, err
-}
-
-// ShowDeletePlan prints the plan for deleting volumes.
-func ShowDeletePlan(a *cli.App, plan api.VolumeDeletePlan) {
-	for _, v := range plan.Items {
-		what, details := "volume "+v.Name, "size unknown"
-		if v.Stale {
-			what = "stale " + what
-		}
-		if v.Node != "" {
-			what += " on " + v.Node
-		}
-		switch {
-		case v.Missing:
-			details = "missing"
-		case v.Estimated:
-			details = cli.Size(*v.Size) + " at its last snapshot"
-		case v.Size != nil:
-			details = cli.Size(*v.Size)
-		}
-		if v.Path != "" {
-			details = cli.Visible(v.Path) + ", " + details
-		}
-		if plan.Permanent || v.Missing {
-			a.Say("- permanently delete %s (%s)", what, details)
-		} else {
-			a.Say("- move %s (%s) to the trash for 7 days", what, details)
-		}
-	}
 }

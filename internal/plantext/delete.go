@@ -1,0 +1,55 @@
+package plantext
+
+import (
+	"kontiki/api"
+	"kontiki/internal/base/bytesize"
+)
+
+// ProjectDelete renders the plan for deleting a project with the given volumes.
+func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
+	var b lines
+	what := "no live deployment"
+	if project.Active != "" {
+		what = "currently live"
+	}
+	b.add(End, "delete project %s (%s) and all its deployments", project.Name, what)
+	b = append(b, VolumeDelete(volumes)...)
+	if project.PreviewsEnabled() {
+		b.add(End, "delete its pull request previews and their volumes")
+	}
+	if project.LastSnapshot > 0 {
+		b.add(End, "delete all snapshots of the project's volumes")
+	}
+	return b
+}
+
+// VolumeDelete renders the plan for deleting volumes.
+func VolumeDelete(plan api.VolumeDeletePlan) []Line {
+	var b lines
+	for _, v := range plan.Items {
+		what, details := "volume "+v.Name, "size unknown"
+		if v.Stale {
+			what = "stale " + what
+		}
+		if v.Node != "" {
+			what += " on " + v.Node
+		}
+		switch {
+		case v.Missing:
+			details = "missing"
+		case v.Estimated:
+			details = bytesize.Format(*v.Size) + " at its last snapshot"
+		case v.Size != nil:
+			details = bytesize.Format(*v.Size)
+		}
+		if v.Path != "" {
+			details = v.Path + ", " + details
+		}
+		if plan.Permanent || v.Missing {
+			b.add(End, "permanently delete %s (%s)", what, details)
+		} else {
+			b.add(End, "move %s (%s) to the trash for 7 days", what, details)
+		}
+	}
+	return b
+}
