@@ -22,7 +22,7 @@ type Volumes struct {
 
 // The values of Volume.Status.
 const (
-	VolumeInUse     = "in_use"    // a live deployment mounts the volume
+	VolumeInUse     = "in_use"    // a live deployment, or a job that is not stopped, mounts the volume
 	VolumeUnused    = "unused"    // the volume is kept for a rollback or a later deployment, and is not checked until then
 	VolumeMissing   = "missing"   // containers that need the volume are not started
 	VolumeRestoring = "restoring" // the volume is missing, and its node has yet to write or verify the restored data

@@ -119,6 +119,12 @@ func (s *State) checkVolumeIdle(p *Project, name, node string) error {
 			return errs.New(errs.Conflict, "volume %q is in use by job %s", name, s.JobUsing(w).Spec.Name).WithHint("try again when its run has finished")
 		}
 	}
+	for _, j := range s.jobsMounting(p.Name, name, node) {
+		if s.JobEnabled(j) {
+			return errs.New(errs.Conflict, "volume %q is in use by job %s", name, j.Spec.Name).
+				WithHint("deploy without the volume, or stop the job first: kontiki stop %s %s", p.Name, j.Spec.Name)
+		}
+	}
 	if p.Failover.Active() {
 		return errs.New(errs.Conflict, "a failover of project %q is in progress", p.Name).WithHint("try again when it has finished")
 	}

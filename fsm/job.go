@@ -179,6 +179,17 @@ func (s *State) JobUsing(d *Deployment) *Job {
 	return nil
 }
 
+// jobsMounting returns the jobs of the live deployment whose runs mount a volume on the node. An empty node means any node.
+func (s *State) jobsMounting(project, volume, node string) []*Job {
+	if !s.Has(feature.JobVolumes) {
+		return nil
+	}
+	return slices.DeleteFunc(collect(s.JobsOf(project)), func(j *Job) bool {
+		w := s.Deployment(j.Deployment)
+		return w == nil || !w.mounts(volume) || node != "" && !slices.Contains(s.VolumeNodes(w), node)
+	})
+}
+
 // JobEnabled reports whether a job may start runs: the live deployment has it, and neither it nor the project is stopped.
 func (s *State) JobEnabled(j *Job) bool {
 	p := s.Project(j.Project)

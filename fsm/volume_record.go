@@ -82,24 +82,25 @@ func (s *State) ExpectedVolumes(p *Project) (out []VolumeRecord) {
 	return out
 }
 
-// VolumeInUse reports whether a live or stopped deployment of the project mounts a volume of that name.
+// VolumeInUse reports whether a live or stopped deployment of the project, or one of its jobs, mounts a volume of that name.
 func (s *State) VolumeInUse(project, name string) bool {
 	for d := range s.WorkloadsOf(project) {
 		if (d.Live() || d.Stopped && d.Status == StatusActive) && d.mounts(name) {
 			return true
 		}
 	}
-	return false
+	return len(s.jobsMounting(project, name, "")) > 0
 }
 
-// VolumeMounted reports whether a live deployment of the project mounts the volume on its node, or is starting there.
+// VolumeMounted reports whether a live deployment of the project mounts the volume on its node, or is starting there. An enabled
+// job counts between its runs too.
 func (s *State) VolumeMounted(project string, r VolumeRecord) bool {
 	for d := range s.WorkloadsOf(project) {
 		if d.Live() && d.mounts(r.Name) && (d.Serves(r.Node) || len(d.Instances) == 0 && slices.Contains(d.Targets, r.Node)) {
 			return true
 		}
 	}
-	return false
+	return slices.ContainsFunc(s.jobsMounting(project, r.Name, r.Node), s.JobEnabled)
 }
 
 // Restoring reports whether data from a backup is waiting to be written to a missing volume.

@@ -40,6 +40,42 @@ func Service(name, input string, routes ...fsm.Route) fsm.Service {
 	return fsm.Service{ServiceConfig: fsm.ServiceConfig{Name: name, Routes: routes}, Spec: fsm.DefaultSpec(), Input: input}
 }
 
+// Job returns a job of a compose file that mounts each volume at /<name>.
+func Job(name string, volumes ...string) fsm.Service {
+	s := Service(name, "v1")
+	s.OneShot, s.Spec.Jobs = true, []fsm.JobSpec{{Name: name}}
+	s.Spec.Container.Compose = &fsm.Compose{Worker: true, Restart: fsm.RestartNo}
+	for _, v := range volumes {
+		s.Spec.Container.Volumes = append(s.Spec.Container.Volumes, fsm.Volume{Name: v, Path: "/" + v})
+	}
+	return s
+}
+
+// StartRun requests a run of a job, and claims it for its node. It returns the report of the run's success.
+func (l *Log) StartRun(t testing.TB, project, job string) fsm.JobReport {
+	t.Helper()
+	ref, id := fsm.JobRef{Project: project, Job: job}, fsm.NewID()
+	l.Must(t, fsm.JobStart{JobRef: ref, ID: id})
+	r := l.State().JobRun(id)
+	l.Must(t, fsm.JobClaim{JobRef: ref, ID: id, Node: r.Node, Deployment: r.Deployment, Container: id})
+	return fsm.JobReport{JobRef: ref, ID: id, Node: r.Node, Container: id, Status: fsm.JobSucceeded}
+}
+
+// MoveVolumes moves a project's volumes to a node. It does not complete repairs.
+func (l *Log) MoveVolumes(t testing.TB, project, to string) {
+	t.Helper()
+	l.Must(t, fsm.MoveStart{ID: fsm.NewID(), Project: project, To: to})
+	for p := l.State().Project(project); p.Restore.Active(); p = l.State().Project(project) {
+		if r := p.Restore; r.Phase == fsm.RestoreCopying || r.Phase == fsm.RestoreStopping {
+			l.Must(t, fsm.SnapshotReport{Ref: l.State().VolumeSnapshot(project, r.Snapshot).Ref(), Root: digestOf(r.ID)})
+			continue
+		}
+		report := p.MoveReport()
+		report.Finished = true
+		l.Must(t, report)
+	}
+}
+
 // DeployServices creates a project and reports every step of a multi-service deployment that is built on the node, until
 // it is live. It returns the ID of the parent. The cluster must be at level 8.
 func (l *Log) DeployServices(t testing.TB, project, node string, spec fsm.Spec, services ...fsm.Service) string {

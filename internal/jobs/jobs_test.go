@@ -45,6 +45,11 @@ func (c cluster) deploy(job fsm.JobSpec, volumes ...fsm.Volume) {
 	c.DeployImage(c.t, ref.Project, "n1", spec)
 }
 
+// deployCompose deploys a Compose application in which only the job mounts the volumes.
+func (c cluster) deployCompose(volumes ...string) {
+	c.DeployServices(c.t, ref.Project, "n1", fsm.DefaultSpec(), fsmtest.Service("web", "v1"), fsmtest.Job(ref.Job, volumes...))
+}
+
 func hourly(s fsm.JobSchedule) fsm.JobSpec {
 	s.Cron = "@hourly"
 	return fsm.JobSpec{Schedules: []fsm.JobSchedule{s}}
@@ -281,11 +286,7 @@ func TestAJobWithVolumesWaitsForTheirNode(t *testing.T) {
 
 func TestARunWaitsForARestoreOfItsVolumes(t *testing.T) {
 	c := newCluster(t, fsm.JobSpec{})
-	job := fsmtest.Service(ref.Job, "v1")
-	job.OneShot, job.Spec.Jobs = true, []fsm.JobSpec{{Name: ref.Job}}
-	job.Spec.Container.Compose = &fsm.Compose{Worker: true, Restart: fsm.RestartNo}
-	job.Spec.Container.Volumes = []fsm.Volume{{Name: "dumps", Path: "/dumps"}}
-	c.DeployServices(t, ref.Project, "n1", fsm.DefaultSpec(), fsmtest.Service("web", "v1"), job)
+	c.deployCompose("dumps")
 	c.Must(t, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
 	c.finish(fsm.JobSucceeded)
 	c.Must(t, fsm.SnapshotCreate{Project: ref.Project})
@@ -300,6 +301,31 @@ func TestARunWaitsForARestoreOfItsVolumes(t *testing.T) {
 	c.Must(t, restore)
 	c.lead("0s")
 	c.want("00:00 succeeded, 00:00 pending on n1")
+}
+
+func TestAVolumeThatOnlyAJobMountsIsInUse(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{})
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	c.deployCompose("dumps")
+	c.Must(t, c.StartRun(t, ref.Project, ref.Job))
+	want := func(needed, mounted bool) {
+		t.Helper()
+		s := c.State()
+		if n, m := s.VolumeInUse(ref.Project, "dumps"), s.VolumeMounted(ref.Project, s.Project(ref.Project).Volumes[0]); n != needed || m != mounted {
+			t.Errorf("in use: %t, mounted: %t; want %t, %t", n, m, needed, mounted)
+		}
+	}
+	want(true, true)
+	remove := fsm.VolumeDelete{Project: ref.Project, Name: "dumps"}
+	c.rejects(errs.Conflict, remove)
+	c.rejects(errs.Conflict, fsm.VolumeDelete{Project: ref.Project, Name: "dumps", Node: "n1"})
+	c.Must(t, fsm.ProjectStop{Project: ref.Project, Services: []string{ref.Job}})
+	want(true, false)
+	if _, err := remove.Select(c.State()); err != nil {
+		t.Errorf("the volume of a stopped job cannot be deleted: %v", err)
+	}
+	c.DeployServices(t, ref.Project, "n1", fsm.DefaultSpec(), fsmtest.Service("web", "v2"))
+	want(false, false)
 }
 
 func TestARedeployLetsARunFinish(t *testing.T) {
