@@ -234,7 +234,7 @@ func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback 
 	}
 	usual := slices.DeleteFunc(slices.Concat(w.nodes(), w.Targets), func(id string) bool { return !s.staying(id) })
 	data := s.VolumeNodes(w)
-	if len(data) == 0 && w.HasVolumes() {
+	if len(data) == 0 && w.HasVolumes() && !(w.IsJob() && s.Has(feature.JobVolumes)) { // the claim records a Compose job's volumes
 		data = usual
 	}
 	candidates := slices.Concat([]string{current}, usual)

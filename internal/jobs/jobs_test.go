@@ -328,6 +328,22 @@ func TestAVolumeThatOnlyAJobMountsIsInUse(t *testing.T) {
 	want(false, false)
 }
 
+func TestTheFirstRunCreatesItsVolumeOnAnAvailableNode(t *testing.T) {
+	for _, unavailable := range []fsm.Body{fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeDrain{ID: "n1"}} {
+		c := newCluster(t, fsm.JobSpec{})
+		c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+		c.deployCompose("dumps")
+		c.Must(t, unavailable, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+		c.lead("0s")
+		c.want("00:00 pending on n2")
+		c.finish(fsm.JobSucceeded)
+		c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady}, fsm.NodeDrain{ID: "n1", Undrain: true},
+			fsm.NodeStatus{ID: "n2", State: fsm.NodeLost}, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+		c.lead("0s")
+		c.want("00:00 succeeded, 00:00 pending")
+	}
+}
+
 func TestARedeployLetsARunFinish(t *testing.T) {
 	job := hourly(fsm.JobSchedule{Concurrency: fsm.ConcurrencyQueue})
 	c := newCluster(t, job)
