@@ -191,9 +191,19 @@ func (s *State) jobsMounting(project, volume, node string) []*Job {
 }
 
 // JobEnabled reports whether a job may start runs: the live deployment has it, and neither it nor the project is stopped.
+// A restore that stops the project leaves the job enabled, and its runs wait; see JobNode.
 func (s *State) JobEnabled(j *Job) bool {
 	p := s.Project(j.Project)
-	return j.Deployment != "" && !j.Stopped && p != nil && !p.Stopped()
+	return j.Deployment != "" && !j.Stopped && p != nil && (!p.Stopped() || s.stoppedForRestore(p))
+}
+
+// stoppedForRestore reports whether the project is stopped only until a restore has started its services again. p may be nil.
+func (s *State) stoppedForRestore(p *Project) bool {
+	if p == nil || !p.Stopped() || p.Restore == nil || !s.Has(feature.JobsAwaitRestore) {
+		return false
+	}
+	r, start := p.Restore, s.Deployment(p.Restore.ID)
+	return r.Move == nil && len(r.Services) > 0 && (r.Active() || start != nil && !start.Status.Terminal())
 }
 
 // splitJobs separates the names of a project's jobs from other names. A name that also selects a service means the service.
@@ -229,7 +239,7 @@ func (t *tx) setJobsStopped(project string, stopped bool, selected func(name str
 // the leader chooses another node; see JobUpdate. A node in engineDown is chosen only if no other node can run the job.
 func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback string) {
 	w := s.Deployment(j.Deployment)
-	if w == nil {
+	if w == nil || s.stoppedForRestore(s.Project(j.Project)) {
 		return ""
 	}
 	usual := slices.DeleteFunc(slices.Concat(w.nodes(), w.Targets), func(id string) bool { return !s.staying(id) })

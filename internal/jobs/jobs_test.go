@@ -344,6 +344,67 @@ func TestTheFirstRunCreatesItsVolumeOnAnAvailableNode(t *testing.T) {
 	}
 }
 
+// restoreUntilStart restores the project's volumes across 01:00. It returns the ID of the queued deployment that starts the
+// project again.
+func (c cluster) restoreUntilStart() string {
+	c.lead("30m")
+	c.Must(c.t, fsm.SnapshotCreate{Project: ref.Project})
+	all := c.State().VolumeSnapshots(ref.Project)
+	v, id := all[len(all)-1], fsm.NewID()
+	c.Must(c.t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64)}, fsm.RestoreStart{ID: id, Project: ref.Project, Snapshot: v.Number})
+	for _, phase := range []fsm.RestorePhase{fsm.RestoreVerifying, fsm.RestoreStopping, fsm.RestoreWriting} {
+		c.Must(c.t, fsm.RestoreReport{Project: ref.Project, ID: id, Phase: phase})
+		c.lead("1h")
+	}
+	return id
+}
+
+func TestARunWaitsWhileARestoreStopsTheProject(t *testing.T) {
+	data := fsm.Volume{Name: "data", Path: "/data"}
+	for _, compose := range []bool{false, true} {
+		c := newCluster(t, hourly(fsm.JobSchedule{}), data)
+		if compose {
+			web, job := fsmtest.Service("web", "v1"), fsmtest.Job(ref.Job)
+			web.Spec.Container.Volumes, job.Spec.Jobs[0].Schedules = []fsm.Volume{data}, c.job().Spec.Schedules
+			c.DeployServices(t, ref.Project, "n1", fsm.DefaultSpec(), web, job)
+		}
+		c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+		start := c.restoreUntilStart()
+		c.want("01:00 pending")
+		c.Must(t, fsm.DeploymentStart{ID: start, Builder: "n1", Targets: []string{"n1"}})
+		c.lead("1h1m")
+		c.want("01:00 pending")
+		if compose {
+			c.FinishServices(t, start)
+		} else {
+			c.FinishImage(t, start, "n1")
+		}
+		c.lead("1h2m")
+		c.want("01:00 pending on n1")
+		c.Must(t, fsm.ProjectStop{Project: ref.Project})
+		c.lead("1h3m")
+		c.want("01:00 cancelled")
+	}
+}
+
+func TestARestoreKeepsNoRunsOfAProjectThatStaysStopped(t *testing.T) {
+	data := fsm.Volume{Name: "data", Path: "/data"}
+	c := newCluster(t, hourly(fsm.JobSchedule{}), data)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.ProjectStop{Project: ref.Project})
+	c.restoreUntilStart()
+	c.want("")
+
+	c = newCluster(t, hourly(fsm.JobSchedule{}), data)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	c.Must(t, fsm.DeploymentCancel{ID: c.restoreUntilStart()})
+	c.lead("1h1m")
+	c.want("01:00 cancelled")
+
+	c = newCluster(t, hourly(fsm.JobSchedule{}), data) // Level8 treats it like any other stop
+	c.restoreUntilStart()
+	c.want("")
+}
+
 func TestARedeployLetsARunFinish(t *testing.T) {
 	job := hourly(fsm.JobSchedule{Concurrency: fsm.ConcurrencyQueue})
 	c := newCluster(t, job)

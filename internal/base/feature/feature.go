@@ -81,5 +81,6 @@ const (
 	ReplacedData       Feature = 9 // a deployment is refused if more replicas or a new volume would replace a service's data; a renamed service takes over its host path
 	StoppedJobs        Feature = 9 // stop and start accept the names of jobs
 	JobVolumes         Feature = 9 // a volume that only a job mounts is in use, and the first run creates it on any available node
+	JobsAwaitRestore   Feature = 9 // job runs wait while a restore has stopped the project
 	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project
 )
