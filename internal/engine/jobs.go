@@ -18,8 +18,8 @@ type Jobs interface {
 	// container that cannot be started is not an error: WaitJob returns the reason.
 	StartJob(ctx context.Context, container string) error
 	// WaitJob waits for a container to exit, and returns why it failed, or "" if it succeeded. Unless timeout is 0, it stops
-	// the container once it has run that long. It returns errs.NotFound for a missing container. The container keeps running
-	// if ctx is canceled.
+	// the container once it has run that long, which is a failure whatever its exit code. It returns errs.NotFound for a
+	// missing container. The container keeps running if ctx is canceled.
 	WaitJob(ctx context.Context, container string, timeout time.Duration) (failure string, err error)
 	// JobContainers lists this node's job containers, in any state.
 	JobContainers(ctx context.Context) ([]JobContainer, error)

@@ -83,6 +83,7 @@ func (rn *Runner) StartJob(ctx context.Context, id string) error {
 // WaitJob implements engine.Jobs.
 func (rn *Runner) WaitJob(ctx context.Context, id string, timeout time.Duration) (string, error) {
 	c, err := rn.inspectJob(ctx, id)
+	timedOut := fmt.Sprintf("timed out after %s", timeout)
 	switch {
 	case err != nil:
 		return "", err
@@ -90,6 +91,8 @@ func (rn *Runner) WaitJob(ctx context.Context, id string, timeout time.Duration)
 		return "the container cannot be started: " + c.State.Error, nil
 	case c.State.Status == container.StateCreated:
 		return "the container was never started", nil
+	case daemon.Ended(c.State) && timeout > 0 && runTime(c.State) >= timeout: // it may have exited with 0 when it was stopped
+		return timedOut, nil
 	case daemon.Ended(c.State) && c.State.ExitCode == 0:
 		return "", nil
 	case daemon.Ended(c.State):
@@ -108,10 +111,20 @@ func (rn *Runner) WaitJob(ctx context.Context, id string, timeout time.Duration)
 	case err := <-failed:
 		return "", daemon.WrapError("wait for container "+id, err)
 	case <-expired:
-		return fmt.Sprintf("timed out after %s", timeout), daemon.CallWithin(ctx, rn.Limits.Call+rn.containers.StopTimeout(c), "stop container "+id, func(ctx context.Context) error {
+		return timedOut, daemon.CallWithin(ctx, rn.Limits.Call+rn.containers.StopTimeout(c), "stop container "+id, func(ctx context.Context) error {
 			return rn.API.ContainerStop(ctx, id, container.StopOptions{})
 		})
 	}
+}
+
+// runTime returns how long an exited container ran, or 0 if the engine does not report it.
+func runTime(s *container.State) time.Duration {
+	started, startErr := time.Parse(time.RFC3339Nano, s.StartedAt)
+	finished, finishErr := time.Parse(time.RFC3339Nano, s.FinishedAt)
+	if startErr != nil || finishErr != nil {
+		return 0
+	}
+	return finished.Sub(started)
 }
 
 // JobContainers implements engine.Jobs.
