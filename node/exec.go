@@ -15,7 +15,10 @@ import (
 // openExec creates the service for exec sessions. It is closed before the engine, so that it can end their commands.
 func (n *Node) openExec() {
 	n.exec = exec.New(exec.Config{Engine: n.containers, Node: n.ID(), State: n.fsm.State, Env: n.secrets.Env, Snapshot: n.snapshotWorkload, Inspect: n.snapshots.Inspect,
-		SpoolDir: n.cfg.DataDir, Peers: n.peers(), Logger: n.cfg.Logger})
+		SpoolDir: n.cfg.DataDir, Peers: n.peers(), Logger: n.cfg.Logger,
+		PrepareRun: func(ctx context.Context, w *fsm.Deployment) (map[string]string, error) {
+			return n.agent.PrepareRun(ctx, w) // the agent is created later
+		}})
 	n.onClose(n.exec.Close)
 }
 

@@ -144,17 +144,33 @@ func (a *Agent) createRun(ctx context.Context, s *fsm.State, j *fsm.Job, r fsm.J
 		return "", err
 	}
 	defer unlock()
-	env, _, err := a.prepareContainer(ctx, w, log)
+	env, err := a.prepareOneOff(ctx, w, log)
 	if err != nil {
-		return "", err
-	}
-	if err := a.claim(ctx, w, *w.Artifact.Image); err != nil {
 		return "", err
 	}
 	if err := a.requireJobVolumes(ctx, w); err != nil {
 		return "", err
 	}
 	return a.cfg.Apps.Jobs.CreateJob(ctx, w, r.ID, s.Index, j.Spec.Command, env)
+}
+
+// prepareOneOff fetches a workload's image and mounted files if this node lacks them, and returns its decrypted variables.
+func (a *Agent) prepareOneOff(ctx context.Context, w *fsm.Deployment, log *stepLog) (map[string]string, error) {
+	env, _, err := a.prepareContainer(ctx, w, log)
+	if err != nil {
+		return nil, err
+	}
+	return env, a.claim(ctx, w, *w.Artifact.Image)
+}
+
+// PrepareRun implements exec.Config.PrepareRun. Its errors contain no secrets.
+func (a *Agent) PrepareRun(ctx context.Context, w *fsm.Deployment) (map[string]string, error) {
+	log := &stepLog{logger: a.cfg.Logger}
+	env, err := a.prepareOneOff(ctx, w, log)
+	if err != nil {
+		return nil, errs.New(errs.CodeOf(err), "%s", log.masked(err.Error()))
+	}
+	return env, nil
 }
 
 // requireJobVolumes returns an error unless the workload's volumes have their data on this node.

@@ -154,3 +154,18 @@ func TestDeletingAProjectStopsItsJobs(t *testing.T) {
 		}
 	})
 }
+
+func TestARunSessionFetchesAMissingImage(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.run(1, withEnv)
+		pass(time.Minute)
+		w := s.want(1, fsm.StatusActive)
+		s.disk.mu.Lock()
+		clear(s.disk.images)
+		s.disk.mu.Unlock()
+		env, err := s.agent.PrepareRun(s.t.Context(), w)
+		if here, _ := s.disk.Has(s.t.Context(), *w.Artifact.Image); err != nil || !here || len(env) == 0 {
+			t.Errorf("image present: %t, %d variables, error %v", here, len(env), err)
+		}
+	})
+}

@@ -52,6 +52,8 @@ type Config struct {
 	Engine engine.Exec // nil if the node has none
 	// Env decrypts a deployment's variables.
 	Env func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error)
+	// PrepareRun fetches a workload's image and mounted files if this node lacks them, and returns its decrypted variables.
+	PrepareRun func(ctx context.Context, w *fsm.Deployment) (map[string]string, error)
 	// Snapshot takes a snapshot that includes a workload's volumes, and returns its number once it is complete.
 	Snapshot func(ctx context.Context, w *fsm.Deployment, request fsm.SnapshotCreate) (uint64, error)
 	// Inspect starts psql on a temporary copy of a workload's database in a snapshot.

@@ -189,7 +189,7 @@ func checkCommand(kind Kind, c api.ExecCommand) error {
 	return nil
 }
 
-func (x *session) startProcess(ctx context.Context, c api.ExecCommand) (_ engine.Process, err error) {
+func (x *session) startProcess(ctx context.Context, c api.ExecCommand) (engine.Process, error) {
 	if err := checkCommand(x.Kind, c); err != nil {
 		return nil, err
 	}
@@ -199,11 +199,9 @@ func (x *session) startProcess(ctx context.Context, c api.ExecCommand) (_ engine
 	if x.Kind != Run {
 		return x.cfg.Engine.StartExec(ctx, x.Workload, c)
 	}
-	var env map[string]string
-	if len(x.Workload.Spec.Env) > 0 {
-		if env, err = x.cfg.Env(ctx, x.Workload.Spec.Env); err != nil {
-			return nil, err
-		}
+	env, err := x.cfg.PrepareRun(ctx, x.Workload)
+	if err != nil {
+		return nil, err
 	}
 	return x.cfg.Engine.StartRun(ctx, x.Workload, env, c)
 }

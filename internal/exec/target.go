@@ -22,10 +22,13 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 			continue
 		}
 		instances := w.Instances
-		// One-shot and stopped services have no running replicas. Use their assigned nodes, which have the image and
-		// volumes.
+		// One-shot and stopped services have no running replicas. Use the nodes that have their volumes.
 		if kind == Run && len(instances) == 0 {
-			for _, node := range w.Targets {
+			nodes := w.Targets
+			if data := s.VolumeNodes(w); w.OneShot && len(data) > 0 { // its targets do not follow the volumes
+				nodes = data
+			}
+			for _, node := range nodes {
 				instances = append(slices.Clip(instances), fsm.Instance{Node: node})
 			}
 		}

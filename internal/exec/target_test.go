@@ -62,3 +62,14 @@ func TestRunRejectsARecreatedVolume(t *testing.T) {
 	report("empty")
 	wantSelect(t, l, exec.Run, errs.CodeOf(fsm.VolumeMissing("shop", fsm.VolumeRecord{})))
 }
+
+func TestRunFollowsTheVolumesOfAJob(t *testing.T) {
+	l := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n2", ClusterAddr: "n2:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level8}, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady})
+	l.DeployServices(t, "shop", "n2", fsm.DefaultSpec(), fsmtest.Service("web", "v1"), fsmtest.Job("report", "dumps"))
+	l.Must(t, l.StartRun(t, "shop", "report"))
+	l.MoveVolumes(t, "shop", "n1")
+	if r, err := exec.Select(l.State(), exec.Run, api.ExecTarget{Project: "shop", Service: "report"}); err != nil || r.Node != "n1" {
+		t.Errorf("selected node %q with error %v", r.Node, err)
+	}
+}
