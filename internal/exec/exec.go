@@ -43,6 +43,8 @@ type Request struct {
 	Workload *fsm.Deployment
 	Node     string
 	Port     int
+
+	selected *fsm.Project // the project when Select chose the node; it has the generations of the volumes that a Run mounts
 }
 
 // Config configures a Service.

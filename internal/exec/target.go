@@ -16,7 +16,7 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 	if err != nil {
 		return Request{}, err
 	}
-	best, lowest := Request{Kind: kind}, 0
+	best, lowest := Request{Kind: kind, selected: s.Project(t.Project)}, 0
 	for _, w := range workloads {
 		if t.Replica != 0 && t.Replica != w.Replica+1 {
 			continue
@@ -57,7 +57,8 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 }
 
 // Check returns an error if the request would create a container that must not run. That is the case if the container
-// requires a revoked host right, or mounts a volume that is missing, outdated or being restored.
+// requires a revoked host right, or mounts a volume that is missing, outdated, being restored, or has been
+// deleted or replaced since Select.
 func (r Request) Check(s *fsm.State) error {
 	w, p := r.Workload, s.Project(r.Workload.Project)
 	if r.Kind != Run || p == nil {
@@ -71,7 +72,15 @@ func (r Request) Check(s *fsm.State) error {
 			return fsm.VolumeMissing(p.Name, v)
 		}
 	}
-	return s.CheckVolumePlacement(w, r.Node)
+	if err := s.CheckVolumePlacement(w, r.Node); err != nil {
+		return err
+	}
+	for _, v := range w.Spec.Container.Volumes {
+		if p.VolumeGeneration(v.Name, r.Node) != r.selected.VolumeGeneration(v.Name, r.Node) {
+			return errs.New(errs.Conflict, "the session was closed because volume %q was deleted or replaced", v.Name).WithHint("check the volumes: kontiki volume list %s", p.Name)
+		}
+	}
+	return nil
 }
 
 func penalty(n *fsm.Node, i fsm.Instance) int {

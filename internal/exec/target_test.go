@@ -73,3 +73,21 @@ func TestRunFollowsTheVolumesOfAJob(t *testing.T) {
 		t.Errorf("selected node %q with error %v", r.Node, err)
 	}
 }
+
+func TestRunEndsWhenItsVolumeGoesToTheTrash(t *testing.T) {
+	l, spec := newCluster(t), fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	l.DeployImage(t, "shop", "n1", spec)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.ProjectStop{Project: "shop"})
+	open := wantSelect(t, l, exec.Run, "")
+	l.Must(t, fsm.VolumeDelete{Project: "shop", Name: "data"})
+	if err := open.Check(l.State()); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("after the deletion, the check returned %v", err)
+	}
+	open = wantSelect(t, l, exec.Run, "")
+	l.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{l.State().TrashEntryOf("shop", "data", "n1", 0).ID}})
+	if err := open.Check(l.State()); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("after the restore, the check returned %v", err)
+	}
+	wantSelect(t, l, exec.Run, "")
+}
