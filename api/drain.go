@@ -9,6 +9,8 @@ type DrainPlan struct {
 	State fsm.NodeState `json:"state"`           // the node's state, as displayed to users
 	Drain fsm.NodeState `json:"drain,omitempty"` // draining or drained, even if the node is unreachable; "" if no drain was requested
 	Moves []DrainMove   `json:"moves"`           // sorted by project; empty when the node serves nothing
+	// Jobs lists, as project/job, the jobs that have an unfinished run on the node. The drain is not complete before those runs are.
+	Jobs []string `json:"jobs,omitempty"`
 }
 
 // DrainMove is a deployment that a drain moves off the node.

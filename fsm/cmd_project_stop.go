@@ -31,6 +31,21 @@ func (s *State) StoppedWithVolumesOn(d *Deployment, node string) bool {
 	return d.Stopped && slices.Contains(s.VolumeNodes(d), node)
 }
 
+// IdleWithVolumesOn returns the stopped workloads and Compose jobs that can run only on the node, which has their volumes.
+func (s *State) IdleWithVolumesOn(node string) (idle []*Deployment) {
+	for d := range s.DeploymentsIn(StatusActive) {
+		if s.StoppedWithVolumesOn(d, node) {
+			idle = append(idle, d)
+		}
+	}
+	for j := range s.Jobs() {
+		if w := s.Deployment(j.Deployment); w != nil && w.IsJob() && slices.Contains(s.VolumeNodes(w), node) {
+			idle = append(idle, w)
+		}
+	}
+	return idle
+}
+
 func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 	s := t.state()
 	old := s.Project(b.Project)

@@ -15,6 +15,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/httpapi"
 	"kontiki/inventory"
 )
@@ -296,4 +297,21 @@ func TestProfilesComeFromTheNodeNamed(t *testing.T) {
 	wantCode(t, err, errs.Invalid)
 	_, err = c.Profile(t.Context(), "n9", "heap", time.Second)
 	wantCode(t, err, errs.NotFound)
+}
+
+func TestDrainPlanListsJobs(t *testing.T) {
+	g := monitored(t, twoNodesReport())
+	g.must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	g.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "v1"), fsmtest.Job("report", "dumps"))
+	g.StartRun(t, "shop", "report")
+	plan, err := g.client(t, adminSecret, 0).DrainPlan(t.Context(), "n1")
+	var pinned []string
+	for _, m := range plan.Moves {
+		if m.Volumes {
+			pinned = append(pinned, m.Service)
+		}
+	}
+	if err != nil || len(plan.Moves) != 2 || !cmp.Equal(pinned, []string{"report"}) || !cmp.Equal(plan.Jobs, []string{"shop/report"}) {
+		t.Errorf("%+v, %v", plan, err)
+	}
 }

@@ -14,10 +14,7 @@ func (p *planner) planDrains(r *removals) {
 		if n.Drain == "" || n.State != fsm.NodeReady {
 			continue
 		}
-		left := false
-		for d := range p.s.DeploymentsIn(fsm.StatusActive) {
-			left = left || p.s.StoppedWithVolumesOn(d, n.ID)
-		}
+		left := len(p.s.IdleWithVolumesOn(n.ID)) > 0
 		for _, d := range slices.Concat(p.actives(), p.ownHostOnly()) {
 			if d.Serves(n.ID) {
 				left = true
@@ -87,7 +84,7 @@ func (p *planner) startingOn(d *fsm.Deployment) []string {
 }
 
 // isBusy reports whether the node has a pending instance repair, is assigned a repair by this plan, takes part in a
-// running deployment, or is receiving volumes.
+// running deployment, has an open job run, or is receiving volumes.
 func (p *planner) isBusy(node string) bool {
 	for id := range p.ended {
 		if p.s.Deployment(id).Serves(node) {
@@ -104,6 +101,9 @@ func (p *planner) isBusy(node string) bool {
 		if slices.Contains(d.Targets, node) || d.Builder == node && d.RoleIn(d.Phase) == fsm.RoleBuilder {
 			return true
 		}
+	}
+	for range p.s.JobsOn(node) {
+		return true
 	}
 	for project := range p.s.Projects("") {
 		if len(project.Incoming(node)) > 0 {

@@ -154,3 +154,36 @@ func TestDrainKeepsServicesThatShareFilesTogether(t *testing.T) {
 		}
 	}
 }
+
+func TestDrainWaitsForJobs(t *testing.T) {
+	for _, volumes := range [][]string{nil, {"dumps"}} {
+		l := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n2", ClusterAddr: "n2:1", Engine: fsm.EngineDocker})
+		l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+		l.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "v1"), fsmtest.Job("report", volumes...))
+		want := func(when string, want bool) {
+			t.Helper()
+			drained := slices.ContainsFunc(Plan(l.State(), Observation{Silent: map[string]time.Duration{"n1": 0, "n2": 0}}), func(b fsm.Body) bool {
+				status, ok := b.(fsm.NodeStatus)
+				return ok && status.State == fsm.NodeDrained
+			})
+			if drained != want {
+				t.Errorf("volumes %v, %s: drained is %t", volumes, when, drained)
+			}
+		}
+		done := l.StartRun(t, "shop", "report")
+		l.Must(t, fsm.ProjectStop{Project: "shop"}, fsm.NodeDrain{ID: "n1"})
+		for r := range l.State().PendingRepairs("n1") {
+			l.Must(t, fsm.RepairReport{ID: r.ID, Node: "n1", Attempt: r.Attempt})
+		}
+		want("during the run", false)
+		l.Must(t, done)
+		want("after the run", volumes == nil)
+		if volumes != nil {
+			l.MoveVolumes(t, "shop", "n2")
+			want("after the move", true)
+			if next := l.State().JobNode(l.State().Job("shop", "report"), ""); next != "n2" {
+				t.Errorf("the next run is on %q", next)
+			}
+		}
+	}
+}

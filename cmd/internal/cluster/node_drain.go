@@ -167,6 +167,9 @@ func renderDrain(plan api.DrainPlan, volumes ...volume.ProjectMove) string {
 	for _, v := range volumes {
 		fmt.Fprintln(&b, volume.RenderMove(v.Project, v.VolumeMove))
 	}
+	for _, job := range plan.Jobs {
+		fmt.Fprintf(&b, "  ! job %s has a run on this node, so the drain will not complete until it finishes. To stop it: kontiki jobs cancel %s\n", job, strings.Replace(job, "/", " ", 1))
+	}
 	if len(plan.Moves) == 0 {
 		b.WriteString("    no replicas to move\n")
 	}

@@ -24,3 +24,9 @@ func TestUserTextCannotControlTheTerminal(t *testing.T) {
 		}
 	}
 }
+
+func TestDrainPlanSaysHowToStopARunningJob(t *testing.T) {
+	if got := renderDrain(api.DrainPlan{Node: "n1", Jobs: []string{"shop/report"}}); !strings.Contains(got, "kontiki jobs cancel shop report\n") {
+		t.Error(got)
+	}
+}

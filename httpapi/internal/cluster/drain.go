@@ -46,23 +46,30 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 		to = s.Elsewhere(state, id, known)
 	}
 	plan := api.DrainPlan{Node: id, State: n.Shown(), Drain: n.Drain, Moves: []api.DrainMove{}}
+	left := state.IdleWithVolumesOn(id)
 	for _, live := range []func(func(*fsm.Deployment) bool){state.DeploymentsIn(fsm.StatusActive), state.OwnHostOnly()} {
 		for d := range live {
-			if d.Serves(id) || state.StoppedWithVolumesOn(d, id) {
-				m := move(state, d, id)
-				m.To, m.Databases = to[d.ID], known[id].DatabaseFiles[d.ID]
-				if g := state.GroupOf(d); g != nil {
-					m.Volumes, m.Role, m.To = false, api.RoleStandby, nil
-					if d.Live() && g.PrimaryNode() == id {
-						m.Role = api.RolePrimary
-					}
-					if spare := placement.New(state, nil).SpareNodes(g, d); d.Live() && len(spare) > 0 {
-						m.To = spare[:1]
-					}
-				}
-				plan.Moves = append(plan.Moves, m)
+			if d.Serves(id) && !state.StoppedWithVolumesOn(d, id) {
+				left = append(left, d)
 			}
 		}
+	}
+	for _, d := range left {
+		m := move(state, d, id)
+		m.To, m.Databases = to[d.ID], known[id].DatabaseFiles[d.ID]
+		if g := state.GroupOf(d); g != nil {
+			m.Volumes, m.Role, m.To = false, api.RoleStandby, nil
+			if d.Live() && g.PrimaryNode() == id {
+				m.Role = api.RolePrimary
+			}
+			if spare := placement.New(state, nil).SpareNodes(g, d); d.Live() && len(spare) > 0 {
+				m.To = spare[:1]
+			}
+		}
+		plan.Moves = append(plan.Moves, m)
+	}
+	for j := range state.JobsOn(id) {
+		plan.Jobs = append(plan.Jobs, j.Key())
 	}
 	slices.SortFunc(plan.Moves, func(a, b api.DrainMove) int {
 		return cmp.Or(cmp.Compare(a.Project, b.Project), cmp.Compare(a.Number, b.Number))
