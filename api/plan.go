@@ -119,7 +119,8 @@ type RollbackPlan struct {
 	// Stateful lists the services with exclusive volumes whose image would change. A rollback with such a change requires
 	// Rollback.ConfirmStateful.
 	Stateful []string `json:"stateful,omitempty"`
-	// Digest identifies the live deployment, the target and the changes; see Rollback.PlanDigest. Earlier versions omit it.
+	// Digest identifies the live deployment, the target and the changes; see Rollback.PlanDigest. It is omitted
+	// until the upgrade to 0.4.0 is finished.
 	Digest string `json:"digest,omitempty"`
 }
 

@@ -13,6 +13,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/deploy"
 )
 
@@ -136,7 +137,10 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 	if err := c.DryRun(b); err != nil {
 		return err
 	}
-	plan := api.RollbackPlan{Plan: deploy.Redeployment(d).Plan(state, s.Hosts(c.Request.Context())), Target: *state.WithServices(target), Digest: planDigest(c, state, d)}
+	plan := api.RollbackPlan{Plan: deploy.Redeployment(d).Plan(state, s.Hosts(c.Request.Context())), Target: *state.WithServices(target)}
+	if state.Has(feature.PlanDigests) { // a leader of an earlier version would reject it
+		plan.Digest = planDigest(c, state, d)
+	}
 	plan.Changes = append(restoredVariables(c, state, d, plan.Changes), deploy.DroppedVariables(target, d)...)
 	for _, live := range state.StatefulChanges(d) {
 		plan.Stateful = append(plan.Stateful, cmp.Or(live.Service, live.Project))

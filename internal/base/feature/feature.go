@@ -82,5 +82,6 @@ const (
 	StoppedJobs        Feature = 9 // stop and start accept the names of jobs
 	JobVolumes         Feature = 9 // a volume that only a job mounts is in use, and the first run creates it on any available node
 	JobsAwaitRestore   Feature = 9 // job runs wait while a restore has stopped the project
+	PlanDigests        Feature = 9 // a rollback can be bound to the plan that was reviewed
 	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project
 )
