@@ -10,11 +10,8 @@ import (
 )
 
 // openCerts sets up the service that orders and serves certificates.
-func (n *Node) openCerts() error {
-	tickets, err := n.bundle().CA.DeriveKey("session tickets")
-	if err != nil {
-		return err
-	}
+func (n *Node) openCerts() {
+	tickets := func() ([]byte, error) { return n.bundle().CA.DeriveKey("session tickets") }
 	n.certs = certs.New(certs.Config{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, ReadBarrier: n.Renew, Tickets: tickets, Logger: n.cfg.Logger,
 		Propose: n.proposeCommand,
 		Seal:    n.secrets.SealSecret, Open: n.secrets.OpenSecret, GetStatus: n.requestProject,
@@ -22,7 +19,6 @@ func (n *Node) openCerts() error {
 			c, err := n.secrets.Credential(ctx, name)
 			return c.Server, c.Username, c.Secret, err
 		}})
-	return nil
 }
 
 // requestProject sends a GET request to a project through the ingress, as if over HTTPS, and returns the status code.

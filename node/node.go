@@ -158,9 +158,7 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.openKeys(); err != nil {
 		return err
 	}
-	if err := n.openCerts(); err != nil {
-		return err
-	}
+	n.openCerts()
 	n.openNotify()
 	if err := n.openCluster(ctx); err != nil {
 		return err

@@ -22,8 +22,9 @@ type Config struct {
 	ReadBarrier func(ctx context.Context) error
 	// GetStatus sends a GET request for path, which includes a query, to a project and returns the response status.
 	GetStatus func(ctx context.Context, project, path string) (status int, err error)
-	Tickets   []byte // cluster-wide secret from which session ticket keys are derived
-	Logger    *slog.Logger
+	// Tickets returns the current cluster-wide secret from which session ticket keys are derived.
+	Tickets func() ([]byte, error)
+	Logger  *slog.Logger
 }
 
 // Certs serves the cluster's certificates on one node and places the orders that the leader assigns to it.

@@ -171,7 +171,8 @@ func (m *member) start(leads bool) {
 
 func (m *member) config() certs.Config {
 	r := m.r
-	return certs.Config{Node: m.id, State: r.State, Changed: r.Changed, Propose: r.Propose, Tickets: []byte("of all nodes"), GetStatus: r.ask,
+	return certs.Config{Node: m.id, State: r.State, Changed: r.Changed, Propose: r.Propose, GetStatus: r.ask,
+		Tickets:     func() ([]byte, error) { return []byte("of all nodes"), nil },
 		ReadBarrier: func(context.Context) error { return nil },
 		Logger:      slog.New(slog.NewTextHandler(r.t.Output(), &slog.HandlerOptions{Level: slog.LevelInfo})).With("node", m.id),
 		Seal: func(_ context.Context, scope, value string) (fsm.Sealed, error) {

@@ -71,7 +71,8 @@ func TestASessionIsResumedAtAnotherNodeTheNextDay(t *testing.T) {
 		p.Must(t, fsm.CertificateSet{Name: "shop.example.org", Issued: fsm.Issued{Chain: []byte(chain), Key: fsm.Sealed{Key: "k", Box: []byte("key")},
 			Hosts: []string{"shop.example.org"}, NotBefore: 1, NotAfter: fsm.Now() + 1}})
 		node := func(secret string) *Certs {
-			return New(Config{State: p.State, Tickets: []byte(secret), Open: func(context.Context, string, fsm.Sealed) (string, error) { return key, nil }})
+			return New(Config{State: p.State, Tickets: func() ([]byte, error) { return []byte(secret), nil },
+				Open: func(context.Context, string, fsm.Sealed) (string, error) { return key, nil }})
 		}
 		for _, tt := range []struct {
 			after   time.Duration
@@ -86,6 +87,16 @@ func TestASessionIsResumedAtAnotherNodeTheNextDay(t *testing.T) {
 			if got := connect(t, node(tt.secret), chain, sessions); got != tt.resumes {
 				t.Errorf("after %s at a node with the secret %q the session is resumed: %v", tt.after, tt.secret, got)
 			}
+		}
+
+		c, sessions := node("of the old CA"), tls.NewLRUClientSessionCache(1)
+		connect(t, c, chain, sessions)
+		c.tickets.secret = node("of the new CA").tickets.secret
+		if connect(t, c, chain, sessions) {
+			t.Error("a session is resumed after the secret has changed")
+		}
+		if !connect(t, node("of the new CA"), chain, sessions) {
+			t.Error("new tickets are not encrypted with the new secret")
 		}
 	})
 }
