@@ -13,7 +13,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -136,14 +135,19 @@ func (r *Rotator) renew(ctx context.Context) error {
 	}
 }
 
-// desired returns the desired hosts and CAs for the node's certificate.
+// desired returns the desired hosts and CAs for the node's certificate. The state can be older than the bundle, for example
+// while the log is replayed, and must not bring back a CA that has been replaced since.
 func (r *Rotator) desired(ctx context.Context) (w pki.Wish, err error) {
 	w.Hosts = r.Hosts
-	c := r.Replica.State().Cluster()
-	if c == nil {
+	s, b := r.Replica.State(), r.Bundle()
+	replaced := func(a *fsm.Authority) bool { return b.CA.Fingerprint() != a.Fingerprint && b.CA.Follows(a.Fingerprint) }
+	if last := s.Authority(); last == nil || replaced(last) {
 		return w, nil
 	}
-	for i, a := range c.Authorities {
+	for _, a := range s.Cluster().Authorities {
+		if replaced(&a) && findCA(b, a.Fingerprint) == nil {
+			continue
+		}
 		if a.Alone {
 			w.Alone, w.Authorities = true, nil
 		}
@@ -152,17 +156,25 @@ func (r *Rotator) desired(ctx context.Context) (w pki.Wish, err error) {
 			return w, err
 		}
 		w.Authorities = append(w.Authorities, ca)
-		w.AtOnce = a.AtOnce && i == len(c.Authorities)-1
+		w.AtOnce = a.AtOnce
 	}
 	return w, nil
 }
 
+// findCA returns the bundle's CA with the given fingerprint, or nil.
+func findCA(b *pki.Bundle, fingerprint string) *pki.CA {
+	for _, ca := range b.Authorities() {
+		if ca.Fingerprint() == fingerprint {
+			return ca
+		}
+	}
+	return nil
+}
+
 // openCA returns a CA from the state with its decrypted key.
 func (r *Rotator) openCA(ctx context.Context, a fsm.Authority) (*pki.CA, error) {
-	for _, ca := range r.Bundle().Authorities() {
-		if ca.Fingerprint() == a.Fingerprint {
-			return ca, nil
-		}
+	if ca := findCA(r.Bundle(), a.Fingerprint); ca != nil {
+		return ca, nil
 	}
 	key, err := r.Secrets.OpenSecret(ctx, secret.ScopeAuthority, a.Key)
 	if err != nil {
@@ -184,7 +196,7 @@ func (r *Rotator) adopt(next *pki.Bundle) error {
 	r.current.Store(next)
 	r.verified.Clear()
 	for _, ca := range before.Authorities() {
-		if !slices.ContainsFunc(next.Authorities(), func(kept *pki.CA) bool { return kept.Fingerprint() == ca.Fingerprint() }) {
+		if findCA(next, ca.Fingerprint()) == nil {
 			r.retired.Store(true)
 		}
 	}
@@ -222,9 +234,9 @@ func (r *Rotator) rotateCA(ctx context.Context, term uint64) error {
 	switch {
 	case !s.Has(feature.CARotation):
 		return nil
-	case last != nil && last.Fingerprint != latest.Fingerprint():
+	case last != nil && !latest.Follows(last.Fingerprint):
 		return nil // this node has not adopted the new CA yet
-	case last != nil && last.AtOnce && !last.Alone:
+	case last != nil && last.Fingerprint == latest.Fingerprint() && last.AtOnce && !last.Alone:
 		for node := range s.Nodes() {
 			if node.State == fsm.NodeReady && node.Certificate.Authority != last.Fingerprint {
 				return nil
@@ -232,13 +244,14 @@ func (r *Rotator) rotateCA(ctx context.Context, term uint64) error {
 		}
 		return r.retireOtherCAs(ctx, last.Fingerprint, term)
 	case latest.Due():
-		return r.addCA(ctx, false, fsm.NodeActor(r.Node), term)
+		return r.addCA(ctx, last, false, fsm.NodeActor(r.Node), term)
 	}
 	return nil
 }
 
-// addCA creates and commits a new CA.
-func (r *Rotator) addCA(ctx context.Context, atOnce bool, actor string, term uint64) error {
+// addCA creates and commits a new CA. last is the newest CA in the state, or nil. It precedes the bundle's newest CA if the
+// cluster was restored from a state that is older than its keys.
+func (r *Rotator) addCA(ctx context.Context, last *fsm.Authority, atOnce bool, actor string, term uint64) error {
 	latest := r.Bundle().Latest()
 	next, err := latest.Successor()
 	if err != nil {
@@ -252,6 +265,9 @@ func (r *Rotator) addCA(ctx context.Context, atOnce bool, actor string, term uin
 		return err
 	}
 	body := fsm.AuthorityAdd{After: latest.Fingerprint(), Fingerprint: next.Fingerprint(), Cert: next.Cert, Key: key, AtOnce: atOnce}
+	if last != nil {
+		body.After = last.Fingerprint
+	}
 	return cmp.Or(r.commit(ctx, body, actor, term), fault.Point("authority.add.after"))
 }
 
@@ -278,10 +294,11 @@ func (r *Rotator) Replace(ctx context.Context, actor string) error {
 	if err := r.CatchUp(ctx); err != nil {
 		return err
 	}
-	if last := r.Replica.State().Authority(); last != nil && last.Fingerprint != r.Bundle().Latest().Fingerprint() {
+	last := r.Replica.State().Authority()
+	if last != nil && !r.Bundle().Latest().Follows(last.Fingerprint) {
 		return errs.New(errs.Conflict, "the cluster CA was just replaced, and node %q has not adopted the new one yet", r.Node).WithHint("check the progress with: kontiki authority")
 	}
-	return r.addCA(ctx, true, actor, 0)
+	return r.addCA(ctx, last, true, actor, 0)
 }
 
 // Status returns the status of the CA and of the nodes' certificates.
