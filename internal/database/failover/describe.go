@@ -1,6 +1,22 @@
 package failover
 
-import "cmp"
+import (
+	"cmp"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// CheckEpoch returns an error if the member is in a later epoch than its group. Such a member ignores its orders until it
+// belongs to a new group, which a restore creates.
+func (r Report) CheckEpoch(g *fsm.DatabaseGroup) *errs.Error {
+	if r.Epoch <= g.Epoch {
+		return nil
+	}
+	return errs.New(errs.Conflict, "the cluster's state (epoch %d) is older than the database (epoch %d)", g.Epoch, r.Epoch).
+		WithHint("if the nodes were started from older copies of their data directories, stop the project, snapshot its volumes and restore that snapshot. "+
+			`It has the data of node %s, which may not be the newest; see "Copies of a node's data" in docs/operations/nodes.md`, g.PrimaryNode())
+}
 
 // Describe says what a member is doing, for display.
 func (r Report) Describe() string {

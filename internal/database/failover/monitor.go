@@ -381,6 +381,12 @@ func (v view) join() fsm.Body {
 // AcceptLoss returns the command for `db promote --accept-loss`. It chooses the member with the most data among those
 // that respond, and refuses if writes work or will resume without a loss.
 func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseAcceptLoss, error) {
+	for _, member := range g.Members {
+		r, _ := m.Report(g, member, now)
+		if err := r.CheckEpoch(g); err != nil {
+			return fsm.DatabaseAcceptLoss{}, err
+		}
+	}
 	v := m.view(g, Wishes{}, now)
 	var survivors []peer
 	usable := 0

@@ -33,6 +33,10 @@ func (l *Link) observe(ctx context.Context, g *fsm.DatabaseGroup) (m *failover.M
 // Status returns the roles and the lag of a group's members. It works on any node, and needs no leader.
 func (l *Link) Status(ctx context.Context, s *fsm.State, g *fsm.DatabaseGroup) api.Replication {
 	m, now := l.observe(ctx, g)
+	latest := l.Replica.State()
+	if next := latest.DatabaseGroup(g.Project, g.Service); next != nil && next.ID == g.ID && next.Epoch > g.Epoch {
+		s, g = latest, next // the reports may be from an epoch that began while they were fetched
+	}
 	return describe(s, g, func(member fsm.DatabaseMember) (failover.Report, bool) { return m.Report(g, member, now) })
 }
 
@@ -53,9 +57,11 @@ func describe(s *fsm.State, g *fsm.DatabaseGroup, report func(fsm.DatabaseMember
 		r, responds := report(member)
 		m := api.ReplicationMember{Name: member.Name, Node: member.Node, Role: api.RoleStandby, State: member.State, Responds: responds,
 			Ready: r.Ready && r.Epoch == g.Epoch, Activity: r.Describe(), Position: r.Position, Problem: problem(member, r)}
-		switch {
+		switch ahead := r.CheckEpoch(g); {
 		case !responds:
 			m.Activity = "not responding"
+		case ahead != nil:
+			m.Activity, m.Problem = ahead.Message, ahead.Message+": "+ahead.Hint
 		case member.State == fsm.MemberDiscarded:
 			m.Activity = member.Reason
 		}
