@@ -301,7 +301,8 @@ func (r *Rotator) Replace(ctx context.Context, actor string) error {
 	return r.addCA(ctx, last, true, actor, 0)
 }
 
-// Status returns the status of the CA and of the nodes' certificates.
+// Status returns the status of the CA and of the nodes' certificates. During a replacement, no node is up to date until
+// the old CA is revoked.
 func (r *Rotator) Status() api.Authority {
 	b, s := r.Bundle(), r.Replica.State()
 	newest := b.Latest()
@@ -310,9 +311,10 @@ func (r *Rotator) Status() api.Authority {
 		out.Next, out.NextUntil = newest.Fingerprint(), fsm.TimeOf(newest.Span().Until)
 	}
 	last := s.Authority()
+	revoked := last != nil && last.Alone && len(b.Authorities()) == 1
 	for node := range s.Nodes() {
 		cert := node.Certificate
-		upToDate := last == nil || cert.Latest == last.Fingerprint && (!last.AtOnce || cert.Authority == last.Fingerprint)
+		upToDate := last == nil || cert.Latest == last.Fingerprint && (!last.AtOnce || revoked && cert.Authority == last.Fingerprint)
 		out.Nodes = append(out.Nodes, api.NodeCertifying{ID: node.ID, State: node.State, Authority: cert.Authority, Until: cert.Until, Newest: upToDate})
 	}
 	return out

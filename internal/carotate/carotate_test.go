@@ -128,3 +128,21 @@ func TestAnOlderStateDoesNotBringBackAReplacedCA(t *testing.T) {
 		t.Error("the new CA does not succeed the one in use")
 	}
 }
+
+func TestNoNodeIsUpToDateUntilTheOldCAIsRevoked(t *testing.T) {
+	_, r := newCluster(t)
+	want := func(upToDate bool, when string) {
+		t.Helper()
+		if got := r.Status().Nodes[0].Newest; got != upToDate {
+			t.Errorf("%s, up to date is %t", when, got)
+		}
+	}
+	want(true, "before the replacement")
+	must(t, r.Replace(t.Context(), "test"))
+	must(t, r.renew(t.Context()))
+	want(false, "with a new certificate")
+	must(t, r.rotateCA(t.Context(), 0))
+	want(false, "before the node has dropped the old CA")
+	must(t, r.renew(t.Context()))
+	want(true, "after the revocation")
+}

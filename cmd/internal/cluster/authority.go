@@ -119,7 +119,7 @@ func renderReplacement(now api.Authority) string {
 	return strings.TrimRight(b.String(), "\n")
 }
 
-// await waits until every ready node has a certificate from the new CA.
+// await waits until every ready node has a certificate from the new CA, and the old CA is revoked.
 func (r *authorityReplaceCmd) await(ctx context.Context, c *client.Client, before api.Authority) (api.Authority, error) {
 	tick := time.NewTicker(r.pause)
 	defer tick.Stop()
