@@ -45,6 +45,11 @@ type Recovery struct {
 	// Volumes lists the volumes with data on the removed nodes. The projects that own these volumes stay stopped until an
 	// operator restores the data or accepts empty volumes.
 	Volumes []LostVolumes `json:"volumes"`
+	// Stale and Trash list the stale volumes and the trash entries on the removed nodes, which can no longer be restored.
+	Stale []LostVolumes `json:"stale_volumes,omitempty"`
+	Trash []LostVolumes `json:"trash,omitempty"`
+	// Unmanaged lists the services with data in a host path or driver volume on the removed nodes. The recovery stops them.
+	Unmanaged []UnmanagedService `json:"unmanaged,omitempty"`
 	// Running lists the other nodes that are still running, without a quorum.
 	Running []member.Survivor `json:"running"`
 	Copy    string            `json:"copy_path"` // path of the copy of the original log; "" before the recovery
@@ -135,7 +140,18 @@ func describeRecovery(s *fsm.State, self string, kept ...string) Recovery {
 				r.Volumes = append(r.Volumes, LostVolumes{p.Name, removed, names})
 			}
 		}
+		for _, v := range p.StaleVolumes {
+			if !stays(v.Node) && !v.Deleting {
+				r.Stale = append(r.Stale, LostVolumes{p.Name, v.Node, []string{v.Name}})
+			}
+		}
 	}
+	for _, e := range s.Trash() {
+		if !stays(e.Node) && !e.Purging {
+			r.Trash = append(r.Trash, LostVolumes{e.Project, e.Node, []string{e.Name}})
+		}
+	}
+	r.Unmanaged = unmanagedServices(s, append([]string{self}, kept...)...)
 	r.Databases = slices.Compact(r.Databases)
 	return r
 }
@@ -174,6 +190,9 @@ func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 			return err
 		}
 		if err := fence.RecordRecovery(cfg.DataDir, machine.State(), id.NodeID, bundle.Authorities()[0].Fingerprint(), r.Kept...); err != nil {
+			return err
+		}
+		if _, err := stopUnmanagedServices(ctx, c.Propose, machine.State, id.NodeID, r.Kept...); err != nil {
 			return err
 		}
 		return proposeAll(ctx, c, id, recoveryCommands(machine.State(), id.NodeID, r.Kept...))

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -82,5 +83,72 @@ func TestRecoverCountsLostSnapshots(t *testing.T) {
 	log.Must(t, fsm.SnapshotCreate{Project: "shop"}) // a pending one has no data to lose
 	if alone, both := describeRecovery(log.State(), "n1"), describeRecovery(log.State(), "n1", "n2"); alone.LostSnapshots != 1 || both.LostSnapshots != 0 {
 		t.Errorf("%d snapshots are lost without n2 and %d with it, want 1 and 0", alone.LostSnapshots, both.LostSnapshots)
+	}
+}
+
+func TestRecoverListsStaleVolumesAndTrash(t *testing.T) {
+	c := fsmtest.NewReplicated(t, 3)
+	c.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	c.Protect("n2", "n3")
+	want := func(want, self string, kept ...string) {
+		t.Helper()
+		if r := describeRecovery(c.State(), self, kept...); fmt.Sprint(r.Stale, r.Trash) != want {
+			t.Errorf("on %s with %v, the stale volumes are %v and the trash is %v, want %s", self, kept, r.Stale, r.Trash, want)
+		}
+	}
+	c.Deploy(fsmtest.PostgresServices("", "1", "1")) // the standbys' volumes become stale
+	want("[{shop n2 [data]} {shop n3 [data]}] []", "n1")
+	want("[{shop n2 [data]}] []", "n1", "n3")
+	v := c.State().Project("shop").StaleVolumes[0]
+	c.Must(t, fsm.StaleVolumeDelete{Project: "shop", Name: v.Name, Node: v.Node, Generation: v.Generation})
+	want("[{shop n3 [data]}] []", "n1")
+	c.Must(t, fsm.ProjectDelete{Name: "shop"})
+	want("[] [{shop n3 [data]}]", "n1")
+	want("[] [{shop n1 [data]}]", "n3")
+}
+
+func TestRecoverStopsServicesWithUnmanagedData(t *testing.T) {
+	for _, deploying := range []bool{false, true} {
+		log := fsmtest.NewReplicated(t, 3)
+		spec := fsm.DefaultSpec()
+		spec.Container.Runtime.Mounts = []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/pg", Target: "/var/lib/postgresql/data"}}
+		create := func(project string) string {
+			id := fsm.NewID()
+			log.Must(t, fsm.DeploymentCreate{ID: id, Project: project, Create: true, Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "postgres:17"}}})
+			return id
+		}
+		for _, node := range []string{"n1", "n2", "n3"} {
+			log.DeployImage(t, "on-"+node, node, fsm.DefaultSpec())
+			log.Must(t, fsm.HostRightGrant{Project: "on-" + node, Right: "path:/srv/pg"})
+			if d := log.Run(t, create("on-"+node), node, nil); !d.HasUnmanagedData() || !d.Live() {
+				t.Fatalf("the deployment is %s: %+v", d.Status, d.Failure)
+			}
+		}
+		log.DeployImage(t, "stateless", "n2", fsm.DefaultSpec())
+		if deploying {
+			log.Must(t, fsm.DeploymentStart{ID: create("on-n2"), Builder: "n2", Targets: []string{"n2"}, PlaceLater: true})
+			create("on-n2")
+		}
+		want := []UnmanagedService{{Project: "on-n2", Node: "n2"}}
+		for range 2 { // an interrupted recovery is repeated
+			if got := describeRecovery(log.State(), "n1", "n3").Unmanaged; !slices.Equal(got, want) {
+				t.Errorf("the plan lists %v", got)
+			}
+			if got, err := stopUnmanagedServices(t.Context(), log.Propose, log.State, "n1", "n3"); err != nil || !slices.Equal(got, want) {
+				t.Fatalf("stopped %v: %v", got, err)
+			}
+		}
+		log.Must(t, recoveryCommands(log.State(), "n1", "n3")...)
+		s := log.State()
+		for p := range s.Projects("") {
+			if stopped := s.ActiveOf(p).Stopped; stopped != (p.Name == "on-n2") {
+				t.Errorf("%s: stopped is %t", p.Name, stopped)
+			}
+		}
+		id := fsm.NewID()
+		log.Must(t, fsm.ProjectStart{ID: id, Project: "on-n2"})
+		if d := log.Run(t, id, "n1", nil); !d.Live() || !d.Serves("n1") {
+			t.Errorf("the start is %s: %+v", d.Status, d.Failure)
+		}
 	}
 }

@@ -36,7 +36,8 @@ Acknowledged writes that had not reached this node are lost. If several nodes su
 
 Volume data on the removed nodes is also lost, and the projects that used it stay stopped. To start them from a snapshot that has a remaining copy, run
 kontiki node failover. Otherwise, run kontiki volume restore or kontiki volume accept-empty. A replicated database that has a remaining member continues after
-kontiki db promote --accept-loss.
+kontiki db promote --accept-loss. A service with data in a host path or driver volume on a removed node is stopped; provide the data on a
+remaining node and run kontiki start.
 
 The command first contacts the other nodes, and refuses if they have a leader or form a quorum with this node; in that case just start this
 node. It shows what would be lost, asks for confirmation, and backs up the log before changing it. After the recovery, the removed nodes can no longer connect.
@@ -98,6 +99,9 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 	for _, project := range done.Databases {
 		r.app.Say("  then: if the replicated database of project %s is unavailable, continue with its remaining member: kontiki db promote %[1]s --accept-loss", project)
 	}
+	for _, u := range done.Unmanaged {
+		r.app.Say("  then: provide the host path or driver volume from node %s on the remaining nodes, and run: kontiki start %s", u.Node, u.Name())
+	}
 	return nil
 }
 
@@ -112,16 +116,24 @@ func (r *recoverCmd) show(found node.Recovery) error {
 	if found.LostSnapshots > 0 {
 		rows = append(rows, []string{"snapshots that will be lost", fmt.Sprint(found.LostSnapshots)})
 	}
-	title := "volumes that will be lost"
-	for _, v := range found.Volumes {
-		rows = append(rows, []string{title, fmt.Sprintf("%s of project %s, on node %s", strings.Join(v.Names, ", "), v.Project, v.Node)})
-		title = ""
+	list := func(title string, volumes []node.LostVolumes) {
+		for _, v := range volumes {
+			rows = append(rows, []string{title, fmt.Sprintf("%s of project %s, on node %s", strings.Join(v.Names, ", "), v.Project, v.Node)})
+			title = ""
+		}
 	}
+	const title = "volumes that will be lost"
 	if len(found.Volumes) == 0 {
 		rows = append(rows, []string{title, "-"})
 	}
+	list(title, found.Volumes)
+	list("stale volumes that will be lost", found.Stale)
+	list("trash entries that will be lost", found.Trash)
 	if err := r.app.Table(nil, rows); err != nil {
 		return err
+	}
+	for _, u := range found.Unmanaged {
+		r.app.Say("! %s will be stopped, because its data is in a host path or driver volume on node %s. Any deployment or move in progress in its project will be canceled", u.Name(), u.Node)
 	}
 	for _, other := range found.Running {
 		if other.Index > found.Index && !r.keep {
