@@ -38,7 +38,7 @@ func (s *State) ExportProject(name string) (b ProjectImport, err error) {
 		return b, notFound("project", name)
 	}
 	b.Project = *p
-	b.Project.Volumes = s.Volumes(p)
+	b.Project.Volumes = s.CurrentVolumes(p)
 	live := s.ActiveOf(p)
 	// Keep only the changes to variables that the live deployment does not have yet.
 	if b.Project.EnvChanged = map[string]EnvChange{}; live != nil {

@@ -174,3 +174,25 @@ func TestARecoveryIncludesAVolumeThatIsNewerThanTheBackup(t *testing.T) {
 		t.Errorf("the volumes are %+v", v)
 	}
 }
+
+func TestProjectExportOmitsFormerReplicas(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	exports := func(want ...string) {
+		t.Helper()
+		b, err := l.State().ExportProject("db")
+		if err != nil || !slices.EqualFunc(b.Project.Volumes, want, func(r fsm.VolumeRecord, node string) bool { return r.Node == node }) {
+			t.Errorf("exported %+v (%v), want the volumes of %s", b.Project.Volumes, err, want)
+		}
+	}
+	one := l.State().ActiveOf(l.project()).Spec
+	two := one
+	two.Replicas, two.Container.Overlap = 2, true
+	l.DeployReplicas(t, "db", two, "n1", "n2")
+	exports("n1", "n2")
+	l.DeployImage(t, "db", "n2", one)
+	exports("n2")
+	l.Must(t, fsm.ProjectStop{Project: "db"})
+	exports("n2")
+	l.Must(t, fsm.NodeRemove{ID: "n2"}, fsm.NodeLeft{ID: "n2"})
+	exports("n1", "n2") // the former replica has the only data that is left
+}

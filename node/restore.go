@@ -174,11 +174,18 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	if s.HasJobs() {
 		out = append(out, fsm.JobsReset{})
 	}
-	if !s.Has(feature.Recovery) && len(m.Volumes)+len(m.Data)+len(m.StoredImages()) > 0 {
+	var prune []fsm.Body
+	for p := range s.Projects("") {
+		if len(s.CurrentVolumes(p)) < len(s.Volumes(p)) {
+			prune = append(prune, fsm.VolumesPrune{Project: p.Name})
+		}
+	}
+	if !s.Has(feature.Recovery) && len(m.Volumes)+len(m.Data)+len(m.StoredImages())+len(prune) > 0 {
 		// Raise the level before the old nodes are removed, so that their volumes are recorded. From level 9 on, each volume
 		// is restored separately from its newest data.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level9})
 	}
+	out = append(out, prune...)
 	for _, b := range m.Blobs {
 		out = append(out, fsm.BlobHeld{Digest: b.Digest, Size: b.Size, Node: id.NodeID})
 	}

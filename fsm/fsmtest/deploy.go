@@ -12,10 +12,16 @@ import (
 // DeployImage creates a project and reports every step of an image deployment on the node, until it is live.
 func (l *Log) DeployImage(t testing.TB, project, node string, spec fsm.Spec) {
 	t.Helper()
+	l.DeployReplicas(t, project, spec, node)
+}
+
+// DeployReplicas is like DeployImage with one replica on each node.
+func (l *Log) DeployReplicas(t testing.TB, project string, spec fsm.Spec, nodes ...string) {
+	t.Helper()
 	id := fsm.NewID()
 	l.Must(t, fsm.DeploymentCreate{ID: id, Project: project, Create: true, Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:1"}}},
-		fsm.DeploymentStart{ID: id, Builder: node, Targets: []string{node}})
-	l.FinishImage(t, id, node)
+		fsm.DeploymentStart{ID: id, Builder: nodes[0], Targets: nodes})
+	l.FinishImage(t, id, nodes[0])
 }
 
 // FinishImage reports every step of an image deployment that was started on the node.
@@ -24,12 +30,17 @@ func (l *Log) FinishImage(t testing.TB, id, node string) {
 	image := "sha256:" + strings.Repeat("a", 64)
 	for d := l.State().Deployment(id); d.Status == fsm.StatusRunning; d = l.State().Deployment(id) {
 		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: d.Phase, Attempt: 1, Node: node}}
+		for _, step := range d.Steps {
+			if step.Phase == d.Phase && step.State == fsm.StepPending {
+				r.Node = step.Node
+			}
+		}
 		switch d.Phase {
 		case fsm.PhasePullingSource:
 			r.Resolved = &fsm.Resolved{ImageDigest: image}
 			r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage, Bytes: 5, Image: &fsm.ImageRef{ID: image, Reference: "registry.example.org/app@" + image, Bytes: 5}}
 		case fsm.PhaseUpdatingRoutes:
-			r.Instance = &fsm.Instance{Node: node, Endpoint: "http://" + node + ":80", Container: "c1"}
+			r.Instance = &fsm.Instance{Node: r.Node, Endpoint: "http://" + r.Node + ":80", Container: "c1"}
 		}
 		l.Must(t, r)
 	}

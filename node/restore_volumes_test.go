@@ -1,0 +1,39 @@
+package node
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/backup"
+)
+
+func TestARestoreRequiresOnlyCurrentVolumes(t *testing.T) {
+	log, spec := fsmtest.NewReplicated(t, 2), fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	current := map[string]string{"first": "n1", "second": "n2", "trashed": "n1"}
+	var m backup.Manifest
+	for project, node := range current {
+		if project == "trashed" { // it has a volume and no deployment
+			log.DeployImage(t, project, node, spec)
+			log.Must(t, fsm.ProjectDelete{Name: project})
+			log.Must(t, fsm.TrashRestore{Project: project, IDs: []string{log.State().Trash()[0].ID}})
+		} else {
+			two := spec
+			two.Replicas, two.Container.Overlap = 2, true
+			log.DeployReplicas(t, project, two, "n1", "n2")
+			log.DeployImage(t, project, node, spec)
+		}
+		m.Data = append(m.Data, backup.VolumeData{Project: project, Node: node, Names: []string{"data"}, Digest: "sha256:" + strings.Repeat("b", 64), Size: 1})
+	}
+	id := identityOf(Config{ClusterAddr: "n3:1", APIAddr: "n3:2", IngressAddr: "n3:3"}, log.State().Cluster().ID, "n3", "")
+	log.Must(t, restoreCommands(log.State(), id, m)...)
+	for project, node := range current {
+		p := log.State().Project(project)
+		if !slices.EqualFunc(p.Volumes, []string{node}, func(r fsm.VolumeRecord, node string) bool { return r.Node == node && p.Restoring(r) }) {
+			t.Errorf("%s has the volumes %+v, want one that is restored from %s", project, p.Volumes, node)
+		}
+	}
+}
