@@ -11,17 +11,23 @@ import (
 	"kontiki/internal/volume"
 )
 
-// currentVolumes returns the source of a project's volume data. For named services, it omits a node's stale copy
-// of a volume that is now on another node, because a restore looks up a service's data by volume name alone.
-func currentVolumes(all Volumes, s *fsm.State, p *fsm.Project) Volumes {
-	if !hasNamedServices(s, p) {
+// currentVolumes returns the source of a project's volume data on a node. It omits the node's stale copy of a volume that is
+// now on another node, because a restore looks up data by volume name. A single container's own node is read in full, because
+// the volumes of older images may have no record.
+func currentVolumes(all Volumes, s *fsm.State, p *fsm.Project, node string) Volumes {
+	expected := s.ExpectedVolumes(p)
+	var names []string
+	for _, r := range expected {
+		if r.Node == node {
+			names = append(names, r.Name)
+		}
+	}
+	if !hasNamedServices(s, p) && (len(names) > 0 || len(expected) == 0) {
 		return all
 	}
-	expected := s.ExpectedVolumes(p)
-	names := map[string][]string{}
-	for _, r := range p.Volumes {
-		if slices.Contains(expected, r) || !slices.ContainsFunc(expected, func(e fsm.VolumeRecord) bool { return e.Name == r.Name }) {
-			names[r.Node] = append(names[r.Node], r.Name)
+	for _, r := range s.CurrentVolumes(p) {
+		if r.Node == node && !slices.ContainsFunc(expected, func(e fsm.VolumeRecord) bool { return e.Name == r.Name }) {
+			names = append(names, r.Name)
 		}
 	}
 	return selectedVolumes{all, names}
@@ -34,7 +40,7 @@ func hasNamedServices(s *fsm.State, p *fsm.Project) bool {
 // selectedVolumes reads only some of a project's volumes.
 type selectedVolumes struct {
 	Volumes
-	names map[string][]string // volume names by node ID
+	names []string
 }
 
 func (v selectedVolumes) Open(ctx context.Context, node, project string, progress func()) (io.ReadCloser, func() []string, error) {
@@ -53,7 +59,7 @@ func (v selectedVolumes) Open(ctx context.Context, node, project string, progres
 			return
 		}
 		if err == nil {
-			found, err = volume.Select(w, archive, v.names[node])
+			found, err = volume.Select(w, archive, v.names)
 		}
 		if err == nil { // check for an error that the node reports only after the end of the archive
 			_, err = io.Copy(io.Discard, archive)

@@ -46,7 +46,7 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 			if r := p.Restore; r.Active() && r.Node == node {
 				err = errs.New(errs.Conflict, "its volumes are being restored from %s", r.Origin())
 			} else if s.Node(node) != nil {
-				err = readVolumes(ctx, currentVolumes(volumes, s, p), &data, hold, progress)
+				err = readVolumes(ctx, currentVolumes(volumes, s, p, node), &data, hold, progress)
 			}
 			if err == nil {
 				err = checkExpected(p, expected, &data)
@@ -127,30 +127,30 @@ func readStaged(ctx context.Context, volumes Volumes, k fsm.KeptVolumes, hold *b
 	return err
 }
 
-// nodesWithVolumes returns the nodes that have, or should have, the project's current data, sorted. If the live
-// deployment has no volumes, it returns the nodes that have the data that a rollback would use.
+// nodesWithVolumes returns the nodes that have, or should have, the project's current data. The nodes of the live
+// deployment come first, because below level 9 a restored container takes the first archive.
 func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord) (nodes []string) {
 	for _, d := range s.ActiveWorkloads(p) {
 		nodes = append(nodes, s.VolumeNodes(d.Keeping())...)
 	}
-	named := hasNamedServices(s, p)
-	for _, r := range p.Volumes { // include unused volumes: a rollback may bring back a removed service, whose data may be on a different node
-		if named && r.Missing == "" && !s.VolumeInUse(p.Name, r.Name) {
-			nodes = append(nodes, r.Node)
-		}
-	}
 	for _, r := range expected {
 		nodes = append(nodes, r.Node)
 	}
-	if len(nodes) == 0 && len(p.Kept) == 0 {
+	slices.Sort(nodes)
+	nodes = slices.Compact(nodes)
+	for _, r := range s.CurrentVolumes(p) { // a rollback or the next deployment may mount an unused volume
+		if r.Missing == "" && !s.VolumeInUse(p.Name, r.Name) && !slices.Contains(nodes, r.Node) {
+			nodes = append(nodes, r.Node)
+		}
+	}
+	if len(nodes) == 0 && len(p.Kept) == 0 { // older images' volumes may have no record
 		for node := range s.Nodes() {
 			if len(s.VolumesOn(node.ID, p)) > 0 {
 				nodes = append(nodes, node.ID)
 			}
 		}
 	}
-	slices.Sort(nodes)
-	return slices.Compact(nodes)
+	return nodes
 }
 
 // readVolumes copies a project's volume data from one node and fills in data. It does nothing if the node has no such

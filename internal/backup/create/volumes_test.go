@@ -1,0 +1,77 @@
+package create
+
+import (
+	"context"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/backup"
+	"kontiki/internal/blob"
+)
+
+// nodeVolumes lists each node's volumes.
+type nodeVolumes struct {
+	Volumes
+	t  *testing.T
+	of map[string][]string
+}
+
+func (v nodeVolumes) Open(ctx context.Context, node, project string, progress func()) (io.ReadCloser, func() []string, error) {
+	r, _, err := nodeArchives{of: map[string][]byte{node: packed(v.t, "file", v.of[node]...)}}.Open(ctx, node, project, progress)
+	return r, func() []string { return v.of[node] }, err
+}
+
+// backedUp returns the archives of a complete backup, as "node:volume,volume".
+func backedUp(t *testing.T, s *fsm.State, of map[string][]string) (out []string) {
+	t.Helper()
+	store, err := blob.Open(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	hold, err := store.Hold()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hold.Release()
+	var c backup.Content
+	if err := AddVolumes(t.Context(), nodeVolumes{t: t, of: of}, s, hold, &c, func() {}); err != nil || len(c.DataMissing) > 0 {
+		t.Fatalf("%v, missing %v", err, c.DataMissing)
+	}
+	for _, d := range c.Data {
+		out = append(out, d.Node+":"+strings.Join(d.Names, ","))
+	}
+	return out
+}
+
+func withVolume(name string, replicas fsm.Replicas) fsm.Spec {
+	spec := fsm.DefaultSpec()
+	spec.Replicas, spec.Container.Overlap = replicas, replicas > 1
+	spec.Container.Volumes = []fsm.Volume{{Name: name, Path: "/" + name}}
+	return spec
+}
+
+func TestVolumesFromTheTrashAreBackedUpBeforeTheNextDeployment(t *testing.T) {
+	log := fsmtest.NewReplicated(t, 2)
+	log.DeployImage(t, "shop", "n2", withVolume("data", 1))
+	log.Must(t, fsm.ProjectDelete{Name: "shop"})
+	log.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{log.State().Trash()[0].ID}})
+	if got := backedUp(t, log.State(), map[string][]string{"n2": {"data"}}); !slices.Equal(got, []string{"n2:data"}) {
+		t.Errorf("the backup has %q", got)
+	}
+}
+
+func TestUnusedVolumesAreBackedUpWithoutStaleCopies(t *testing.T) {
+	log := fsmtest.NewReplicated(t, 3)
+	log.DeployReplicas(t, "shop", withVolume("data", 2), "n1", "n3")
+	log.DeployReplicas(t, "shop", withVolume("data", 1), "n1")
+	log.DeployReplicas(t, "shop", withVolume("data2", 2), "n1", "n2")
+	log.DeployReplicas(t, "shop", withVolume("data2", 1), "n2")
+	got := backedUp(t, log.State(), map[string][]string{"n1": {"data", "data2"}, "n2": {"data2"}, "n3": {"data"}})
+	if !slices.Equal(got, []string{"n2:data2", "n1:data"}) {
+		t.Errorf("the backup has %q", got)
+	}
+}
