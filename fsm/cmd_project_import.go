@@ -10,7 +10,7 @@ import (
 )
 
 // ProjectImport creates a project from its copy in a backup. The live deployment gets a new ID and has no replicas, so
-// the leader places it as it does after the loss of its nodes.
+// the leader places it as it does after the loss of its nodes. Services with unmanaged data are stopped; see HasUnmanagedData.
 type ProjectImport struct {
 	ID      string  `cbor:"id"` // ULID of the live deployment, chosen by the proposer
 	Project Project `cbor:"project"`
@@ -238,7 +238,17 @@ func applyProjectImport(t *tx, cmd Command, b ProjectImport) (any, error) {
 		b.Snapshots.Project = p.Name
 		t.importSnapshots(*b.Snapshots)
 	}
-	return nil, nil
+	// No backup has the data in a host path or driver volume, so an operator must check it before the service starts.
+	stop := ProjectStop{Project: p.Name}
+	for _, w := range t.state().ActiveWorkloads(&p) {
+		if t.has(feature.UnmanagedImport) && w.HasUnmanagedData() {
+			stop.Services = append(stop.Services, w.Service)
+		}
+	}
+	if stop.Services == nil {
+		return nil, nil
+	}
+	return applyProjectStop(t, cmd, stop)
 }
 
 // importDeployments stores the deployments under new IDs, so that nothing that is left of the originals is mistaken for
@@ -263,6 +273,12 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 		d.Origin = Origin{Scaled: old.Scaled, Environment: old.Environment, Requested: old.Requested, SetBy: old.SetBy, ClusterWide: old.ClusterWide, VariableUse: old.VariableUse}
 		d.Progress = Progress{Status: StatusActive, Phase: PhaseActive, PhaseProgress: PhaseActive.Progress(), PhaseUpdatedAt: t.now, Attempt: 1}
 		d.Artifact, d.Stopped, d.Connections = old.Artifact, old.Stopped, old.Connections
+		if t.has(feature.UnmanagedImport) && old.HasUnmanagedData() { // see UnmanagedDataNodes
+			if d.Targets = old.nodes(); len(d.Targets) == 0 {
+				d.Targets = slices.Clone(old.Targets)
+			}
+			d.Targets = slices.DeleteFunc(d.Targets, func(node string) bool { return !t.state().staying(node) })
+		}
 		d.History = History{Actor: cmd.Actor, CreatedAt: t.now, StartedAt: t.now, FinishedAt: t.now, StartedIndex: t.index}
 		if d.Members = members; old.IsChild() {
 			d.ID = ids[old.ID]

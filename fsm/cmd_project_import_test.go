@@ -196,3 +196,33 @@ func TestProjectExportOmitsFormerReplicas(t *testing.T) {
 	l.Must(t, fsm.NodeRemove{ID: "n2"}, fsm.NodeLeft{ID: "n2"})
 	exports("n1", "n2") // the former replica has the only data that is left
 }
+
+func TestProjectImportStopsServicesWithUnmanagedData(t *testing.T) {
+	for _, level := range []fsm.Level{fsm.Level8, fsm.Level9} {
+		for _, compose := range []bool{false, true} {
+			l := newSnapshotLog(t, fsm.SnapshotPolicy{}, compose)
+			if level > fsm.Level8 {
+				l.Must(t, fsm.ClusterLevel{Level: level})
+			}
+			b := l.exportAndDelete()
+			for i := range b.Deployments {
+				if d := &b.Deployments[i]; d.HasVolumes() {
+					d.Artifact.Image.Declares, d.Spec.Container.Volumes = fsm.Declared([]string{"/data"}), nil
+					d.Spec.Container.Compose = &fsm.Compose{Mounts: []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/db", Target: "/data"}}}
+				}
+			}
+			b.Project.Volumes = nil
+			l.Must(t, b)
+			s, stops := l.State(), level == fsm.Level9
+			for _, w := range s.ActiveWorkloads(l.project()) {
+				want := stops && w.Service != "web"
+				if nodes := s.UnmanagedDataNodes(w); w.Stopped != want || slices.Equal(nodes, []string{"n1"}) != want {
+					t.Errorf("level %d: service %q has stopped = %t and must run on %q", level, w.Service, w.Stopped, nodes)
+				}
+			}
+			if l.project().Stopped() != (stops && !compose) {
+				t.Errorf("level %d, compose %t: the project is %+v", level, compose, l.project().Health)
+			}
+		}
+	}
+}

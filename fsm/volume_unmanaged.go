@@ -28,6 +28,16 @@ func (d *Deployment) HasUnmanagedData() bool {
 	})
 }
 
+// UnmanagedPaths returns the paths in the container that may hold the data that HasUnmanagedData reports.
+func (d *Deployment) UnmanagedPaths() (paths []string) {
+	for _, m := range d.Spec.Container.Options().Mounts {
+		if m.holdsData() && d.HasUnmanagedData() {
+			paths = append(paths, m.Target)
+		}
+	}
+	return paths
+}
+
 // takesUnmanagedData reports whether d mounts the host path or driver volume in which old keeps its data.
 func (d *Deployment) takesUnmanagedData(old *Deployment) bool {
 	return old.HasUnmanagedData() && slices.ContainsFunc(old.Spec.Container.Options().Mounts, func(m Mount) bool {

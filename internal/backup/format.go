@@ -65,6 +65,8 @@ type Manifest struct {
 	Data    []VolumeData `json:"volume_data,omitempty"`
 	// DataMissing lists the volumes whose data could not be read, with the reasons.
 	DataMissing []string `json:"volume_data_missing,omitempty"`
+	// Unmanaged lists the host paths and driver volumes in which services keep their data. Their contents are never included.
+	Unmanaged []Volume `json:"unmanaged_data,omitempty"`
 	// Images lists the live deployments' images from registries.
 	Images []Image `json:"images,omitempty"`
 }

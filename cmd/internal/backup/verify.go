@@ -100,6 +100,9 @@ func Show(a *cli.App, file string, m backup.Manifest) error {
 			a.Say("not included: data in volume %s (project %s, on %s)", errs.Clip(v.Path), v.Project, strings.Join(v.Nodes, ", "))
 		}
 	}
+	for _, v := range m.Unmanaged {
+		a.Say("not included: data in the host path or driver volume at %s (project %s, on %s)", errs.Clip(v.Path), v.Project, strings.Join(v.Nodes, ", "))
+	}
 	for _, image := range m.Images {
 		switch {
 		case image.Error != "":

@@ -2,9 +2,11 @@ package volumes
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"math"
 	"net/http"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -55,7 +57,25 @@ func (s *Handlers) RestoreProject(c *rest.Call) error {
 	}
 	out := api.ImportedProjectOf(state, p)
 	out.Warnings = append(out.Warnings, warnings...)
+	for _, w := range state.ActiveWorkloads(p) {
+		if w.HasUnmanagedData() {
+			out.Warnings = append(out.Warnings, unmanagedWarning(state, w))
+		}
+	}
 	return c.Reply(http.StatusCreated, out)
+}
+
+// unmanagedWarning says what to do about a restored workload whose data is in a host path or driver volume.
+func unmanagedWarning(s *fsm.State, w *fsm.Deployment) string {
+	warning := w.DisplayName() + " keeps its data in a host path or driver volume, which backups do not include. "
+	if !w.Stopped {
+		return warning + "It may start on a node without that data; to stop it, run: " + w.StopCommand()
+	}
+	where := "every node that can run it"
+	if nodes := s.UnmanagedDataNodes(w); len(nodes) > 0 {
+		where = "node " + strings.Join(nodes, ", ")
+	}
+	return warning + strings.TrimSpace(fmt.Sprintf("It is stopped. Check that the data is on %s, then run: kontiki start %s %s", where, w.Project, w.Service))
 }
 
 func (s *Handlers) importProject(c *rest.Call, project string) (warnings []string, err error) {

@@ -156,6 +156,11 @@ func ContentOf(snapshot *fsm.Snapshot, term uint64, version string, bundle *pki.
 	for p := range state.Projects("") {
 		c.Projects++
 		c.Volumes = append(c.Volumes, volumesOf(state, p)...)
+		for _, d := range state.ActiveWorkloads(p) {
+			for _, path := range d.UnmanagedPaths() {
+				c.Unmanaged = append(c.Unmanaged, backup.Volume{Project: p.Name, Path: path, Nodes: state.UnmanagedDataNodes(d)})
+			}
+		}
 	}
 	return c, err
 }

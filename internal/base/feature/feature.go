@@ -84,4 +84,5 @@ const (
 	JobsAwaitRestore   Feature = 9 // job runs wait while a restore has stopped the project
 	PlanDigests        Feature = 9 // a rollback can be bound to the plan that was reviewed
 	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project
+	UnmanagedImport    Feature = 9 // a restored project's services with data in a host path or driver volume are stopped, and keep their node
 )
