@@ -3,6 +3,7 @@ package volumes
 
 import (
 	"context"
+	"crypto/sha256"
 	"io"
 	"math"
 	"net/http"
@@ -168,24 +169,35 @@ func (s *Handlers) RestoreVolumes(c *rest.Call) error {
 	if !state.Has(feature.ProjectRestore) {
 		return fsm.UpgradePending(fsm.Level(feature.ProjectRestore), state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
 	}
-	missing, err := state.SelectMissing(project, c.Query["name"], node)
-	if err != nil {
-		return err
-	}
-	var names []string
-	for _, r := range missing {
-		names = append(names, r.Name)
-	}
-	body := c.LimitedBody(c.Request.Body, math.MaxInt64, nil) // the store rejects data that does not fit on the disk
-	data, release, err := s.VolumeData.Stage(c.Request.Context(), body, slices.Compact(names))
-	c.Uploaded()
-	if err != nil {
-		if body.Err != nil {
-			return body.Err
+	body, sum := c.LimitedBody(c.Request.Body, math.MaxInt64, nil), sha256.New() // the store rejects data that does not fit on the disk
+	var data fsm.KeptVolumes
+	if !c.Repeated() { // a retry's result is replayed, and its volumes may no longer be missing
+		missing, err := state.SelectMissing(project, c.Query["name"], node)
+		if err != nil {
+			return err
 		}
+		var names []string
+		for _, r := range missing {
+			names = append(names, r.Name)
+		}
+		var release func()
+		if data, release, err = s.VolumeData.Stage(c.Request.Context(), io.TeeReader(body, sum), slices.Compact(names)); err != nil {
+			c.Uploaded()
+			if body.Err != nil {
+				return body.Err
+			}
+			return err
+		}
+		defer release()
+	}
+	_, err := io.Copy(sum, body)
+	c.Uploaded()
+	if body.Err != nil {
+		return body.Err
+	}
+	if err != nil {
 		return err
 	}
-	defer release()
 	data.From = node
-	return s.changeVolumes(c, fsm.VolumeRestore{Project: project, Data: data}, data.Digest)
+	return s.changeVolumes(c, fsm.VolumeRestore{Project: project, Data: data}, sum.Sum(nil))
 }
