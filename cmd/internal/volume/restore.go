@@ -121,7 +121,7 @@ func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []strin
 	return v.await(ctx, c, project)
 }
 
-// upload verifies the backup. Then, for each node on which volumes are missing, it uploads the data of those volumes.
+// upload verifies the backup. Then it uploads the data of the missing volumes, in one request per node if they are in one archive.
 func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project, file string, missing []api.Volume) error {
 	with, err := backupcmd.Openers(v.app, v.key)
 	if err != nil {
@@ -131,21 +131,32 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 	if err != nil {
 		return cli.ConfigError(err)
 	}
-	sources := map[string]backup.VolumeData{} // keyed by the node on which volumes are missing
-	for _, lost := range missing {
+	sources := make([]backup.VolumeData, len(missing))
+	for i, lost := range missing {
 		data, err := m.DataFor(project, lost.Name, lost.Node, v.from)
 		if err != nil {
 			return cli.ConfigError(err)
 		}
-		sources[lost.Node] = data
+		sources[i] = data
 		v.app.Say("+ restore volume %s of node %s from the backup created at %s (cluster %s, node %s)", lost.Name, lost.Node, m.CreatedAt.Std().UTC().Format(time.RFC3339), m.Cluster, data.Node)
 	}
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Restore these volumes of %s?", project)); err != nil {
 		return err
 	}
-	for node, data := range sources {
+	uploaded := map[api.VolumeSelector]bool{}
+	for i, data := range sources {
+		which := api.VolumeSelector{Name: v.selector.Name, Node: missing[i].Node}
+		for j, other := range sources {
+			if missing[j].Node == which.Node && other.Digest != data.Digest { // each archive may also hold a copy of the other volume
+				which.Name = missing[i].Name
+			}
+		}
+		if uploaded[which] {
+			continue
+		}
+		uploaded[which] = true
 		content := backup.NewVolumeReader(file, with, data)
-		_, err := c.RestoreVolumes(ctx, project, api.VolumeSelector{Name: v.selector.Name, Node: node}, content, data.Size)
+		_, err := c.RestoreVolumes(ctx, project, which, content, data.Size)
 		content.Stop()
 		if err != nil {
 			return err
