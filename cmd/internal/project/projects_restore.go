@@ -3,6 +3,7 @@ package project
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +13,8 @@ import (
 	"kontiki/cmd/internal/backup"
 	"kontiki/cmd/internal/cli"
 	"kontiki/cmd/internal/volume"
+	"kontiki/errs"
+	"kontiki/fsm"
 	projectbackup "kontiki/internal/backup/project"
 )
 
@@ -54,6 +57,9 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 	}
 	defer archive.Stop()
 	p.showPlan(archive)
+	if err := p.warnOfTrash(ctx, c, archive.Project); err != nil {
+		return err
+	}
 	if err := p.app.Confirm(p.yes, fmt.Sprintf("Restore project %s?", name)); err != nil {
 		return err
 	}
@@ -67,6 +73,22 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 	p.app.Say("Restored project %s", name)
 	volume.ShowImportedProject(p.app, restored, archive.Data)
 	p.app.Say("  next: kontiki status %s", name)
+	return nil
+}
+
+// warnOfTrash lists the project's volumes that are in the trash. Their data is usually newer than any backup or snapshot.
+func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, project fsm.Project) error {
+	trash, err := c.Trash(ctx, project.Name)
+	if err != nil && errs.CodeOf(err) != errs.NotFound { // versions before 0.4.0 have no trash
+		return err
+	}
+	for _, e := range trash.Items {
+		if !e.Purging && slices.ContainsFunc(project.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name }) {
+			p.app.Notice("warning: the restore skips the data of volume %s in the trash, which may be newer (node %s, deleted %s, expires %s)\n"+
+				"  to use that data, wait for the restore to finish, then run: kontiki stop %[5]s && kontiki volume trash restore %[6]s && kontiki start %[5]s",
+				e.Name, e.Node, e.DeletedAt.Std().UTC().Format(time.RFC3339), e.ExpiresAt.Std().UTC().Format(time.RFC3339), project.Name, e.ID)
+		}
+	}
 	return nil
 }
 
