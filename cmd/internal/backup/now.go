@@ -40,6 +40,16 @@ func (n *backupNowCmd) run(ctx context.Context, c *client.Client, _ []string) er
 	if err != nil {
 		return err
 	}
+	running := b.State == fsm.BackupRunning // it started before this command, so it may lack recent changes
+	if running && !n.detach {
+		n.app.Say("backup %s is already running; waiting for it to finish before starting another", b.Name)
+		if _, err := awaitBackup(ctx, c, b); err != nil && errs.CodeOf(err) != errs.Conflict { // a failed backup is retried below
+			return err
+		}
+		if b, err = c.AskBackup(ctx); err != nil {
+			return err
+		}
+	}
 	if !n.detach {
 		n.app.Say("started backup %s", b.Name)
 		if b, err = awaitBackup(ctx, c, b); err != nil {
@@ -50,15 +60,18 @@ func (n *backupNowCmd) run(ctx context.Context, c *client.Client, _ []string) er
 		return errs.New(errs.Conflict, "backup %s is incomplete: it is missing %s", backupLocation(b), b.Lacks).
 			WithHint("check the nodes with kontiki peers and kontiki alerts, then retry; the last complete backup is not affected")
 	}
+	if running && n.detach {
+		n.app.Notice("backup %s is already running, so no new backup was started; to include recent changes, run kontiki backup now without --detach", b.Name)
+	} else if n.detach {
+		n.app.Say("started backup %s\n  next: kontiki backup list", b.Name)
+	}
 	if n.app.JSON {
 		return n.app.PrintJSON(b)
 	}
-	if n.detach {
-		n.app.Say("started backup %s\n  next: kontiki backup list", b.Name)
-		return nil
+	if !n.detach {
+		n.app.Say("saved %s in %s (written by node %s)", cli.Size(b.Size), backupLocation(b), b.Node)
+		warnIncomplete(n.app, b.Name, b.Lacks)
 	}
-	n.app.Say("saved %s in %s (written by node %s)", cli.Size(b.Size), backupLocation(b), b.Node)
-	warnIncomplete(n.app, b.Name, b.Lacks)
 	return nil
 }
 
