@@ -98,13 +98,13 @@ func firstEntries(ctx context.Context, cfg Config, id Identity, bundle *pki.Bund
 		if level > fsm.Level1 {
 			commands = append(commands, fsm.ClusterLevel{Level: level})
 		}
-		if err := proposeAll(ctx, c, id, commands); err != nil || configure == nil {
+		if err := proposeAll(ctx, c.Propose, id, commands); err != nil || configure == nil {
 			return err
 		}
 		created := machine.State().Cluster()
 		put := fsm.SettingsPut{From: created.ModifyIndex, Settings: created.Settings}
 		configure(&put.Settings)
-		return proposeAll(ctx, c, id, []fsm.Body{put})
+		return proposeAll(ctx, c.Propose, id, []fsm.Body{put})
 	})
 }
 
@@ -126,10 +126,13 @@ func withSingleVoter(ctx context.Context, cfg Config, id Identity, bundle *pki.B
 	return errors.Join(do(ctx, c), c.Close(ctx))
 }
 
+// proposeFunc commits a command.
+type proposeFunc func(context.Context, fsm.Command) (fsm.Result, error)
+
 // proposeAll commits commands one after the other.
-func proposeAll(ctx context.Context, c *cluster.Cluster, id Identity, commands []fsm.Body) error {
+func proposeAll(ctx context.Context, propose proposeFunc, id Identity, commands []fsm.Body) error {
 	for _, b := range commands {
-		if _, err := c.Propose(ctx, fsm.NewCommand(b, fsm.NodeActor(id.NodeID))); err != nil {
+		if _, err := propose(ctx, fsm.NewCommand(b, fsm.NodeActor(id.NodeID))); err != nil {
 			return err
 		}
 	}

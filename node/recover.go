@@ -195,7 +195,7 @@ func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 		if _, err := stopUnmanagedServices(ctx, c.Propose, machine.State, id.NodeID, r.Kept...); err != nil {
 			return err
 		}
-		return proposeAll(ctx, c, id, recoveryCommands(machine.State(), id.NodeID, r.Kept...))
+		return proposeAll(ctx, c.Propose, id, recoveryCommands(machine.State(), id.NodeID, r.Kept...))
 	})
 }
 

@@ -36,8 +36,7 @@ func unmanagedServices(s *fsm.State, keep ...string) (out []UnmanagedService) {
 
 // stopUnmanagedServices stops the unmanagedServices and returns them. Call it before the other nodes are removed, or the services
 // start on a remaining node without their data. It cancels the moves and deployments in progress of their projects.
-func stopUnmanagedServices(ctx context.Context, propose func(context.Context, fsm.Command) (fsm.Result, error), state func() *fsm.State,
-	self string, kept ...string) ([]UnmanagedService, error) {
+func stopUnmanagedServices(ctx context.Context, propose proposeFunc, state func() *fsm.State, self string, kept ...string) ([]UnmanagedService, error) {
 	services := unmanagedServices(state(), append([]string{self}, kept...)...)
 	for _, u := range services {
 		for b := u.nextStopCommand(state()); b != nil; b = u.nextStopCommand(state()) {

@@ -35,6 +35,8 @@ type RestoreOptions struct {
 	S3AccessKey, S3Secret string
 	// Imported, if not nil, is called with the result of that import.
 	Imported func(api.ImportedSnapshots)
+	// Stopped, if not nil, is called with the services that are stopped because no backup has their data.
+	Stopped func([]UnmanagedService)
 }
 
 // restoreTimeout is the timeout for committing the first log entries of a restored cluster.
@@ -116,8 +118,12 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 		if _, err := c.ReadIndex(ctx); err != nil { // wait until the node is the leader and has applied the whole log
 			return err
 		}
-		if err := proposeAll(ctx, c, id, restoreCommands(machine.State(), id, m)); err != nil {
+		stopped, err := commitRestore(ctx, c.Propose, machine.State, id, m)
+		if err != nil {
 			return fmt.Errorf("failed to write the first log entries: %w", err)
+		}
+		if o.Stopped != nil {
+			o.Stopped(stopped)
 		}
 		return o.importSnapshots(ctx, c, machine, id, bundle, m)
 	})
@@ -154,6 +160,15 @@ func (o RestoreOptions) saveCredentials(k backup.Keys) (*pki.Bundle, error) {
 		return nil, err
 	}
 	return bundle, saveKeys(o.path(secretsDir), k.Secrets)
+}
+
+// commitRestore turns a backup's state into that of a cluster with only this node. It returns the services that it stopped.
+func commitRestore(ctx context.Context, propose proposeFunc, state func() *fsm.State, id Identity, m backup.Manifest) ([]UnmanagedService, error) {
+	stopped, err := stopUnmanagedServices(ctx, propose, state, id.NodeID)
+	if err != nil {
+		return nil, err
+	}
+	return stopped, proposeAll(ctx, propose, id, restoreCommands(state(), id, m))
 }
 
 // restoreCommands returns the commands that make this node the only member: the node joins, and all other nodes are marked

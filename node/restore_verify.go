@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -54,20 +55,22 @@ func (o RestoreOptions) dryRun(r io.Reader) (backup.Manifest, error) {
 	if machine.State().Removed(o.NodeID) {
 		return m, nodeIDTaken(o.NodeID)
 	}
-	for _, body := range restoreCommands(machine.State(), id, m) {
-		cmd, level := fsm.NewCommand(body, fsm.NodeActor(o.NodeID)), machine.Level()
+	apply := func(_ context.Context, cmd fsm.Command) (fsm.Result, error) {
+		level := machine.Level()
 		if cmd.Needs > level {
-			return m, unrestorable(fmt.Errorf("%s requires feature level %d", body.Kind(), cmd.Needs))
+			return fsm.Result{}, unrestorable(fmt.Errorf("%s requires feature level %d", cmd.Kind, cmd.Needs))
 		}
 		results := machine.Apply(max(machine.Applied(), m.Index)+1, m.Term+1, level.EncodeEntry([][]byte{cmd.Encode()}))
 		if err := machine.Halted(); err != nil {
-			return m, err
+			return fsm.Result{}, err
 		}
 		if err := results[0].Err; err != nil {
-			return m, unrestorable(fmt.Errorf("%s: %w", body.Kind(), err))
+			return fsm.Result{}, unrestorable(fmt.Errorf("%s: %w", cmd.Kind, err))
 		}
+		return results[0], nil
 	}
-	return m, nil
+	_, err = commitRestore(context.Background(), apply, machine.State, id, m)
+	return m, err
 }
 
 // checkManifest rejects a backup that this version or this node ID cannot restore.

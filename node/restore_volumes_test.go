@@ -37,3 +37,17 @@ func TestARestoreRequiresOnlyCurrentVolumes(t *testing.T) {
 		}
 	}
 }
+
+func TestARestoreStopsADatabaseInAHostPath(t *testing.T) {
+	log, spec, deployment := fsmtest.NewReplicated(t, 1), fsm.DefaultSpec(), fsm.NewID()
+	spec.Container.Runtime.Mounts = []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/pg", Target: "/var/lib/postgresql/data"}}
+	log.DeployImage(t, "db", "n1", fsm.DefaultSpec())
+	log.Must(t, fsm.HostRightGrant{Project: "db", Right: "path:/srv/pg"},
+		fsm.DeploymentCreate{ID: deployment, Project: "db", Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "postgres:17"}}})
+	log.Run(t, deployment, "n1", nil)
+	id := identityOf(Config{ClusterAddr: "n3:1", APIAddr: "n3:2", IngressAddr: "n3:3"}, log.State().Cluster().ID, "n3", "")
+	stopped, err := commitRestore(t.Context(), log.Propose, log.State, id, backup.Manifest{})
+	if s := log.State(); err != nil || !slices.Equal(stopped, []UnmanagedService{{Project: "db", Node: "n1"}}) || !s.Deployment(deployment).Stopped || s.Node("n3") == nil {
+		t.Errorf("stopped %v: %v", stopped, err)
+	}
+}

@@ -41,7 +41,7 @@ func (o RestoreOptions) importSnapshots(ctx context.Context, c *cluster.Cluster,
 	if err != nil {
 		return err
 	}
-	commit := func(b fsm.Body) error { return proposeAll(ctx, c, id, []fsm.Body{b}) }
+	commit := func(b fsm.Body) error { return proposeAll(ctx, c.Propose, id, []fsm.Body{b}) }
 	storage := &remote.Storage{State: machine.State, Secrets: secret.NewSealer(secret.Config{Node: id.NodeID, Keys: keys, State: machine.State})}
 	if err := o.replaceAccessKey(ctx, storage, commit); err != nil {
 		return err

@@ -99,9 +99,7 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 	for _, project := range done.Databases {
 		r.app.Say("  then: if the replicated database of project %s is unavailable, continue with its remaining member: kontiki db promote %[1]s --accept-loss", project)
 	}
-	for _, u := range done.Unmanaged {
-		r.app.Say("  then: provide the host path or driver volume from node %s on the remaining nodes, and run: kontiki start %s", u.Node, u.Name())
-	}
+	sayHowToStart(r.app, done.Unmanaged)
 	return nil
 }
 

@@ -81,8 +81,10 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 	}
 	owner := r.node.Owner()
 	var imported *api.ImportedSnapshots
+	var stopped []node.UnmanagedService
 	m, err := node.Restore(ctx, node.RestoreOptions{Config: cfg, NodeID: r.node.Text("node"), With: with, Open: func() (io.ReadCloser, error) { return os.Open(file) },
-		S3AccessKey: r.s3AccessKey, S3Secret: strings.TrimSpace(s3Secret), NoSnapshots: r.noSnapshots, Generation: r.generation, Imported: func(x api.ImportedSnapshots) { imported = &x }})
+		S3AccessKey: r.s3AccessKey, S3Secret: strings.TrimSpace(s3Secret), NoSnapshots: r.noSnapshots, Generation: r.generation, Imported: func(x api.ImportedSnapshots) { imported = &x },
+		Stopped: func(x []node.UnmanagedService) { stopped = x }})
 	if err != nil {
 		return cli.ConfigError(err)
 	}
@@ -99,6 +101,9 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 		if imported != nil {
 			out["snapshots"] = imported
 		}
+		if stopped != nil {
+			out["unmanaged"] = stopped
+		}
 		return r.app.PrintJSON(out)
 	}
 	if err := backup.Show(r.app, file, m); err != nil {
@@ -112,5 +117,13 @@ restored cluster %s with node %s
   next: %s
   then, with an existing token: kontiki context set --server %s --ca %s --token-file -
   or, if you have none: kontiki token create <name> --data %s`, m.Cluster, id.NodeID, r.node.StartCommand(), server, id.Fingerprint, config.ShellQuote(cfg.DataDir))
+	sayHowToStart(r.app, stopped)
 	return nil
+}
+
+// sayHowToStart names the next step for each service that a restore or recovery stopped.
+func sayHowToStart(a *cli.App, stopped []node.UnmanagedService) {
+	for _, u := range stopped {
+		a.Say("  then: %s is stopped; copy its host path or driver volume from node %s to the nodes that can run it, and run: kontiki start %[1]s", u.Name(), u.Node)
+	}
 }
