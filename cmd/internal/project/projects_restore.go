@@ -100,6 +100,9 @@ func (p *projectRestoreCmd) showPlan(a *projectbackup.Archive) {
 	case a.Project.Active != "":
 		p.app.Warn("the backup does not contain the files or image of the live deployment, so you must redeploy")
 	}
+	if a.LostAccess {
+		p.app.Warn("the access rules are not restored, so set them again when you deploy. The webhook is not restored either, because a push would make the project public")
+	}
 	if len(a.Databases) > 0 {
 		p.app.Notice("+ databases: %s", strings.Join(a.Databases, ", "))
 	}

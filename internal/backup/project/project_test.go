@@ -200,3 +200,21 @@ func FuzzArchive(f *testing.F) {
 		}
 	})
 }
+
+func TestAWebhookIsNotRestoredWithoutTheAccessRules(t *testing.T) {
+	for _, networks := range [][]string{nil, {"10.0.0.0/8"}} {
+		source, keys, sealer := newCluster(t)
+		secrettest.Plant(t, sealer, secrettest.Planted{Env: "variable", Credential: "credential", Hook: "webhook"}, func(bodies ...fsm.Body) { source.Must(t, bodies...) })
+		spec := fsm.DefaultSpec()
+		spec.Edge.Access.Networks = networks
+		source.DeployServices(t, "hello", "n1", spec, fsmtest.Service("web", "1"))
+		o := backUp(t, source, keys, nil)
+		o.Project = "hello"
+		a, err := Open(o)
+		must(t, err)
+		a.Stop()
+		if restricted := networks != nil; a.Live != nil || a.LostAccess != restricted || (a.Project.Hook == nil) != restricted {
+			t.Errorf("networks %v: live %v, lost access %t, webhook %v", networks, a.Live, a.LostAccess, a.Project.Hook)
+		}
+	}
+}
