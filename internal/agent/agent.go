@@ -165,6 +165,9 @@ func (a *Agent) Run(ctx context.Context) {
 	if a.cfg.Apps.Jobs != nil {
 		wg.Go(func() { a.removeJobContainers(ctx) })
 	}
+	if a.cfg.Apps.FindVolumes != nil {
+		wg.Go(func() { a.watchIdleVolumes(ctx) })
+	}
 	a.resumeAll(ctx, a.cfg.Replica.State())
 	for ctx.Err() == nil {
 		changed := a.cfg.Replica.Changed()
