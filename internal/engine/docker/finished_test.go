@@ -2,12 +2,15 @@ package docker
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
 
 	"github.com/docker/docker/api/types/container"
 
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/containers"
 )
 
 // A container that exits with code 0 has finished only if it never listened and was not stopped.
@@ -53,5 +56,21 @@ func TestOnlyATaskFinishes(t *testing.T) {
 	}
 	if inspect(server).Finished {
 		t.Error("a stopped server has finished")
+	}
+}
+
+func TestAStoppedTaskFailsEvenIfItExitsWithCode0(t *testing.T) {
+	t.Parallel()
+	e, ctx := open(t), t.Context()
+	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.Release = []fsm.ReleaseCommand{{Command: []string{"serve"}}} })
+	if err := e.StartTask(ctx, d, 0, map[string]string{}); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the task handles signals", func() bool { return len(containers.Sockets(e.onlyApp(t)).Ports()) == 1 })
+	if err := e.API.ContainerStop(ctx, e.onlyApp(t).ID, container.StopOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if err := e.WaitTask(ctx, d.Project, d.ID, func(string) {}); !errors.As(err, new(endedError)) || !strings.Contains(err.Error(), "interrupted") {
+		t.Errorf("the task exited with code %d: %v", e.onlyApp(t).State.ExitCode, err)
 	}
 }

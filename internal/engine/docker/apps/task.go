@@ -121,10 +121,12 @@ func (rn *Runner) WaitTask(ctx context.Context, project, deployment string, outp
 			return ctx.Err()
 		case err != nil:
 			return err
-		case finished && c.State.ExitCode == 0:
-			return nil
 		case finished:
-			return endedError{errs.New(errs.Unhealthy, "%s", containers.DescribeExit(strconv.Itoa(c.State.ExitCode), c.State.OOMKilled))}
+			failure, err := rn.containers.Failure(ctx, c)
+			if failure == "" {
+				return err
+			}
+			return endedError{errs.New(errs.Unhealthy, "%s", failure)}
 		}
 		if c, err = rn.InspectContainer(ctx, c.ID); cerrdefs.IsNotFound(err) {
 			return errs.New(errs.NotFound, "%s was removed while it was running", p)

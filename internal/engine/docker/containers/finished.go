@@ -3,10 +3,13 @@ package containers
 import (
 	"context"
 	"maps"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/events"
+	"github.com/docker/docker/api/types/filters"
 
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/engine/docker/daemon"
@@ -81,4 +84,31 @@ func (sv *Supervisor) Finished(ctx context.Context, p daemon.Part, c container.I
 			return false
 		}
 	}
+}
+
+// Failure returns why a task that has ended did not succeed, or "" if it did. A task that was sent a signal, as by docker stop,
+// may exit with code 0 before its work is done.
+func (sv *Supervisor) Failure(ctx context.Context, c container.InspectResponse) (string, error) {
+	if c.State.ExitCode != 0 {
+		return DescribeExit(strconv.Itoa(c.State.ExitCode), c.State.OOMKilled), nil
+	}
+	if signaled, err := sv.signaled(ctx, c); err != nil || !signaled {
+		return "", err
+	}
+	return "container was interrupted by a signal, for example from docker stop", nil
+}
+
+// signaled reports whether the engine has sent a signal to a container since its last start. The engine's recent events have
+// those that this process has not received, and sv.exits has those that the engine has dropped.
+func (sv *Supervisor) signaled(ctx context.Context, c container.InspectResponse) (signaled bool, err error) {
+	if started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt); err == nil && sv.exits.of(c.ID).signaled.After(started) {
+		return true, nil
+	}
+	now, err := sv.EngineTime(ctx)
+	if err != nil {
+		return false, err
+	}
+	args := filters.NewArgs(filters.Arg("container", c.ID), filters.Arg("event", string(events.ActionKill)))
+	err = sv.PastEvents(ctx, sv.Limits.Call, events.ListOptions{Since: c.State.StartedAt, Until: now, Filters: args}, func(events.Message) { signaled = true })
+	return signaled, err
 }

@@ -81,6 +81,12 @@ func (cli *Client) ListVolumes(ctx context.Context, what string, args filters.Ar
 	return listed.Volumes, err
 }
 
+// EngineTime returns the time of the engine's clock, in RFC 3339 format.
+func (cli *Client) EngineTime(ctx context.Context) (string, error) {
+	info, err := Query(ctx, cli, "read the engine's time", cli.API.Info)
+	return info.SystemTime, err
+}
+
 // PastEvents calls each for the events in the engine's buffer that match opts, which must have an end time.
 func (cli *Client) PastEvents(ctx context.Context, limit time.Duration, opts events.ListOptions, each func(events.Message)) error {
 	return CallWithin(ctx, limit, "read the engine's past events", func(ctx context.Context) error {

@@ -184,7 +184,7 @@ func (vm *Manager) pauseWriters(ctx context.Context, project string, mounts []mo
 	if err != nil {
 		return 0, err
 	}
-	since, err := vm.engineTime(ctx)
+	since, err := vm.EngineTime(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -211,15 +211,9 @@ func (vm *Manager) pauseWriters(ctx context.Context, project string, mounts []mo
 	return paused, err
 }
 
-// engineTime returns the time of the engine's clock, in RFC 3339 format.
-func (vm *Manager) engineTime(ctx context.Context) (string, error) {
-	info, err := daemon.Query(ctx, vm.Client, "read the engine's time", vm.API.Info)
-	return info.SystemTime, err
-}
-
-// unmountedSince returns the containers that have unmounted one of the volumes since the given engineTime.
+// unmountedSince returns the containers that have unmounted one of the volumes since the given EngineTime.
 func (vm *Manager) unmountedSince(ctx context.Context, since string, of []mount.Mount) (ids []string, err error) {
-	until, err := vm.engineTime(ctx)
+	until, err := vm.EngineTime(ctx)
 	if err != nil {
 		return nil, err
 	}
