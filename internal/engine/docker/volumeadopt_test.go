@@ -2,6 +2,7 @@ package docker
 
 import (
 	"errors"
+	"io"
 	"net/http"
 	"slices"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
@@ -154,6 +156,27 @@ func TestAnonymousVolumesAreOwnedResources(t *testing.T) {
 	}
 	if has, err = e.OwnedResources(t.Context()); err != nil || len(has.Volumes) != 0 {
 		t.Errorf("it still has %+v, %v", has.Volumes, err)
+	}
+}
+
+func TestARemovedAnonymousVolumeIsNotReadAsEmpty(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, dockertest.Image{Ports: []string{"8080/tcp"}, Volumes: []string{"/data"}})
+	e.ensureApp(t, d, nil)
+	kept, data := e.keeps(t, d), e.onlyApp(t).Mounts[0].Name
+	if err := e.AdoptImageVolumes(t.Context(), kept); err != nil {
+		t.Fatal(err)
+	}
+	e.stopApp(t, d)
+	if err := e.API.VolumeRemove(t.Context(), data, false); err != nil {
+		t.Fatal(err)
+	}
+	if err := e.PackVolumes(t.Context(), "shop", []string{kept.Spec.Container.Volumes[0].Name}, io.Discard); errs.CodeOf(err) != errs.NotFound {
+		t.Errorf("reading the volume returned %v", err)
+	}
+	if _, err := e.API.VolumeInspect(t.Context(), data); err == nil {
+		t.Error("the anonymous volume was created again")
 	}
 }
 

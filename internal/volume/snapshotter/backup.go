@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/internal/base/iofunc"
 	"kontiki/internal/engine"
 	"kontiki/internal/volume/snapshot"
@@ -24,8 +25,7 @@ const (
 // prolong the pause. progress is called while that snapshot is created. If the snapshot does not fit on the disk, the containers are
 // paused while the volumes are written directly.
 func (m *Snapshotter) ReadVolumes(ctx context.Context, project string, w io.Writer, progress func()) ([]string, error) {
-	names, err := m.Engine.VolumeNames(ctx, project)
-	names = slices.DeleteFunc(names, func(name string) bool { return m.Replica.State().IsStandbyVolume(project, name, m.Node) })
+	names, err := m.backupVolumes(ctx, project)
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
@@ -35,6 +35,27 @@ func (m *Snapshotter) ReadVolumes(ctx context.Context, project string, w io.Writ
 		err = m.Engine.PackVolumes(ctx, project, names, w)
 	}
 	return names, err
+}
+
+// backupVolumes returns the project's volumes on this node that have its data. A volume that was lost or replaced is omitted,
+// so that the backup reports it as missing and still contains the others.
+func (m *Snapshotter) backupVolumes(ctx context.Context, project string) (names []string, err error) {
+	all, err := m.Engine.VolumeNames(ctx, project)
+	if err != nil {
+		return nil, err
+	}
+	found, err := m.Engine.FindVolumes(ctx, project, all)
+	if err != nil {
+		return nil, err
+	}
+	s := m.Replica.State()
+	for _, f := range found {
+		replaced := func(r fsm.VolumeRecord) bool { return r.Name == f.Name && r.Node == m.Node && r.Mismatch(f) != "" }
+		if f.ID != "" && !slices.ContainsFunc(s.Volumes(s.Project(project)), replaced) && !s.IsStandbyVolume(project, f.Name, m.Node) {
+			names = append(names, f.Name)
+		}
+	}
+	return names, nil
 }
 
 // exportTemporary creates a temporary snapshot, writes it to w, and removes it. If noSpace is true, nothing was written.

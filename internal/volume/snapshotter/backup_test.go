@@ -30,6 +30,10 @@ func (directoryEngine) VolumeNames(context.Context, string) ([]string, error) {
 	return []string{"data"}, nil
 }
 
+func (directoryEngine) FindVolumes(context.Context, string, []string) ([]fsm.FoundVolume, error) {
+	return []fsm.FoundVolume{{Name: "data", ID: "first"}}, nil
+}
+
 func (e directoryEngine) ScanVolumes(_ context.Context, _ string, _, _ []string, _ time.Duration, session engine.ScanSession) error {
 	stdin, in := io.Pipe()
 	out, stdout := io.Pipe()
@@ -83,6 +87,27 @@ func TestBackupIsWrittenAfterThePauseAndLeavesNoData(t *testing.T) {
 	}
 	if b, err := os.ReadFile(filepath.Join(restored, "data", "file")); string(b) != "resumed" {
 		t.Errorf("with a full disk, the backup contains %q: %v", b, err)
+	}
+}
+
+// foundVolumes is an engine with the volume "data", whose lookup has a given result.
+type foundVolumes struct {
+	directoryEngine
+	found []fsm.FoundVolume
+}
+
+func (e foundVolumes) FindVolumes(context.Context, string, []string) ([]fsm.FoundVolume, error) {
+	return e.found, nil
+}
+
+func TestBackupOmitsLostAndReplacedVolumes(t *testing.T) {
+	log := withDefaultSchedule(t)
+	log.Must(t, fsm.VolumesReport{Project: "db", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data", ID: "first"}}})
+	for id, want := range map[string]string{"first": "data unrecorded", "second": "unrecorded", "": "unrecorded"} {
+		m := &Snapshotter{Node: "n1", Replica: log.FSM, Engine: foundVolumes{found: []fsm.FoundVolume{{Name: "data", ID: id}, {Name: "lost"}, {Name: "unrecorded", ID: "other"}}}}
+		if names, err := m.backupVolumes(t.Context(), "db"); err != nil || strings.Join(names, " ") != want {
+			t.Errorf("with the ID %q, the backup contains %v: %v", id, names, err)
+		}
 	}
 }
 

@@ -80,6 +80,14 @@ func dataOf(v volume.Volume) string {
 	return v.Name
 }
 
+// dataVolume returns the volume that holds v's data, or nil if that was removed.
+func (vm *Manager) dataVolume(ctx context.Context, v *volume.Volume) (*volume.Volume, error) {
+	if dataOf(*v) == v.Name {
+		return v, nil
+	}
+	return vm.lookUpVolume(ctx, dataOf(*v))
+}
+
 // HoldsData reports whether a container has an adopted anonymous volume, which must not be removed together with the
 // container.
 func (vm *Manager) HoldsData(ctx context.Context, p daemon.Part, id string) (bool, error) {

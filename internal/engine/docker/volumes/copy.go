@@ -158,19 +158,27 @@ func (vm *Manager) requiredMounts(ctx context.Context, project string, names []s
 	return mounts, err
 }
 
-// existingMounts returns read-only mounts of the named volumes that exist; see engine.VolumeAt.
+// existingMounts returns read-only mounts of the named volumes that exist; see engine.VolumeAt. It omits a volume whose adopted
+// anonymous volume is gone, because the engine would create that empty for the mount.
 func (vm *Manager) existingMounts(ctx context.Context, project string, names []string) (mounts []mount.Mount, err error) {
 	all, err := vm.volumesOf(ctx, project)
 	for _, v := range all {
 		name := v.Labels[labelVolume]
-		if slices.ContainsFunc(names, func(wanted string) bool {
+		if !slices.ContainsFunc(names, func(wanted string) bool {
 			wanted, generation, explicit := engine.ParseVolumeAt(wanted)
 			if !explicit {
 				generation = vm.volumeGeneration(project, wanted)
 			}
 			return wanted == name && v.Name == vm.volumeNameAt(project, name, generation)
 		}) {
-			mounts = append(mounts, mount.Mount{Type: mount.TypeVolume, Source: dataOf(*v), Target: volumesMount + "/" + name, ReadOnly: true})
+			continue
+		}
+		data, err := vm.dataVolume(ctx, v)
+		if err != nil {
+			return nil, err
+		}
+		if data != nil {
+			mounts = append(mounts, mount.Mount{Type: mount.TypeVolume, Source: data.Name, Target: volumesMount + "/" + name, ReadOnly: true})
 		}
 	}
 	return mounts, err

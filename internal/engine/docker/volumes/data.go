@@ -101,8 +101,8 @@ func (vm *Manager) ownVolume(ctx context.Context, ref engine.VolumeRef) (*docker
 // readVolume calls session with a helper that mounts a volume read-only.
 func (vm *Manager) readVolume(ctx context.Context, ref engine.VolumeRef, session writeSession) error {
 	v, err := vm.ownVolume(ctx, ref)
-	if v != nil && dataOf(*v) != v.Name {
-		v, err = vm.lookUpVolume(ctx, dataOf(*v))
+	if v != nil {
+		v, err = vm.dataVolume(ctx, v)
 	}
 	if err != nil {
 		return err
