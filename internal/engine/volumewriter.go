@@ -43,7 +43,8 @@ type StageWriter interface {
 	Write(ctx context.Context, version string, source volume.Source) error
 	// Switch replaces the data of each volume names[i] with the volume staged[i] of the staged version, and creates
 	// the volumes for d if necessary. The replaced data remains in the stage. It returns errs.Conflict if a running
-	// container uses the volumes, and errs.NotFound if the version is not staged.
+	// container uses the volumes, and errs.NotFound if the version is not staged, or if a volume has lost the data of an
+	// earlier call. Write then stages the version again.
 	Switch(ctx context.Context, version string, d *fsm.Deployment, names, staged []string) error
 	// Close ends the helpers and waits until they are removed. It keeps the staged data.
 	Close()

@@ -18,6 +18,7 @@ const (
 	stageNew     = StagedDir // one directory per volume
 	stageOld     = "old"     // the directories that Switch replaced; exists once a switch has begun
 	stageVersion = "version" // identifies the content of stageNew; exists only while that is complete and durable
+	stageEmpty   = "empty-"  // followed by a volume's name; exists if Switch found that volume's staged directory empty
 )
 
 // lockStage waits until no other process uses the staging directory, such as the helper of a node that was killed.
@@ -146,6 +147,7 @@ var ErrNotStaged = errors.New("the volume data to restore is not in the staging 
 // Switch replaces directories with the data that is staged in dir, and keeps the replaced data there. targets maps the name
 // of each volume to its directory, which must be on the same mount as dir. If Switch is interrupted, a directory may be
 // absent until it is called again, but never has partial data. Once it has succeeded, further calls change nothing.
+// If a directory has lost its data since an earlier call, Switch returns ErrNotStaged, and Stage writes the version again.
 func Switch(dir, version string, targets map[string]string) error {
 	lock, err := lockStage(dir)
 	if err != nil {
@@ -155,7 +157,19 @@ func Switch(dir, version string, targets map[string]string) error {
 	if staged, err := stagedVersion(dir); err != nil || staged != version {
 		return errors.Join(ErrNotStaged, err)
 	}
-	if err := errors.Join(os.MkdirAll(filepath.Join(dir, stageOld), 0o700), lock.Sync()); err != nil {
+	if err := os.MkdirAll(filepath.Join(dir, stageOld), 0o700); err != nil {
+		return err
+	}
+	for name, target := range targets {
+		lost, err := prepareSwitch(dir, name, target)
+		if err != nil {
+			return fmt.Errorf("failed to check the data of volume %s: %w", name, err)
+		}
+		if lost {
+			return errors.Join(ErrNotStaged, os.Remove(filepath.Join(dir, stageVersion)), lock.Sync())
+		}
+	}
+	if err := lock.Sync(); err != nil {
 		return err
 	}
 	for name, target := range targets {
@@ -173,6 +187,43 @@ func Switch(dir, version string, targets map[string]string) error {
 		}
 	}
 	return nil
+}
+
+// prepareSwitch reports whether a volume was re-created after its switch began, for example after docker volume prune. Its
+// directory is then empty. To tell that from a volume that should be empty, it first records whether the staged directory is.
+func prepareSwitch(dir, name, target string) (lost bool, err error) {
+	marker := filepath.Join(dir, stageEmpty+name)
+	begun, err := exists(filepath.Join(dir, stageOld, name))
+	if err != nil {
+		return false, err
+	}
+	if !begun {
+		if empty, err := isEmptyDir(filepath.Join(dir, stageNew, name)); err != nil || !empty {
+			return false, err
+		}
+		return false, os.WriteFile(marker, nil, 0o600)
+	}
+	if empty, err := isEmptyDir(target); err != nil || !empty {
+		return false, err
+	}
+	intended, err := exists(marker)
+	return !intended, err
+}
+
+// isEmptyDir reports whether a directory exists and has no entries.
+func isEmptyDir(path string) (bool, error) {
+	dir, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	defer dir.Close()
+	if _, err = dir.Readdirnames(1); errors.Is(err, io.EOF) {
+		return true, nil
+	}
+	return false, err
 }
 
 // rename durably renames a directory, unless it is absent.

@@ -119,12 +119,5 @@ func (w *stageWriter) switchRestore(ctx context.Context, s *fsm.State, p *fsm.Pr
 	if v, err := s.RestoreData(p); err == nil { // the switch does not need another project's snapshot to exist
 		root = v.Root
 	}
-	if err := w.switchTo(ctx, root, r.Targets()); errs.CodeOf(err) != errs.NotFound {
-		return err
-	}
-	// The staging volume was removed, for example by docker volume prune.
-	if err := w.stageRestore(ctx, s, p); err != nil {
-		return err
-	}
-	return w.switchTo(ctx, root, r.Targets())
+	return w.switchOrRestage(ctx, root, r.Targets(), func() error { return w.stageRestore(ctx, s, p) })
 }

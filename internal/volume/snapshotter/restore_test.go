@@ -6,8 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/engine"
 )
 
 // busyEngine calls a function when it is asked whether volumes are in use.
@@ -42,5 +44,33 @@ func TestDeletingAProjectCancelsItsRestore(t *testing.T) {
 	}}}
 	if s := log.State(); m.restore(t.Context(), s, s.Project("db")) != nil || !canceled {
 		t.Error("the restore continued with the volumes of a new project")
+	}
+}
+
+// prunedStage is a stage that cannot be switched until it is staged again.
+type prunedStage struct {
+	Engine
+	engine.StageWriter
+	staged int
+}
+
+func (*prunedStage) RemoveVolumes(context.Context, string, func(engine.Volume) bool) error {
+	return nil
+}
+
+func (p *prunedStage) Switch(context.Context, string, *fsm.Deployment, []string, []string) error {
+	if p.staged == 0 {
+		return errs.New(errs.NotFound, "the data is not staged")
+	}
+	return nil
+}
+
+func TestLostDataIsStagedAgain(t *testing.T) {
+	log, p := withDefaultSchedule(t), new(prunedStage)
+	w := &stageWriter{StageWriter: p, project: "db", m: &Snapshotter{Node: "n1", Replica: log.FSM, Engine: p}}
+	for range 2 {
+		if err := w.switchOrRestage(t.Context(), "root", nil, func() error { p.staged++; return nil }); err != nil || p.staged != 1 {
+			t.Errorf("staged %d times: %v", p.staged, err)
+		}
 	}
 }

@@ -86,7 +86,19 @@ func (w *stageWriter) replace(ctx context.Context, v *fsm.VolumeSnapshot) error 
 	if err := w.stage(ctx, v); err != nil {
 		return err
 	}
-	return w.switchTo(ctx, v.Root, w.volumes)
+	return w.switchOrRestage(ctx, v.Root, w.volumes, func() error { return w.stage(ctx, v) })
+}
+
+// switchOrRestage is like switchTo, but calls stage and tries again if the data is gone. That happens if the staging volume, or a
+// volume that an earlier attempt has switched, was removed, for example by docker volume prune.
+func (w *stageWriter) switchOrRestage(ctx context.Context, root string, targets []string, stage func() error) error {
+	if err := w.switchTo(ctx, root, targets); errs.CodeOf(err) != errs.NotFound {
+		return err
+	}
+	if err := stage(); err != nil {
+		return err
+	}
+	return w.switchTo(ctx, root, targets)
 }
 
 // read fetches the files of a snapshot that this node lacks, and calls read. Reading authenticates the data, so the files
