@@ -74,9 +74,12 @@ func (o View) lostDataAlerts() (out []api.Alert) {
 				continue
 			}
 			reported[lost.Project] = true
-			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertContainerDataLost, Object: lost.Project, Project: lost.Project,
-				Message: fmt.Sprintf("project %s lost data outside its volumes when node %s removed a container: %s could not be saved: %s", lost.Project, node, lost.Paths, lost.Error),
-				Hint:    "restore the data from your own copy, and add a volume for it"})
+			message := fmt.Sprintf("project %s lost data outside its volumes on node %s: %s could not be saved: %s", lost.Project, node, lost.Paths, lost.Error)
+			if lost.Paths == "" {
+				message = fmt.Sprintf("project %s may have lost data outside its volumes: node %s removed a container that it could not search for data: %s", lost.Project, node, lost.Error)
+			}
+			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertContainerDataLost, Object: lost.Project, Project: lost.Project, Message: message,
+				Hint: "restore the data from your own copy, and add a volume for it"})
 		}
 	}
 	return out

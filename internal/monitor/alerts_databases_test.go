@@ -63,4 +63,9 @@ func TestContainerDataLostAlert(t *testing.T) {
 			t.Errorf("got %+v, want %d alerts", got, want)
 		}
 	}
+	unknown := inventory.Report{Lost: []inventory.LostData{{Project: "shop", Error: "no space", At: created}}}
+	got := View{State: log.State(), Leader: &api.LeaderStatus{Nodes: map[string]api.NodeSummary{"n1": api.Summarise(unknown)}}}.lostDataAlerts()
+	if len(got) != 1 || !strings.Contains(got[0].Message, "may have lost data") {
+		t.Errorf("without paths, got %+v", got)
+	}
 }

@@ -18,6 +18,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -46,10 +47,17 @@ type recordingTrash struct {
 	err   error
 	saved []engine.SavedData
 	lost  []string
+
+	losses int
+	absent []string // owners of copies of source files
+}
+
+func (r *recordingTrash) FilesAbsent(_ *fsm.Deployment, owner string) {
+	r.absent = append(r.absent, owner)
 }
 
 func (r *recordingTrash) Lost(_ *fsm.Deployment, paths []string, _ error) {
-	r.lost = append(r.lost, paths...)
+	r.lost, r.losses = append(r.lost, paths...), r.losses+1
 }
 
 func (r *recordingTrash) Accepts(string, string) (*fsm.Deployment, bool) { return r.d, true }
@@ -143,6 +151,22 @@ func TestContainerIsRemovedIfItsDataCannotBeSaved(t *testing.T) {
 	}
 	if !strings.Contains(log.String(), "paths=[/shop.db]") || !strings.Contains(log.String(), "container removed") {
 		t.Errorf("the log is:\n%s", &log)
+	}
+}
+
+func TestAFailedSearchForDataIsReported(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}})
+	trash := &recordingTrash{d: d}
+	e.Config.Trash = trash
+	id, limit := e.ensureApp(t, d, nil).Container, e.Limits.Image
+	e.Limits.Image = time.Nanosecond // listing the changed files times out
+	defer func() { e.Limits.Image = limit }()
+	for range 2 { // the second time, the container is gone
+		if err := e.RemoveContainer(t.Context(), daemon.App(d.Project, d.ID), id, 0); err != nil || trash.losses != 1 || len(trash.lost) > 0 {
+			t.Fatalf("got %v, and %d losses of %v", err, trash.losses, trash.lost)
+		}
 	}
 }
 

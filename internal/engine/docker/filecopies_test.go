@@ -27,6 +27,8 @@ func TestSystemWritesToASourceFolderOutliveTheContainer(t *testing.T) {
 		s.Container.Compose = &fsm.Compose{Files: "digest", Mounts: []fsm.Mount{
 			{Type: fsm.MountTree, Source: "html", Target: "/html", MayHoldData: true}, {Type: fsm.MountTree, Source: "app.conf", Target: "/etc/app.conf"}}}
 	})
+	trash := &recordingTrash{d: d}
+	e.Config.Trash = trash
 	run := func(d *fsm.Deployment, request string) {
 		t.Helper()
 		if got := respond(t, e.ensureApp(t, d, nil).Endpoint+request); !strings.HasPrefix(got, "200") {
@@ -56,6 +58,9 @@ func TestSystemWritesToASourceFolderOutliveTheContainer(t *testing.T) {
 	restarted.ID, restarted.FilesOf = fsm.NewID(), d.ID
 	run(&restarted, "/read?path=/html/photo")
 	run(&restarted, "/write?path=/etc/app.conf&text=edited")
+	if len(trash.absent) != 1 || trash.absent[0] != d.ID {
+		t.Errorf("the copies of %v were absent, want only the first", trash.absent)
+	}
 
 	save(0, true, true)
 	save(1, true, true)

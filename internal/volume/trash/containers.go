@@ -2,7 +2,9 @@ package trash
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -47,6 +49,39 @@ func (c Containers) Add(ctx context.Context, d *fsm.Deployment, saved engine.Sav
 		return fmt.Errorf("failed to add the data of a container of project %s to the trash: %w", d.Project, err)
 	}
 	return nil
+}
+
+var errFilesRemoved = errors.New("the Docker volume with the changes was removed, for example by docker volume prune; the service starts with the files from its source")
+
+// FilesAbsent implements engine.ContainerTrash.
+func (c Containers) FilesAbsent(d *fsm.Deployment, owner string) {
+	if len(d.SavedFoldersOf(owner)) == 0 || !c.keepsFiles(d.Project, owner) {
+		return
+	}
+	var paths []string
+	for _, m := range d.Spec.Container.Compose.Mounts {
+		if m.Shared == owner || m.Shared == "" && owner == d.FilesOwner() && slices.Contains(d.Spec.WritableFolders(), m.Target) {
+			paths = append(paths, m.Target)
+		}
+	}
+	c.Lost(d, paths, errFilesRemoved)
+}
+
+// keepsFiles reports whether the state shows that a service has used a copy of source files on this node, and still needs it there.
+// A service that was deployed while it was stopped has no copy yet.
+func (c Containers) keepsFiles(project, owner string) bool {
+	s := c.Replica.State()
+	var used, needed bool
+	for w := range s.WorkloadsOf(project) {
+		active := w.Status == fsm.StatusActive
+		if !active && w.Status != fsm.StatusSuperseded || w.IsJob() || w.OneShot || !w.UsesFiles(owner) {
+			continue
+		}
+		start := w.Step(fsm.PhaseCopyingFiles, c.Node)
+		used = used || w.Serves(c.Node) || start != nil && start.State == fsm.StepDone
+		needed = needed || active && (w.Serves(c.Node) || w.Stopped && slices.Contains(w.Targets, c.Node))
+	}
+	return used && needed && s.Has(feature.SourceFolders)
 }
 
 // DescribePaths lists the first paths as short, printable text. The application chooses their names.

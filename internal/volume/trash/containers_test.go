@@ -56,3 +56,47 @@ func TestContainerDataIsRecordedAndLimited(t *testing.T) {
 		t.Errorf("the trash has the entries %s", kept)
 	}
 }
+
+func TestAnAbsentCopyOfSourceFilesIsALossOnlyIfTheNodeHadIt(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	deploy := func(input string) *fsm.Deployment {
+		web := fsmtest.Service("web", input)
+		web.Spec.Container.Compose = &fsm.Compose{Worker: true, Files: "sha256:" + strings.Repeat("a", 64), Mounts: []fsm.Mount{
+			{Type: fsm.MountTree, Source: "conf", Target: "/conf", ReadOnly: true}, {Type: fsm.MountTree, Source: "uploads", Target: "/uploads"}}}
+		id := log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), web, fsmtest.Service("other", "1"))
+		return log.State().Workload(log.State().Deployment(id), "web")
+	}
+	start := func() *fsm.Deployment {
+		id := fsm.NewID()
+		log.Must(t, fsm.ProjectStart{ID: id, Project: "shop"}, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+		return log.State().Workload(log.State().Deployment(id), "web")
+	}
+	stop := func() {
+		log.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web"}})
+		for r := range log.State().PendingRepairs("n1") {
+			log.Must(t, fsm.RepairReport{ID: r.ID, Node: "n1", Attempt: r.Attempt})
+		}
+	}
+	want := func(when, node string, d *fsm.Deployment, paths string) {
+		t.Helper()
+		c, got := Containers{Node: node, Replica: log.FSM, Losses: &Losses{Changed: func() {}}}, ""
+		c.FilesAbsent(d, d.FilesOwner())
+		for _, lost := range c.Recent() {
+			got += lost.Paths
+		}
+		if got != paths {
+			t.Errorf("%s: lost %q, want %q", when, got, paths)
+		}
+	}
+	first := deploy("1")
+	want("a repair", "n1", first, "/uploads")
+	want("a move to another node", "n2", first, "")
+	stop()
+	started := start()
+	want("a start", "n1", started, "/uploads")
+	log.FinishServices(t, started.CreatedBy())
+	stop()
+	deploy("2")
+	want("the first start of a service that was deployed while stopped", "n1", start(), "")
+}

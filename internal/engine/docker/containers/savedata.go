@@ -11,6 +11,7 @@ import (
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -45,12 +46,14 @@ func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) er
 	}
 	if err != nil {
 		// The data is discarded only if the engine works.
-		if _, failed := sv.InspectContainer(ctx, id); failed != nil {
+		c, failed := sv.InspectContainer(ctx, id)
+		if failed != nil {
 			return failed
 		}
 		sv.Config.Logger.Error("cannot save the data that a container has outside its volumes; removing the container",
 			p.Attrs("container", id, "paths", saved.Paths, "error", err)...)
-		if len(saved.Paths) > 0 {
+		// If the search failed, the container may have data, unless it never ran or its removal has already begun.
+		if len(saved.Paths) > 0 || c.State.Status == container.StateExited {
 			sv.Config.Trash.Lost(d, saved.Paths, err)
 		}
 		return nil

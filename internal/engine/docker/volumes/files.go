@@ -141,6 +141,9 @@ func (vm *Manager) ensureCopy(ctx context.Context, d *fsm.Deployment, want daemo
 		if v, err := vm.keptFiles(ctx, d.Project, c.owner); v != nil || err != nil {
 			return v, false, err
 		}
+		if vm.Config.Trash != nil {
+			vm.Config.Trash.FilesAbsent(d, c.owner)
+		}
 		folders, err := json.Marshal(d.SavedFoldersOf(c.owner))
 		if err != nil {
 			return nil, false, err
