@@ -13,16 +13,17 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/containers"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/networks"
 	"kontiki/internal/engine/docker/volumes"
 	"kontiki/internal/network"
 )
 
-// newRunner returns a Runner that can only compute blueprints.
+// newRunner returns a Runner without images or helper containers.
 func newRunner(api *client.Client, cfg engine.Config) *Runner {
 	cli := &daemon.Client{API: api, Config: cfg}
-	return New(cli, nil, volumes.New(cli, nil), nil, networks.New(cli, nil, nil))
+	return New(cli, nil, volumes.New(cli, nil), containers.New(cli, nil, nil), networks.New(cli, nil, nil))
 }
 
 func TestComposeWorkerAndHostSettings(t *testing.T) {

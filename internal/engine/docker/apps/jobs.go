@@ -93,10 +93,8 @@ func (rn *Runner) WaitJob(ctx context.Context, id string, timeout time.Duration)
 		return "the container was never started", nil
 	case daemon.Ended(c.State) && timeout > 0 && runTime(c.State) >= timeout: // it may have exited with 0 when it was stopped
 		return timedOut, nil
-	case daemon.Ended(c.State) && c.State.ExitCode == 0:
-		return "", nil
 	case daemon.Ended(c.State):
-		return containers.DescribeExit(strconv.Itoa(c.State.ExitCode), c.State.OOMKilled), nil
+		return rn.containers.Failure(ctx, c)
 	}
 	var expired <-chan time.Time
 	if started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt); err == nil && timeout > 0 {

@@ -2,8 +2,11 @@ package apps
 
 import (
 	"encoding/json"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,9 +18,16 @@ import (
 )
 
 // A node that restarts before it has reported a run finds only the exited container.
-func TestAnExitedJobThatReachedItsTimeoutHasFailed(t *testing.T) {
+func TestAnExitedJobThatWasStoppedHasFailed(t *testing.T) {
 	var rn *Runner
-	stub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	var signaled atomic.Bool
+	stub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/events") {
+			if signaled.Load() {
+				_, _ = io.WriteString(w, `{"Action": "kill"}`)
+			}
+			return
+		}
 		state := &container.State{Status: container.StateExited, StartedAt: "2027-01-01T00:00:00Z", FinishedAt: "2027-01-01T00:01:00.2Z"}
 		_ = json.NewEncoder(w).Encode(container.InspectResponse{ContainerJSONBase: &container.ContainerJSONBase{State: state},
 			Config: &container.Config{Labels: rn.Labels(daemon.Part{Role: daemon.RoleJob, Project: "shop"})}, NetworkSettings: &container.NetworkSettings{}})
@@ -34,5 +44,9 @@ func TestAnExitedJobThatReachedItsTimeoutHasFailed(t *testing.T) {
 		if got, err := rn.WaitJob(t.Context(), "job", timeout); got != want || err != nil {
 			t.Errorf("timeout %s: got %q, %v, want %q", timeout, got, err, want)
 		}
+	}
+	signaled.Store(true)
+	if got, err := rn.WaitJob(t.Context(), "job", 0); !strings.Contains(got, "interrupted by a signal") || err != nil {
+		t.Errorf("after docker stop: got %q, %v", got, err)
 	}
 }
