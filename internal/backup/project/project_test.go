@@ -207,14 +207,21 @@ func TestAWebhookIsNotRestoredWithoutTheAccessRules(t *testing.T) {
 		secrettest.Plant(t, sealer, secrettest.Planted{Env: "variable", Credential: "credential", Hook: "webhook"}, func(bodies ...fsm.Body) { source.Must(t, bodies...) })
 		spec := fsm.DefaultSpec()
 		spec.Edge.Access.Networks = networks
-		source.DeployServices(t, "hello", "n1", spec, fsmtest.Service("web", "1"))
+		id := fsm.NewID()
+		source.Must(t, fsm.DeploymentCreate{ID: id, Project: "hello", Spec: spec, Nodes: []string{"n1"},
+			Source: fsm.Source{Type: fsm.SourceUpload, Digest: digestOf([]byte("site")), Size: 4, Format: "tar"}})
+		source.Run(t, id, "n1", func(d *fsm.Deployment, r *fsm.StepReport) {
+			if r.Artifact != nil {
+				r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactStatic, Content: d.Source.Digest, Format: "tar", Manifest: d.Source.Digest}
+			}
+		})
 		o := backUp(t, source, keys, nil)
 		o.Project = "hello"
 		a, err := Open(o)
 		must(t, err)
 		a.Stop()
 		if restricted := networks != nil; a.Live != nil || a.LostAccess != restricted || (a.Project.Hook == nil) != restricted {
-			t.Errorf("networks %v: live %v, lost access %t, webhook %v", networks, a.Live, a.LostAccess, a.Project.Hook)
+			t.Errorf("networks %v: live %t, lost access %t, webhook %v", networks, a.Live != nil, a.LostAccess, a.Project.Hook)
 		}
 	}
 }
