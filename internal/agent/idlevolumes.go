@@ -68,8 +68,17 @@ func (a *Agent) idleRecords(s *fsm.State, project string) (out []fsm.VolumeRecor
 			return nil
 		}
 	}
-	for _, r := range p.Volumes {
-		if r.Node != a.cfg.Node || s.VolumeMounted(project, r) || s.GroupOfVolume(project, r.Name) != nil ||
+	if !slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Node == a.cfg.Node }) {
+		return nil
+	}
+	mounted := map[string]bool{} // unlike in State.VolumeMounted, a job's volume is not mounted between its runs
+	for w := range s.WorkloadsOf(project) {
+		for _, v := range w.Spec.Container.Volumes {
+			mounted[v.Name] = mounted[v.Name] || w.Live()
+		}
+	}
+	for _, r := range s.CurrentVolumes(p) {
+		if r.Node != a.cfg.Node || mounted[r.Name] || s.GroupOfVolume(project, r.Name) != nil ||
 			p.AwaitsRecovery(r) || s.RestoresTo(p, r.Node, r.Name) {
 			continue
 		}

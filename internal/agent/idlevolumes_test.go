@@ -79,3 +79,25 @@ func TestAnIdleVolumeIsReportedMissingOnlyIfThatIsCertain(t *testing.T) {
 		})
 	}
 }
+
+func TestTheIdleVolumesIncludeAJobsButNotAFormerReplicas(t *testing.T) {
+	log, spec := fsmtest.NewReplicated(t, 2), fsm.DefaultSpec()
+	withVolume(&spec)
+	two := spec
+	two.Replicas, two.Container.Overlap = 2, true
+	log.DeployReplicas(t, "shop", two, "n1", "n2")
+	log.DeployImage(t, "shop", "n1", spec)
+	log.Must(t, fsm.ProjectStop{Project: "shop"})
+	for r := range log.State().PendingRepairs("n1") {
+		log.Must(t, fsm.RepairReport{ID: r.ID, Node: "n1", Attempt: r.Attempt})
+	}
+	log.DeployServices(t, "tasks", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "1"), fsmtest.Job("dump", "dumps"))
+	log.Must(t, log.StartRun(t, "tasks", "dump"))
+	for _, project := range []string{"shop", "tasks"} {
+		for node, want := range map[string]int{"n1": 1, "n2": 0} {
+			if got := New(Config{Node: node, Replica: log.FSM}).idleRecords(log.State(), project); len(got) != want {
+				t.Errorf("%s on %s: %+v", project, node, got)
+			}
+		}
+	}
+}
