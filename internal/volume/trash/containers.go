@@ -71,14 +71,22 @@ func (c Containers) FilesAbsent(d *fsm.Deployment, owner string) {
 // A service that was deployed while it was stopped has no copy yet.
 func (c Containers) keepsFiles(project, owner string) bool {
 	s := c.Replica.State()
+	moved := slices.ContainsFunc(s.Volumes(s.Project(project)), func(r fsm.VolumeRecord) bool { return r.Epoch > 0 })
+	replaced := map[string]bool{} // the services that have had other files since
 	var used, needed bool
 	for w := range s.WorkloadsOf(project) {
 		active := w.Status == fsm.StatusActive
-		if !active && w.Status != fsm.StatusSuperseded || w.IsJob() || w.OneShot || !w.UsesFiles(owner) {
+		if !active && w.Status != fsm.StatusSuperseded || w.IsJob() || w.OneShot {
 			continue
 		}
+		if !w.UsesFiles(owner) {
+			replaced[w.Service] = true
+			continue
+		}
+		// An earlier start left a copy, unless the node removed it: after a move or a change of the files, and before level 9 at each stop.
 		start := w.Step(fsm.PhaseCopyingFiles, c.Node)
-		used = used || w.Serves(c.Node) || start != nil && start.State == fsm.StepDone
+		kept := start != nil && start.State == fsm.StepDone && w.Spec.Container.Options().ExactFiles && !moved && !replaced[w.Service]
+		used = used || w.Serves(c.Node) || kept
 		needed = needed || active && (w.Serves(c.Node) || w.Stopped && slices.Contains(w.Targets, c.Node))
 	}
 	return used && needed && s.Has(feature.SourceFolders)

@@ -60,9 +60,10 @@ func TestContainerDataIsRecordedAndLimited(t *testing.T) {
 func TestAnAbsentCopyOfSourceFilesIsALossOnlyIfTheNodeHadIt(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
 	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	exact := true
 	deploy := func(input string) *fsm.Deployment {
 		web := fsmtest.Service("web", input)
-		web.Spec.Container.Compose = &fsm.Compose{Worker: true, Files: "sha256:" + strings.Repeat("a", 64), Mounts: []fsm.Mount{
+		web.Spec.Container.Compose = &fsm.Compose{Worker: true, ExactFiles: exact, Files: "sha256:" + strings.Repeat("a", 64), Mounts: []fsm.Mount{
 			{Type: fsm.MountTree, Source: "conf", Target: "/conf", ReadOnly: true}, {Type: fsm.MountTree, Source: "uploads", Target: "/uploads"}}}
 		id := log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), web, fsmtest.Service("other", "1"))
 		return log.State().Workload(log.State().Deployment(id), "web")
@@ -98,5 +99,11 @@ func TestAnAbsentCopyOfSourceFilesIsALossOnlyIfTheNodeHadIt(t *testing.T) {
 	log.FinishServices(t, started.CreatedBy())
 	stop()
 	deploy("2")
-	want("the first start of a service that was deployed while stopped", "n1", start(), "")
+	started = start()
+	want("the first start of a service that was deployed while stopped", "n1", started, "")
+	log.FinishServices(t, started.CreatedBy())
+	exact = false
+	deploy("3")
+	stop()
+	want("a start of a service from before level 9", "n1", start(), "")
 }
