@@ -60,6 +60,7 @@ func (p *project) searchSources() {
 	p.addEnvFile(sources)
 	p.noteVariables(sources)
 	p.reportMissingSettings(sources, names)
+	p.reportIgnoredSettings(sources)
 	p.reportLocalURLs(sources)
 	if p.reportLocalDatabase(sources); is("Django") {
 		return

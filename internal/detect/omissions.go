@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -113,6 +114,26 @@ func (p *project) reportMissingSettings(sources []sourceFile, names []string) {
 			if len(names) < maxListedEntries/2 && !isAuxiliary(file) && !p.has(file) && !p.has(path.Join(path.Dir(s.name), file)) &&
 				!slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, "/"+file) }) {
 				p.warn("%s includes %s, which is not in the source. Create it, read its secrets from variables, and check that .gitignore does not exclude it", s.name, file)
+				return
+			}
+		}
+	}
+}
+
+// reportIgnoredSettings warns about a settings file that the code names, Git ignores and the source lacks. Files for one machine, such
+// as config.local.json, are usually optional.
+func (p *project) reportIgnoredSettings(sources []sourceFile) {
+	const settings = `^/?((?:[\w-]+/)*(?:\w[\w.-]*\.(?:toml|ini|conf|cfg)|(?:config|settings|secrets|credentials)\.(?:json|ya?ml|js)))[ \t]*$`
+	ignored := findAll(settings, p.read(".gitignore"))
+	for _, file := range ignored[:min(len(ignored), 10)] {
+		if p.has(file) || isTestName(file) || find(`(?i)(local|dev|override)`, file) != "" {
+			continue
+		}
+		for _, s := range sources {
+			named := find(`["'\x60]/?((?:\.{1,2}/)*`+regexp.QuoteMeta(file)+`)["'\x60]`, s.text)
+			if named != "" && !isToolConfig(s.name) && !p.has(path.Join(path.Dir(s.name), named)) {
+				p.warn("%s names %s, which Git ignores and the source lacks. If the application requires the file, create it without secrets and remove it from .gitignore, "+
+					"or keep it on a volume. If the application writes it, it is lost without a volume when the container is replaced", s.name, file)
 				return
 			}
 		}

@@ -23,3 +23,16 @@ func TestMissingSettingsFileGetsAWarning(t *testing.T) {
 		"present": {index + files("app/config.php", ""), []string{"!which is not"}},
 	})
 }
+
+func TestIgnoredSettingsFileGetsAWarning(t *testing.T) {
+	const silent = "!which Git ignores"
+	reads, ignored := expressWith("require('./config.json')"), files(".gitignore", "config.json")
+	checkCases(t, map[string]productionCase{
+		"missing":     {reads + ignored, []string{"app.js names config.json, which Git ignores"}},
+		"in a folder": {files("index.php", "load('etc/shop.ini');", ".gitignore", "/etc/shop.ini"), []string{"index.php names etc/shop.ini"}},
+		"present":     {reads + ignored + files("config.json", "{}"), []string{silent}},
+		"beside code": {expressWith("") + ignored + files("lib/a.js", "require('./config.json')", "lib/config.json", "{}"), []string{silent}},
+		"not named":   {expressWith("read('tsconfig.json')") + ignored, []string{silent}},
+		"optional":    {expressWith("read('local.toml')") + files(".gitignore", "local.toml"), []string{silent}},
+	})
+}
