@@ -62,6 +62,7 @@ func (p *project) searchSources() {
 	p.reportMissingSettings(sources, names)
 	p.reportIgnoredSettings(sources)
 	p.reportLocalURLs(sources)
+	p.reportListener(sources)
 	if p.reportLocalDatabase(sources); is("Django") {
 		return
 	}

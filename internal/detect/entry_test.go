@@ -57,3 +57,27 @@ func TestIncompleteProgramsAreCompletedOrReported(t *testing.T) {
 			[]string{"touch .env"}},
 	})
 }
+
+func TestUnreachableServerGetsAWarning(t *testing.T) {
+	const silent = "!warning"
+	server := func(code string) string {
+		return files("go.mod", "module shop", "main.go", "package main", "internal/web/web.go", "package web\n"+code)
+	}
+	crate := func(dependency, code string) string {
+		return files("Cargo.toml", "[package]\nname = 'a'\n[dependencies]\naxum = '1'\n"+dependency, "src/main.rs", code)
+	}
+	other := server(`http.ListenAndServe(":7000", nil)`)
+	checkCases(t, map[string]productionCase{
+		"loopback":        {server("s := &http.Server{\nHandler: h,\nAddr: \"localhost:7000\"}"), []string{"internal/web/web.go listens only on the loopback"}},
+		"other port":      {other, []string{"add port: 7000 to", "EXPOSE 8080"}},
+		"after the fix":   {other + files("kontiki.yaml", "port: 7000"), []string{silent}},
+		"reads PORT":      {other + files("env.go", "package main\nos.Getenv(\"PORT\")"), []string{silent}},
+		"constant":        {files("go.mod", "module a", "main.go", "package main\nconst DEFAULT_PORT = 7000\nusage(n, \"PORT\")"), []string{"add port: 7000 to"}},
+		"client":          {server("redis.Options{Addr: \"localhost:6379\"}\nport := 5432"), []string{silent}},
+		"profiler":        {server("import _ \"net/http/pprof\"\nhttp.ListenAndServe(\"localhost:6060\", nil)"), []string{silent}},
+		"Rust's default":  {crate("", "let port = args.port.unwrap_or(7000);"), []string{"add port: 7000 to"}},
+		"Rust's loopback": {crate("", `.bind(format!("127.0.0.1:{n}"))`), []string{"listens only on the loopback"}},
+		"daemon":          {crate("daemonize = '1'", ""), []string{"a may detach as a daemon"}},
+		"foreground":      {crate("daemonize = '1'", "") + files("Procfile", "web: bin/a -f"), []string{silent}},
+	})
+}

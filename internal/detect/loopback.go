@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"cmp"
 	"maps"
 	"regexp"
 	"slices"
@@ -66,5 +67,33 @@ func (p *project) reportLocalURLs(sources []sourceFile) {
 	if found != nil {
 		p.warn("the code has a fixed address on localhost, which visitors cannot reach: %s. If it is used for links or requests, change it to a public address",
 			errs.ClipTo(strings.Join(found, ", "), 300))
+	}
+}
+
+// reportListener warns about a Go or Rust program that shows no sign of reading PORT, and has another address or default port anywhere in its code.
+// That port is not used, because it may belong to another listener.
+func (p *project) reportListener(sources []sourceFile) {
+	const (
+		address     = `(?:http\.Server\{[^}]*?\bAddr:\s*|ListenAndServe\()"([\w.]*:\d{2,5})"`
+		defaultsTo  = `(?i)\b(?:default_?)?port(?:: u16)? :?= (?:[\w.]+\.unwrap_or\()?"?([3-9]\d{3})\b`
+		mayReadPort = `(\("PORT"|(?:\{|(?i:env).{0,20})\bPORT\b|\b8080\b|envconfig|AutomaticEnv)`
+	)
+	if !p.portUnknown || !strings.HasPrefix(p.start, "bin/") || strings.Contains(p.start, " ") ||
+		slices.ContainsFunc(sources, func(s sourceFile) bool { return find(mayReadPort, s.text) != "" }) {
+		return
+	}
+	for _, s := range sources {
+		if ext := extension(s.name); ext != ".go" && ext != ".rs" || strings.Contains(s.text, "pprof") {
+			continue
+		}
+		host, port, _ := strings.Cut(find(address, s.text), ":")
+		if host == "localhost" || host == "127.0.0.1" {
+			p.warn(loopbackWarning, s.name)
+			return
+		}
+		if port = cmp.Or(port, find(defaultsTo, s.text)); port != "" && !slices.Contains([]string{"3306", "5432", "6379"}, port) {
+			p.warn(portWarning, s.name, port, defaultPort, port)
+			return
+		}
 	}
 }

@@ -40,6 +40,7 @@ type project struct {
 	output           string
 	mainFile         string // the source file that starts the server, if it is known
 	node             int    // the major version of Node.js in the build, or 0
+	portUnknown      bool   // nothing in the settings, the start command or the main file selects the port
 	skipped          []skippedScript
 }
 

@@ -12,6 +12,11 @@ import (
 // defaultMemory is the memory limit of a container whose project sets none.
 const defaultMemory = 512 << 20
 
+const (
+	loopbackWarning = "%s listens only on the loopback address, so it receives no requests. Listen on 0.0.0.0 and the port in PORT"
+	portWarning     = "%s sets port %s, and requests are sent to port %d. Unless the application reads PORT, add port: %s to kontiki.yaml"
+)
+
 // workerCount returns how many workers of a size fit into the container's memory limit, between 1 and most.
 func (p *project) workerCount(size, most int64) string {
 	return strconv.FormatInt(min(max(cmp.Or(p.spec.Container.Options().Limits.Memory, defaultMemory)/size, 1), most), 10)
@@ -77,8 +82,8 @@ func (p *project) findFixedPort() {
 	}
 	const loopback = `(?:["'](?:localhost|127\.0\.0\.1)|\[127, ?0, ?0, ?1\])`
 	text := strings.Join(findAll(`^[ \t]*([^\s#/].*)`, p.read(p.mainFile)), "\n")
-	if find(`((?:\.listen\([^()|?\n]*|\.run\(.*\bhost\s*=\s*|\b(?:bind|run|from|http|ListenAndServe|Run|Start|Listen)\(+&?)`+loopback+`)`, text) != "" && !strings.Contains(text, "0.0.0.0") {
-		p.warn("%s listens only on the loopback address, so it receives no requests. Listen on 0.0.0.0 and the port in PORT", p.mainFile)
+	if find(`((?:\.listen\([^()|?\n]*|\.run\(.*\bhost\s*=\s*|\b(?:bind|run|from|http|ListenAndServe|Run|Start|Listen)\(+&?(?:format!\()?)`+loopback+`)`, text) != "" && !strings.Contains(text, "0.0.0.0") {
+		p.warn(loopbackWarning, p.mainFile)
 	}
 	last := p.start[strings.LastIndexAny(p.start, "&;")+1:]
 	port, from := find(`(?:^|\s)(?:PORT=|-p[ =]?|--(?:server\.)?port[ =]|(?:-b|--bind)[ =](?:tcp://)?[\w.:\[\]]*:)(\d{2,5})(?:\s|$)`, last), "the start command"
@@ -96,9 +101,13 @@ func (p *project) findFixedPort() {
 	if n, err := strconv.ParseUint(port, 10, 16); err == nil && n != defaultPort && p.spec.Container.Port == 0 {
 		p.port = int(n)
 		p.because("port %d (%s)", n, from)
-	} else if port == "" && p.spec.Container.Port == 0 && !strings.Contains(text, "PORT") {
-		p.reportConfiguredPort()
-		p.reportAddressFlag(text)
+	} else if port == "" && p.spec.Container.Port == 0 {
+		warned := len(p.warnings)
+		if !strings.Contains(text, "PORT") {
+			p.reportConfiguredPort()
+			p.reportAddressFlag(text)
+		}
+		p.portUnknown = len(p.warnings) == warned
 	}
 }
 
@@ -121,6 +130,6 @@ func (p *project) reportConfiguredPort() {
 		}
 	}
 	if port != "" && port != strconv.Itoa(defaultPort) {
-		p.warn("%s sets port %s, and requests are sent to port %d. Unless the application reads PORT, add port: %s to kontiki.yaml", name, port, defaultPort, port)
+		p.warn(portWarning, name, port, defaultPort, port)
 	}
 }

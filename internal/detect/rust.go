@@ -81,6 +81,9 @@ func detectRust(p *project) error {
 		}
 		programs = []rustProgram{program}
 		p.startRust(program)
+		if usesCrate(program.manifest, `daemonize[\w-]*`) {
+			p.warn("%s may detach as a daemon, which stops the container. If it does, set build.start in kontiki.yaml to %s with its option for running in the foreground", program.name, p.start)
+		}
 		if !serves && !p.mentions(`Listener|Server\b|\b(?:bind|serve|listen)\w*\(|(?:\b|_)PORT\b`, program.main, path.Join(program.dir, "src/*.rs"), path.Join(program.dir, "src/*/*.rs")) {
 			p.warn("%s does not appear to start a server. If it generates a site, set build.command in kontiki.yaml to \"cargo run --release\" and build.output to the site's directory. "+
 				"If it is a worker, add this line to a Procfile: worker: %s", program.main, p.start)
