@@ -26,7 +26,7 @@ var (
 
 const (
 	// sqliteFile matches the path of a database in a string or a URL.
-	sqliteFile = `(?:["'\x60](?:file:)?|[%}]/|sqlite3?:(?:///?)?)([\w./-]{0,100}\w\.(?:db|sqlite3?))(?:["'\x60?]|\s*$)`
+	sqliteFile = `(?:["'\x60](?:file:)?|[%}]/|^database: +|sqlite3?:(?:///?)?)([\w./-]{0,100}\w\.(?:db|sqlite3?))(?:["'\x60?]|\s*$)`
 	// jdbcFile matches the path of a database that runs inside a Java process.
 	jdbcFile = `jdbc:(?:h2|hsqldb|derby):(?:file:([\w~./-]+)|([~./][\w./-]+))`
 	// dataFile matches the path of a file whose format is used for records.
@@ -219,12 +219,15 @@ func (p *project) reportHiddenData(sources []sourceFile) {
 		return slices.IndexFunc(sources, func(s sourceFile) bool { return find(pattern, s.text) != "" })
 	}
 	_, elsewhere := p.spec.Env["SPRING_DATASOURCE_URL"]
-	if i := first(`\b(os\.(?:homedir|UserHomeDir|UserConfigDir)\(\)|Path\.home\(\))`); i >= 0 {
+	if i := first(`\b(os\.(?:homedir|UserHomeDir|UserConfigDir)\(\)|Path\.home\(\)|dirs::(?:home|data)_dir\(\))`); i >= 0 {
 		p.warn("%s uses the home directory, which is lost when the container is replaced. If it stores data there, add volumes: [\"home:/home/app\"] to kontiki.yaml. %s", sources[i].name, save)
 	} else if slices.Contains(p.names, "Spring Boot") && !elsewhere && first(`(jdbc:|datasource)`) < 0 &&
 		p.mentions(`<artifactId>(?:h2|hsqldb|derby)</artifactId>\s*(?:<version>.*\s*)?(?:<scope>(?:runtime|compile)|</dependency>)`, "pom.xml", "*/pom.xml") {
 		p.warn("the application depends on an embedded database, whose data is lost when the container is replaced. "+
 			"Set SPRING_DATASOURCE_URL to a database server, or add the application's data directory to volumes in kontiki.yaml. %s", save)
+	} else if name := find(`^(?:\s*(?:require )?[\w./-]+/|)(sled|redb|native_db|rocksdb|b?bolt|badger|goleveldb)(?: *=|(?:/v\d+)? v\S+$)`, p.read("Cargo.toml")+"\n"+p.read("go.mod")); name != "" {
+		p.warn("the application depends on the embedded database %s, whose data is lost when the container is replaced. "+
+			"Add volumes: [\"data:/data\"] to kontiki.yaml, and configure the application to store its data there. %s", name, save)
 	}
 }
 

@@ -18,6 +18,8 @@ const (
 		`(?:dir|directory|folder)[ \t]*:?=)(.*upload.*)`
 	// uploadPath counts like diskWrite. A literal that starts with a slash is probably a URL.
 	uploadPath = `(?i)uploads?_?path["'\]]*[ \t]*:?=[ \t]*((?:["'][^/]|[^"'\s]).*)`
+	// uploadLiteral counts like diskWrite. These directories tell a path from a URL, whatever the rest of the name is.
+	uploadLiteral = `(?i)upload\w*[ \t]*:?=[ \t]*(["']/(?:opt|var|srv|mnt|home|usr)/.*)`
 )
 
 // uploadSave matches a call that always moves an uploaded file to the disk, wherever that is.
@@ -38,7 +40,7 @@ func (p *project) findUploads(sources []sourceFile) {
 		if strings.Contains(lower, "multer") {
 			named = append(named, findAll(multerOption, text)...)
 		}
-		all := slices.Concat(named, findAll(diskWrite, text), findAll(uploadPath, text))
+		all := slices.Concat(named, findAll(diskWrite, text), findAll(uploadPath, text), findAll(uploadLiteral, text))
 		for i, expression := range all[:min(len(all), 10)] {
 			if s, ok := uploadStore(name, expression, i < len(named)); ok {
 				known = true
