@@ -65,6 +65,7 @@ func (p *project) findDjangoData(root string, files []string) {
 // is "" for any other expression.
 func djangoPath(base, expression string) (name, variable string) {
 	const lookup = `(?:getenv|environ\.get|\benv(?:\.\w+)?|\bconfig)\(\s*["'](\w+)["']\s*,`
+	expression = strings.NewReplacer(`") or `, `", `, `') or `, `', `).Replace(expression) // another way to write the default
 	if variable = find(lookup, expression); variable != "" {
 		_, expression, _ = strings.Cut(expression, ",")
 	}

@@ -23,6 +23,10 @@ func (p *project) django(manage string, uses func(string) bool) {
 	for _, name := range modules {
 		settings += p.read(name) + "\n"
 	}
+	if module == "" { // the likely settings are searched only for data, because a build step would require the variable
+		modules = append(modules, p.glob(path.Join(dir, "*/settings.py"), path.Join(dir, "*/settings/base.py"))...)
+		p.requireVariable("DJANGO_SETTINGS_MODULE", manage+" names no settings, so set it to the module for production, unless the application selects one itself")
+	}
 	p.findDjangoData(dir, modules)
 	if find(`^\s*(STATIC_ROOT)\s*=`, settings) != "" {
 		p.build = []string{"python " + quote(manage) + " collectstatic --noinput"}

@@ -36,3 +36,11 @@ func TestIgnoredSettingsFileGetsAWarning(t *testing.T) {
 		"optional":    {expressWith("read('local.toml')") + files(".gitignore", "local.toml"), []string{silent}},
 	})
 }
+
+func TestDjangoWithoutADefaultSettingsModule(t *testing.T) {
+	project := files("requirements.txt", "django", "manage.py", "", "shop/wsgi.py", "", "shop/settings/base.py", "STATIC_ROOT = 'static'\n"+
+		"DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3',\n'NAME': os.getenv('DB_FILE') or os.path.join(BASE_DIR, 'state/a.db')}}")
+	checkCases(t, map[string]productionCase{
+		"unset": {project, []string{"DJANGO_SETTINGS_MODULE is required", "a volume keeps the SQLite database in /app/state", "!collectstatic"}},
+	})
+}
