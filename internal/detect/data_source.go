@@ -59,6 +59,7 @@ func (p *project) searchSources() {
 	sources := p.readSources(names)
 	p.addEnvFile(sources)
 	p.noteVariables(sources)
+	p.noteDefaultSecrets(sources)
 	p.reportMissingSettings(sources, names)
 	p.reportIgnoredSettings(sources)
 	p.reportLocalURLs(sources)

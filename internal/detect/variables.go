@@ -42,6 +42,23 @@ func (p *project) noteVariables(sources []sourceFile) {
 	}
 }
 
+// noteDefaultSecrets names the variables for secrets that fall back to a literal, with which the application starts and is insecure.
+func (p *project) noteDefaultSecrets(sources []sourceFile) {
+	const fallback = `(?:(?:getenv|environ\.get|ENV\.fetch)\(["']|ENV\[["']|process\.env\.)([A-Z0-9_]*SECRET[A-Z0-9_]*)(?:["'],|["'][)\]] (?:or|\|\|)| (?:\|\||\?\?))\s*["'][^"'\n]`
+	var names []string
+	for _, s := range sources {
+		for _, name := range findAll(fallback, s.text) {
+			if _, set := p.spec.Env[name]; !set && !isToolConfig(s.name) {
+				names = append(names, name)
+			}
+		}
+	}
+	if names != nil {
+		p.because("these secrets have a default that anyone with the source can read: %s; if the project does not have them, set them with kontiki env set",
+			errs.ClipTo(strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", "), 300))
+	}
+}
+
 // requireVariable names a variable without which a framework does not start.
 func (p *project) requireVariable(name, how string) {
 	if _, set := p.spec.Env[name]; !set {

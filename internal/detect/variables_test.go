@@ -44,3 +44,11 @@ func TestDjangoWithoutADefaultSettingsModule(t *testing.T) {
 		"unset": {project, []string{"DJANGO_SETTINGS_MODULE is required", "a volume keeps the SQLite database in /app/state", "!collectstatic"}},
 	})
 }
+
+func TestSecretsWithADefaultAreNamed(t *testing.T) {
+	checkCases(t, map[string]productionCase{
+		"Python":  {flaskWith("os.getenv('A_SECRET', 'hunter2')\nos.environ.get('SECRET_KEY') or 'hunter2'"), []string{"can read: A_SECRET, SECRET_KEY;", "!hunter2"}},
+		"Node.js": {expressWith("sign(process.env.JWT_SECRET || 'a')"), []string{"can read: JWT_SECRET;"}},
+		"empty":   {flaskWith("os.getenv('A_SECRET', '')\nos.getenv('B_SECRET') or None"), []string{"!can read"}},
+	})
+}
