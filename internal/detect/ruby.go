@@ -129,7 +129,7 @@ func throughBundler(command string) string {
 
 // rubyLimits returns the versions of Ruby that the locked or pinned releases of common gems support. A lock file does not record them.
 func rubyLimits(gemfile, lock string) (limits []string) {
-	for _, row := range [][3]string{{"railties", "6.0", "2.7"}, {"railties", "7.0.1", "3.0"}, {"railties", "7.1", "3.3"}, {"jekyll", "3.9", "2.7"}, {"jekyll", "4.4", "3.3"},
+	for _, row := range [][3]string{{"railties", "6.0", "2.7"}, {"railties", "7.0.1", "3.0"}, {"railties", "7.1", "3.3"}, {"activerecord", "6.0", "2.7"}, {"jekyll", "3.9", "2.7"}, {"jekyll", "4.4", "3.3"},
 		{"nokogiri", "1.13", "3.0"}, {"nokogiri", "1.14", "3.1"}, {"nokogiri", "1.16", "3.2"}, {"nokogiri", "1.18", "3.3"}, {"liquid", "4.0.4", "3.1"}, {"sinatra", "3.0", "3.3"}} {
 		gem := `^\s*gem\s+["']` + strings.Replace(row[0], "railties", "rails", 1) + `["'],\s*["']`
 		locked := cmp.Or(find(`^    `+row[0]+` \((\d+(?:\.\d+)*)`, lock), find(gem+`=? ?(\d+(?:\.\d+)*)`, gemfile))
