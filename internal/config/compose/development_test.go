@@ -127,3 +127,13 @@ func TestMissingComposerPackagesAreReported(t *testing.T) {
 		equal(t, c.command+" with "+c.file, strings.Contains(strings.Join(app.Warnings, "\n"), "no service runs Composer"), c.want)
 	}
 }
+
+func TestEmptyFolderForSettingsIsReported(t *testing.T) {
+	for extra, want := range map[string]bool{"README.md": true, "conf/shop.toml": false, "local/conf/shop.toml": false} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {build: ., volumes: ['./local/conf:/srv/conf', './local/data:/srv/data']}}",
+			"Dockerfile": "FROM a", "conf/shop.sample.toml": "a", "data/rows.sample.csv": "a", extra: "a"}, Options{})
+		warnings := strings.Join(app.Warnings, "\n")
+		equal(t, extra, strings.Contains(warnings, "create one in local/conf from conf/shop.sample.toml"), want)
+		equal(t, "data folder", strings.Contains(warnings, "local/data"), false)
+	}
+}

@@ -14,6 +14,9 @@ import (
 var (
 	assignment  = regexp.MustCompile(`(?m)^(?:export )?(\w+) *=`)
 	exampleWord = regexp.MustCompile(`(^|-)(example|sample|dist|template)(-|$)`)
+	// exampleSuffix matches the part of a name such as config.example.toml that the real file's name lacks.
+	exampleSuffix = regexp.MustCompile(`[._-](example|sample|dist|template)(\.|$)`)
+	settingsName  = regexp.MustCompile(`\.(toml|ya?ml|ini|conf|cfg)$|^(config|settings)\.`)
 	// localAddress matches a host that is local or a placeholder. The groups are the scheme and the port.
 	localAddress  = regexp.MustCompile(`(?:^|[\s,"'])((?:http|ws)s?://)?(?:(?:[\w.-]+\.)?(?:localhost|example\.com)|127\.0\.0\.1|[\w-]+\.local)(?::(\d+))?(?:$|[\s,/"'])`)
 	publicHost    = regexp.MustCompile(`\w\.[a-z]{2,}(?:$|[\s,:/"'])`)
@@ -41,6 +44,23 @@ func (l *loader) examples(name string) string {
 		}
 	}
 	return errs.ClipTo(cmp.Or(strings.Join(exact, " or "), strings.Join(longer, " or ")), 200)
+}
+
+// expectedSettings returns an example file from the folder of the build context that is named like a mount's target, or "". An example
+// counts only if the folder lacks the file that it stands for.
+func (s *service) expectedSettings(target string) string {
+	if s.in.Build == nil {
+		return ""
+	}
+	dir := path.Join(s.in.Build.Context, path.Base(target))
+	entries, _ := fs.ReadDir(s.tree, dir) // the folder may be absent
+	for _, entry := range entries {
+		file := exampleSuffix.ReplaceAllString(entry.Name(), "$2")
+		if file != entry.Name() && settingsName.MatchString(file) && !s.inSource(path.Join(dir, file)) {
+			return path.Join(dir, entry.Name())
+		}
+	}
+	return ""
 }
 
 // withExample extends a hint about a missing file if the source has an example of it.

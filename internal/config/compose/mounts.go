@@ -239,6 +239,9 @@ func (s *service) folderVolume(name, source string, v types.ServiceVolumeConfig,
 	}
 	if file := s.ignoredInput(source, v.Target); file != "" && !slices.Contains(s.Volumes, name) {
 		s.warn(at, "%s becomes the empty volume %s, because .gitignore excludes its files, such as %s. If the service needs them, mount it read-only (:ro) or remove it from .gitignore", source, name, file)
+	} else if example := s.expectedSettings(v.Target); example != "" && !slices.Contains(s.Volumes, name) {
+		s.warn(at, "%s has no files in the source and becomes the volume %s, but the service may require a settings file there. "+
+			"If it does, create one in %s from %s, and mount the folder read-only (:ro) in every service", source, name, source, example)
 	} else if s.isWritten(source) {
 		s.note(at, "%s is replaced with the managed volume %s; the folder's content is not copied", source, name)
 	} else {
