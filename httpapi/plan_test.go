@@ -116,7 +116,7 @@ func TestPlansOfRollbackAndEnvApply(t *testing.T) {
 	}
 	queued := slices.Collect(g.State().DeploymentsIn(fsm.StatusQueued))[0]
 	g.must(t, fsm.DeploymentStart{ID: queued.ID, Builder: "n1", Targets: []string{"n1"}})
-	undo := fmt.Sprintf("revert deployment #%d, which is still in progress. When it finishes, it is replaced by a redeployment of #2", queued.Number)
+	undo := fmt.Sprintf("revert deployment #%d, which is still in progress. When it finishes, it is replaced by a redeployment of #2, which lacks its changes, including those to access rules", queued.Number)
 	if plan, err = c.ApplyEnvPlan(t.Context(), "app"); err != nil || !slices.Contains(deploy.Warnings(plan.Changes), undo) {
 		t.Errorf("env apply during a deployment: %+v, %v", plan.Changes, err)
 	}
