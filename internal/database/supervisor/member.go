@@ -47,6 +47,8 @@ func (s *supervisor) accept(o failover.Order) error {
 		return errors.New("this volume belongs to another member")
 	case o.Index < old.Index, o.Group == stored.Group && o.Index < stored.Index, o.Group == stored.FormerGroup:
 		return nil
+	case o.Group == old.Group && o.Epoch < old.Epoch, o.Group == stored.Group && o.Epoch < stored.Epoch:
+		return nil // the cluster's log was rolled back, and has grown since
 	case o.Group != old.Group || o.Epoch != old.Epoch || o.State == fsm.MemberDiscarded && old.State != o.State:
 		s.endEpoch()
 	case o.Address == "" && o.Primary == old.Primary:
