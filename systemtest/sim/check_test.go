@@ -47,8 +47,8 @@ func (w *world) checkRecovered() {
 		}
 		return fmt.Sprintf("it is %s in %s, on %v; targets %v; the nodes are %s; %s", d.Status, d.Phase, d.Instances, d.Targets, w.members(), w.unrepaired())
 	})
-	time.Sleep(10 * time.Second) // the current link is updated shortly afterwards
-	w.until(patience, "all nodes are at one index", w.apart)
+	time.Sleep(10 * time.Second) // the current link is updated shortly afterwards, and retention orders its cleanups
+	w.until(patience, "nothing is left to repair", w.unrepaired)
 }
 
 // members describes the state of each node.
