@@ -176,6 +176,7 @@ func lacks(before, now any, at string) []string {
 	switch was := before.(type) {
 	case map[string]any:
 		is, _ := now.(map[string]any)
+		forgetServerRestarts(was)
 		for name, value := range was {
 			if _, there := is[name]; !there {
 				out = append(out, fmt.Sprintf("%s.%s is gone; it was %v", at, name, value))
@@ -204,6 +205,18 @@ func lacks(before, now any, at string) []string {
 		out = append(out, fmt.Sprintf("%s is %v, was %v", at, now, before))
 	}
 	return out
+}
+
+// forgetServerRestarts removes the restart counts from a deployment of a site. They include re-creations, and a node replaces its
+// site servers when its binary changes. An application's containers must keep their counts.
+func forgetServerRestarts(deployment map[string]any) {
+	if artifact, _ := deployment["artifact"].(map[string]any); artifact["kind"] != string(fsm.ArtifactStatic) {
+		return
+	}
+	instances, _ := deployment["instances"].([]any)
+	for _, instance := range instances {
+		delete(instance.(map[string]any), "restarts")
+	}
 }
 
 // nameOf returns the ID or name of a list element, or nil if it has neither.
