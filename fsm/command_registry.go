@@ -41,8 +41,8 @@ func register[T Body](audited bool, apply func(t *tx, cmd Command, b T) (any, er
 func registerAt[T Body](level Level, audited bool, apply func(t *tx, cmd Command, b T) (any, error), object func(b T) string) {
 	var zero T
 	handlers[zero.Kind()] = handler{level: level, audited: audited, apply: func(t *tx, cmd Command) (any, string, error) {
-		var b T
-		if err := decode(cmd.Body, &b); err != nil {
+		b, err := decodeBody[T](cmd.Body, t.level())
+		if err != nil {
 			return nil, "", err
 		}
 		dropLater(&b, t.level())

@@ -1,10 +1,13 @@
 package fsm
 
 import (
+	"cmp"
 	"reflect"
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/fxamacker/cbor/v2"
 
 	"kontiki/errs"
 	"kontiki/internal/base/feature"
@@ -136,6 +139,33 @@ func levelOfFields(v any) (level Level) {
 		}
 	})
 	return level
+}
+
+// decodeBody decodes a command's body. A top-level field that the level lacks may have any type, because the earlier version
+// ignores it. The fields up to Level8 are always checked, as in version 0.3.0.
+func decodeBody[T Body](encoded []byte, level Level) (body T, err error) {
+	var fields map[string]cbor.RawMessage
+	if err = decode(encoded, &body); err == nil || decode(encoded, &fields) != nil {
+		return body, err
+	}
+	all := len(fields)
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[T]()) {
+		if levelOf(field) > max(level, Level8) {
+			delete(fields, cborKey(field))
+		}
+	}
+	if len(fields) == all {
+		return body, err
+	}
+	var known T
+	err = decode(encode(fields), &known)
+	return known, err
+}
+
+// cborKey returns a field's key in CBOR.
+func cborKey(field reflect.StructField) string {
+	name, _, _ := strings.Cut(cmp.Or(field.Tag.Get("cbor"), field.Tag.Get("json")), ",")
+	return cmp.Or(name, field.Name)
 }
 
 // dropLater clears the fields that do not exist at the level, just as a version of that level ignores unknown fields.

@@ -143,3 +143,17 @@ func TestSpecRequiresTheLevelOfItsFields(t *testing.T) {
 		t.Errorf("a build's key needs level %d", spec.Needs())
 	}
 }
+
+func TestAFieldOfALaterLevelMayHaveAnyType(t *testing.T) {
+	later := encode(map[string]any{"project": "shop", "node": []int{1}})
+	if b, err := decodeBody[JobUpdate](later, Level8); err != nil || b.Project != "shop" {
+		t.Errorf("below its level: %+v, %v", b, err)
+	}
+	if _, err := decodeBody[JobUpdate](later, Level9); errs.CodeOf(err) != errs.BadCommand {
+		t.Errorf("at its level: %v", err)
+	}
+	_, want := decodeBody[JobUpdate](encode(map[string]any{"project": 1}), Level8)
+	if _, err := decodeBody[JobUpdate](encode(map[string]any{"project": 1, "node": 1}), Level8); want == nil || err == nil || err.Error() != want.Error() {
+		t.Errorf("beside another invalid field: %v, want %v", err, want)
+	}
+}
