@@ -92,7 +92,7 @@ bench: ## run the benchmarks, each beside its baseline
 	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 2h -v -run '^TestBench' ./...
 
 faults: ## the system tests in full, with every fault point; AREA=volume runs one area, and KONTIKI_SEED=n repeats a run
-	scripts/faults $(AREA)
+	$(AS_BUILD) TAGS=$(TAGS) scripts/faults $(AREA)
 
 soak: ALSO := database
 soak: ## random operations and faults on three real nodes (DURATION=10m; SEED=n repeats a run)
