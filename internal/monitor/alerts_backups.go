@@ -22,6 +22,14 @@ func (o View) backupAlerts() []api.Alert {
 			Message: fmt.Sprintf("the last backup (%s) is incomplete: missing %s", minute(last.At), cmp.Or(last.Lacks, fmt.Sprintf("%d parts", last.Missing))),
 			Hint:    "check the nodes and their Docker engines with kontiki peers, and redeploy any project with missing content. Then retry the backup: kontiki backup now"})
 	}
+	for b := range o.State.Backups() {
+		if b.Made() && b.Failures > 0 && o.State.BackupHere(b) {
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "backup_failing",
+				Message: fmt.Sprintf("old backup %s cannot be deleted: node %s: %s", b.Name, b.Node, b.Message),
+				Hint:    cmp.Or(b.Hint, "allow deletions at the destination, or delete the file and run: kontiki backup forget "+b.Name)})
+			break
+		}
+	}
 	due := o.State.BackupDue()
 	if due == 0 || o.Now <= due {
 		return out

@@ -43,7 +43,7 @@ func TestABackupIsComparedWithTheRecordedVolumes(t *testing.T) {
 		"on another node":      {record: fsm.VolumeRecord{Name: "b", Node: "n2"}, read: []string{"a"}},
 		"not yet reported":     {record: present, read: []string{"a"}, problem: "the node's Docker engine does not have volume b"},
 		"missing":              {record: missing, read: []string{"a"}, problem: "volume b is missing: gone"},
-		"replaced":             {record: missing, read: []string{"a", "b"}, problem: "volume b is missing: gone", dropped: true},
+		"replaced":             {record: missing, read: []string{"a", "b"}, problem: "none is included because one was replaced, volume b is missing: gone", dropped: true},
 		"waiting for its data": {record: missing, kept: []fsm.KeptVolumes{{From: "n1", Names: []string{"b"}}}},
 	} {
 		data, problem := backup.VolumeData{Node: "n1", Names: tt.read, Digest: "digest"}, ""

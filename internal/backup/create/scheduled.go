@@ -21,12 +21,17 @@ import (
 func (c *Creator) openDestination(ctx context.Context, b *fsm.Backup, progress func()) (store.Store, error) {
 	p := store.Destination{To: b.To, Alive: progress}
 	if fsm.BucketOf(b.To) == "" {
+		p.Inherited = true
 		for other := range c.Replica.State().Backups() {
-			switch {
-			case !other.Made() || other.To != b.To:
-			case other.Node == c.Node: // this also matches the backups that this node wrote before a cluster recovery
+			if !other.Made() || other.To != b.To {
+				continue
+			}
+			p.Inherited = p.Inherited && other.Former
+			// Node also matches the backups that this node wrote before a cluster recovery. Once a backup's removal has
+			// been ordered, it no longer says who wrote the file.
+			if other.Node == c.Node && other.State == fsm.BackupWhole && other.Failures == 0 {
 				p.Known = append(p.Known, other.Name)
-			default:
+			} else {
 				p.Others = append(p.Others, other.Name)
 			}
 		}

@@ -49,7 +49,7 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 				err = readVolumes(ctx, currentVolumes(volumes, s, p, node), &data, hold, progress)
 			}
 			if err == nil {
-				err = checkExpected(p, expected, &data)
+				err = checkExpected(p, slices.Concat(expected, seenUnused(s, p, expected)), &data)
 			}
 			if err := add(data, err); err != nil {
 				return err
@@ -80,14 +80,13 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 // data.Digest to exclude the data from the backup, because restoring it would hide the loss.
 func checkExpected(p *fsm.Project, expected []fsm.VolumeRecord, data *backup.VolumeData) error {
 	var problems []string
+	substituted := false
 	for _, r := range expected {
 		read := slices.Contains(data.Names, r.Name)
 		switch {
 		case r.Node != data.Node:
 		case r.Missing != "":
-			if read {
-				data.Digest = ""
-			}
+			substituted = substituted || read
 			if read || !p.Restoring(r) {
 				problems = append(problems, fmt.Sprintf("volume %s is missing: %s", r.Name, r.Missing))
 			}
@@ -100,7 +99,20 @@ func checkExpected(p *fsm.Project, expected []fsm.VolumeRecord, data *backup.Vol
 	if problems == nil {
 		return nil
 	}
+	if substituted {
+		data.Digest = ""
+		return errs.New(errs.NotFound, "none is included because one was replaced, %s", strings.Join(problems, ", "))
+	}
 	return errs.New(errs.NotFound, "%s", strings.Join(problems, ", "))
+}
+
+// seenUnused returns the project's unused volumes that their nodes have reported. Nodes check those only every few
+// minutes, so one may be gone without being recorded as missing.
+func seenUnused(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord) []fsm.VolumeRecord {
+	return slices.DeleteFunc(slices.Clone(s.CurrentVolumes(p)), func(r fsm.VolumeRecord) bool {
+		return r.ID == "" || r.Missing != "" || s.GroupOfVolume(p.Name, r.Name) != nil ||
+			slices.ContainsFunc(expected, func(e fsm.VolumeRecord) bool { return e.Name == r.Name })
+	})
 }
 
 // missingUnused describes the project's volumes that are missing and that the live deployment does not mount. An

@@ -28,6 +28,18 @@ func (v nodeVolumes) Open(ctx context.Context, node, project string, progress fu
 // backedUp returns the archives of a complete backup, as "node:volume,volume".
 func backedUp(t *testing.T, s *fsm.State, of map[string][]string) (out []string) {
 	t.Helper()
+	c := backUp(t, s, of)
+	if len(c.DataMissing) > 0 {
+		t.Fatalf("missing %v", c.DataMissing)
+	}
+	for _, d := range c.Data {
+		out = append(out, d.Node+":"+strings.Join(d.Names, ","))
+	}
+	return out
+}
+
+func backUp(t *testing.T, s *fsm.State, of map[string][]string) (c backup.Content) {
+	t.Helper()
 	store, err := blob.Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -37,14 +49,10 @@ func backedUp(t *testing.T, s *fsm.State, of map[string][]string) (out []string)
 		t.Fatal(err)
 	}
 	defer hold.Release()
-	var c backup.Content
-	if err := AddVolumes(t.Context(), nodeVolumes{t: t, of: of}, s, hold, &c, func() {}); err != nil || len(c.DataMissing) > 0 {
-		t.Fatalf("%v, missing %v", err, c.DataMissing)
+	if err := AddVolumes(t.Context(), nodeVolumes{t: t, of: of}, s, hold, &c, func() {}); err != nil {
+		t.Fatal(err)
 	}
-	for _, d := range c.Data {
-		out = append(out, d.Node+":"+strings.Join(d.Names, ","))
-	}
-	return out
+	return c
 }
 
 func withVolume(name string, replicas fsm.Replicas) fsm.Spec {
@@ -73,5 +81,16 @@ func TestUnusedVolumesAreBackedUpWithoutStaleCopies(t *testing.T) {
 	got := backedUp(t, log.State(), map[string][]string{"n1": {"data", "data2"}, "n2": {"data2"}, "n3": {"data"}})
 	if !slices.Equal(got, []string{"n2:data2", "n1:data"}) {
 		t.Errorf("the backup has %q", got)
+	}
+}
+
+func TestAnUnusedVolumeThatWasJustPrunedMakesABackupIncomplete(t *testing.T) {
+	log := fsmtest.NewReplicated(t, 1)
+	log.DeployImage(t, "shop", "n1", withVolume("old", 1))
+	log.Must(t, fsm.VolumesReport{Project: "shop", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "old", ID: "first"}}})
+	log.DeployImage(t, "shop", "n1", withVolume("data", 1))
+	c := backUp(t, log.State(), map[string][]string{"n1": {"data"}})
+	if len(c.Data) != 1 || len(c.DataMissing) != 1 || !strings.HasSuffix(c.DataMissing[0], "does not have volume old") {
+		t.Errorf("the backup has %+v, and lacks %q", c.Data, c.DataMissing)
 	}
 }

@@ -23,10 +23,15 @@ func Plan(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.Backu
 		return nil
 	}
 	open := s.OpenBackup()
+	if open == nil || open.State != fsm.BackupRunning { // removals come first, because the destination may be full
+		if order := removal(s, now, stalled); order != nil {
+			return order
+		}
+	}
 	switch {
 	case open == nil:
 		if next := s.NextBackup(now); next == 0 || next > now {
-			return removal(s, now, stalled)
+			return nil
 		}
 		open = &fsm.Backup{At: now}
 	case open.State == fsm.BackupRunning && !lost(s, open) && !stalled(open), open.State == fsm.BackupFailed && !shouldRetry(s, open, now):
@@ -93,27 +98,28 @@ func removal(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.Ba
 	var kept []*fsm.Backup
 	for b := range s.Backups() {
 		switch {
-		case !s.BackupHere(b):
-		case b.State == fsm.BackupRemoving:
-			if !lost(s, b) && !stalled(b) {
-				return nil
-			}
-			return remove(s, b)
-		default:
+		case !s.BackupHere(b) || !b.Made():
+		case b.State != fsm.BackupRemoving:
 			kept = append(kept, b)
+		case !lost(s, b) && !stalled(b):
+			return nil
+		default:
+			if order := remove(s, b); order != nil {
+				return order
+			}
 		}
 	}
-	if len(kept) <= settings.KeepsBackups() {
-		return nil
-	}
 	slices.SortFunc(kept, func(a, b *fsm.Backup) int { return int(a.CreateIndex) - int(b.CreateIndex) })
-	if old := oldest(kept); old != nil && (old.Failures == 0 || shouldRetry(s, old, now)) {
-		return remove(s, old)
+	for _, old := range expired(kept, settings.KeepsBackups()) {
+		if order := remove(s, old); order != nil && (old.Failures == 0 || shouldRetry(s, old, now)) {
+			return order
+		}
 	}
 	return nil
 }
 
-// remove assigns a backup's removal to the node that created it, or to another node if that node has left the cluster.
+// remove assigns a backup's removal to the node that created it, or to another node if that node has left the cluster. It
+// returns nil while the node is unavailable.
 func remove(s *fsm.State, b *fsm.Backup) *fsm.BackupOrder {
 	node := b.Node
 	if n := s.Node(node); n == nil {

@@ -8,14 +8,37 @@ import (
 	"kontiki/fsm"
 )
 
-// missingVolumes matches one entry of fsm.Backup.Lacks, the text that describes what a backup is missing. The entry
-// names a project's volumes on one node.
-var missingVolumes = regexp.MustCompile(`the volumes of project \S+ on node \S+:`)
+// fsm.Backup.Lacks is the text that describes what a backup is missing. Each of its entries about volumes starts with a
+// project and a node. It continues with the names of the missing volumes, or with the reason why all of them are missing.
+var (
+	volumesEntry = regexp.MustCompile(`the volumes of project \S+ on node \S+: `)
+	namedVolume  = regexp.MustCompile(`(?:^|, )(?:(?:unused )?volume (\S+) is missing|the node's Docker engine does not have volume ([^\s,;]+))`)
+)
 
-// oldest returns the first of the sorted backups that retention may remove, or nil. It is called when there are more
-// backups than the backup_keep setting allows (fsm.DefaultBackupKeep by default). It never returns the newest backup,
-// the newest complete backup, or the newest backup that contains a volume which later backups lack.
-func oldest(sorted []*fsm.Backup) *fsm.Backup {
+// volumes identifies one of a project's volumes on a node, or all of them if name is empty.
+type volumes struct{ entry, name string }
+
+// missingVolumes returns the volumes that b.Lacks lists.
+func missingVolumes(b *fsm.Backup) (missing []volumes) {
+	reasons := volumesEntry.Split(b.Lacks, -1)
+	for i, entry := range volumesEntry.FindAllString(b.Lacks, -1) {
+		named := namedVolume.FindAllStringSubmatch(reasons[i+1], -1)
+		if len(named) == 0 || !strings.HasPrefix(reasons[i+1], named[0][0]) {
+			missing = append(missing, volumes{entry, ""})
+		}
+		for _, m := range named {
+			missing = append(missing, volumes{entry, m[1] + m[2]})
+		}
+	}
+	return missing
+}
+
+// expired returns the oldest of the sorted backups, as many as exceed the limit. It never returns the newest backup, the
+// newest complete backup, or the newest backup that contains a volume which later backups lack.
+func expired(sorted []*fsm.Backup, limit int) []*fsm.Backup {
+	if len(sorted) <= limit {
+		return nil
+	}
 	keep := map[*fsm.Backup]bool{}
 	keepNewest := func(match func(*fsm.Backup) bool) {
 		for _, b := range slices.Backward(sorted) {
@@ -28,19 +51,25 @@ func oldest(sorted []*fsm.Backup) *fsm.Backup {
 	keepNewest(func(*fsm.Backup) bool { return true })
 	keepNewest(func(b *fsm.Backup) bool { return b.Missing == 0 })
 	keepNewest(listsAllVolumes)
-	lacked := map[string]bool{}
+	missing, lacked := map[*fsm.Backup][]volumes{}, map[volumes]bool{}
 	for _, b := range sorted {
-		for _, volumes := range missingVolumes.FindAllString(b.Lacks, -1) {
-			lacked[volumes] = true
+		missing[b] = missingVolumes(b)
+		for _, v := range missing[b] {
+			lacked[v] = true
 		}
 	}
-	for volumes := range lacked {
-		keepNewest(func(b *fsm.Backup) bool { return listsAllVolumes(b) && !strings.Contains(b.Lacks, volumes) })
+	for v := range lacked {
+		keepNewest(func(b *fsm.Backup) bool {
+			return listsAllVolumes(b) && !omitsVolumes(b) && !slices.Contains(missing[b], v) && !slices.Contains(missing[b], volumes{v.entry, ""})
+		})
 	}
-	if i := slices.IndexFunc(sorted, func(b *fsm.Backup) bool { return !keep[b] }); i >= 0 {
-		return sorted[i]
-	}
-	return nil
+	old := slices.DeleteFunc(slices.Clone(sorted), func(b *fsm.Backup) bool { return keep[b] })
+	return old[:min(len(old), len(sorted)-limit)]
+}
+
+// omitsVolumes reports whether b was created without the data of the cluster's volumes.
+func omitsVolumes(b *fsm.Backup) bool {
+	return strings.Contains(b.Lacks, "the data of the volumes of ")
 }
 
 // listsAllVolumes reports whether b.Lacks names every volume that b lacks. b.Lacks is truncated if it is too long. It

@@ -15,6 +15,8 @@ func TestRetentionKeepsTheLastCopyOfEachVolume(t *testing.T) {
 		shop = "the volumes of project shop on node n1: unreachable"
 		blog = "the volumes of project blog on node n2: volume data is missing: the node was removed"
 		blob = "the blob " + digest
+		old  = "the volumes of project shop on node n1: unused volume old is missing (if it is not needed, run …)"
+		db   = "the volumes of project shop on node n1: volume cache is missing: gone, the node's Docker engine does not have volume db"
 	)
 	clipped := shop + strings.Repeat(".", 1000) + "; " + blog
 	for name, tt := range map[string]struct {
@@ -26,6 +28,9 @@ func TestRetentionKeepsTheLastCopyOfEachVolume(t *testing.T) {
 		"another reason":      {[]string{blob, shop, "the volumes of project shop on node n1: its Docker engine has none of them"}, []int{0, 2}},
 		"volume is back":      {[]string{blob, shop + "; " + blob, blob}, []int{2}},
 		"alternating":         {[]string{shop, blog, blog}, []int{0, 2}},
+		"then all of them":    {[]string{"", old, old, shop + "; " + old, shop + "; " + old}, []int{0, 2, 4}},
+		"then another one":    {[]string{"", old, old, db + "; " + old, db + "; " + old}, []int{0, 2, 4}},
+		"then a replaced one": {[]string{"", old, old, "the volumes of project shop on node n1: none is included because one was replaced, volume old is missing: gone"}, []int{0, 2, 3}},
 		"truncated in an old": {[]string{shop, clipped, shop + "; " + blog}, []int{0, 2}},
 		"truncated in newest": {[]string{shop, shop, clipped, clipped}, []int{1, 3}},
 	} {
@@ -47,5 +52,57 @@ func TestRetentionKeepsTheLastCopyOfEachVolume(t *testing.T) {
 		if slices.Sort(kept); !slices.Equal(kept, tt.kept) {
 			t.Errorf("%s: kept backups %v, want %v", name, kept, tt.kept)
 		}
+	}
+}
+
+// backUp records a complete backup by a node, and returns its ID.
+func (r *rig) backUp(t *testing.T, node string, at fsm.Time) string {
+	id := fsm.NewID()
+	r.Must(t, fsm.BackupOrder{ID: id, At: at, Node: node, Attempt: 1}, fsm.BackupReport{ID: id, Attempt: 1, At: at, Size: 10, Digest: digest})
+	return id
+}
+
+func TestABackupWithoutVolumesDoesNotDisplaceTheirLastCopy(t *testing.T) {
+	r, now := newRig(t, func(s *fsm.Settings) { s.BackupKeep = 2 }), fsm.Now()
+	r.backUp(t, "n1", now)
+	for missing, lacks := range []string{"the data of the volumes of shop", "the volumes of project shop on node n1: unreachable"} {
+		id := fsm.NewID()
+		r.Must(t, fsm.BackupOrder{ID: id, At: now, Node: "n1", Attempt: 1}, fsm.BackupReport{ID: id, Attempt: 1, At: now, Size: 10, Digest: digest, Missing: missing, Lacks: lacks})
+	}
+	if o := schedule.Plan(r.State(), now, never); o != nil {
+		t.Errorf("the order is %+v", o)
+	}
+}
+
+func TestRetentionFreesSpaceForAFailingOrOverdueBackup(t *testing.T) {
+	for _, failing := range []bool{false, true} {
+		r, now := newRig(t, func(s *fsm.Settings) { s.BackupKeep = 1 }), fsm.Now()
+		first := r.backUp(t, "n1", now-3*fsm.Time(day))
+		r.backUp(t, "n1", now-2*fsm.Time(day))
+		if id := fsm.NewID(); failing {
+			r.Must(t, fsm.BackupOrder{ID: id, At: now, Node: "n1", Attempt: 1}, fsm.BackupReport{ID: id, Attempt: 1, At: now, Message: "disk full"})
+		}
+		o := schedule.Plan(r.State(), now, never)
+		if o == nil || !o.Remove || o.ID != first {
+			t.Fatalf("failing=%v: the order is %+v, want the removal of the first backup", failing, o)
+		}
+		r.Must(t, *o, fsm.BackupReport{ID: o.ID, Attempt: o.Attempt, At: now})
+		if o := schedule.Plan(r.State(), now+fsm.Time(day), never); o == nil || o.Remove {
+			t.Errorf("failing=%v: the next order is %+v, want a backup", failing, o)
+		}
+	}
+}
+
+func TestALostNodesBackupsDoNotBlockRetention(t *testing.T) {
+	r, now := newRig(t, func(s *fsm.Settings) { s.BackupKeep = 2 }), fsm.Now()
+	ids := []string{r.backUp(t, "n2", now), r.backUp(t, "n2", now), r.backUp(t, "n3", now), r.backUp(t, "n3", now), r.backUp(t, "n3", now)}
+	r.Must(t, fsm.BackupOrder{ID: ids[0], Node: "n2", Attempt: 2, Remove: true}, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+	o := schedule.Plan(r.State(), now, never)
+	if o == nil || !o.Remove || o.ID != ids[2] {
+		t.Fatalf("the order is %+v, want the removal of the third backup", o)
+	}
+	r.Must(t, *o, fsm.BackupReport{ID: o.ID, Attempt: o.Attempt, At: now})
+	if o := schedule.Plan(r.State(), now, never); o != nil {
+		t.Errorf("the order is %+v, but the newest two must stay", o)
 	}
 }

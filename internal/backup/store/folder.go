@@ -18,11 +18,12 @@ import (
 
 // folder stores files in a directory, such as a mounted share.
 type folder struct {
-	dir    string
-	known  []string
-	others []string
-	alive  func()
-	sync   func(*os.File) error
+	dir       string
+	known     []string
+	others    []string
+	inherited bool
+	alive     func()
+	sync      func(*os.File) error
 }
 
 // partialPath returns a file's temporary path while it is being written.
@@ -46,7 +47,7 @@ func (f *folder) check() error {
 	}
 	const hint = "mount the network share that contains the folder. If you deleted the backups on purpose, run kontiki backup forget --all"
 	switch {
-	case slices.ContainsFunc(f.known, exists), slices.ContainsFunc(f.others, exists):
+	case slices.ContainsFunc(f.known, exists), slices.ContainsFunc(f.others, exists), f.inherited && f.hasBackup():
 	case len(f.known) > 0:
 		return errs.New(errs.Unavailable, "the backup folder %s contains none of the %d backups that this node wrote to it", f.dir, len(f.known)).WithHint(hint)
 	case len(f.others) > 0 && !exists(localMarker):
@@ -54,6 +55,12 @@ func (f *folder) check() error {
 			WithHint("%s. If the folder is not meant to be shared between nodes, run this command on this node: touch %s", hint, filepath.Join(f.dir, localMarker))
 	}
 	return nil
+}
+
+// hasBackup reports whether the folder has a backup of any cluster.
+func (f *folder) hasBackup() bool {
+	names, _ := fs.Glob(os.DirFS(f.dir), "kontiki-*.age") // the pattern is valid
+	return len(names) > 0
 }
 
 // localMarker is the file with which an operator declares that a folder is not shared with other nodes.

@@ -27,6 +27,9 @@ type Destination struct {
 	// unless the folder has a .kontiki-local file. Without this rule, the node could not tell a new folder from an
 	// unmounted share.
 	Others []string
+	// Inherited means that Known and Others come from the cluster that this one was restored from. That cluster may have
+	// replaced them all with newer backups, so any backup identifies the folder.
+	Inherited bool
 	// Alive, if not nil, is called to report progress while a file is verified.
 	Alive func()
 	// The following fields apply only to an S3 service.
@@ -58,7 +61,7 @@ func Open(p Destination) (Store, error) {
 		}
 		return openBucket(p, bucket, prefix)
 	}
-	return &folder{dir: p.To, known: p.Known, others: p.Others, alive: p.Alive, sync: (*os.File).Sync}, nil
+	return &folder{dir: p.To, known: p.Known, others: p.Others, inherited: p.Inherited, alive: p.Alive, sync: (*os.File).Sync}, nil
 }
 
 // counted counts and hashes the bytes written through it.

@@ -214,6 +214,20 @@ func TestAFolderIsRecognizedByOtherNodesBackupsOrAMarker(t *testing.T) {
 	}
 }
 
+func TestARestoredClusterRecognizesAFolderByAnyBackup(t *testing.T) {
+	p := inFolder(t)
+	p.Others, p.Inherited = []string{"kontiki-expired.age"}, true
+	if _, err := open(t, p.Destination).Put(t.Context(), "a.age", 0, write); errs.CodeOf(err) != errs.Unavailable {
+		t.Errorf("an empty folder: %v", err)
+	}
+	if err := os.WriteFile(filepath.Join(p.To, "kontiki-newer.age"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := open(t, p.Destination).Put(t.Context(), "a.age", 0, write); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestDeadProcessLeftoverIsRemoved(t *testing.T) {
 	p := inFolder(t)
 	for _, name := range []string{".old.age.partial", ".a.age.partial", ".of-others.age.partial", "old.age"} {
