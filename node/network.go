@@ -62,6 +62,6 @@ func (n *Node) forwardTLS(ctx context.Context, project, host string, client *ing
 
 func (n *Node) runNetwork(ctx context.Context) {
 	if n.network != nil {
-		n.network.Run(ctx)
+		n.network.Run(ctx, n.readiness.CaughtUp())
 	}
 }

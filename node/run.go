@@ -97,6 +97,7 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 		n.cfg.Logger.Warn("failed to save the node's readiness marker in the data directory", "error", err)
 	}
 	wg.Go(func() { n.readiness.TrackLag(ctx) })
+	wg.Go(func() { n.runNetwork(ctx) })
 	select {
 	case <-n.readiness.CaughtUp():
 	case <-ctx.Done():
@@ -106,7 +107,6 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 		n.sweepPulls(ctx)
 		n.agent.Run(ctx)
 	})
-	wg.Go(func() { n.runNetwork(ctx) })
 	wg.Go(func() { n.groupLink.Run(ctx) })
 	wg.Go(func() { n.pruneEngine(ctx) })
 	if n.databases != nil {

@@ -3,6 +3,7 @@ package network
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -68,7 +69,7 @@ type resolved struct {
 	at   time.Time
 }
 
-// NewManager returns a Manager. Call Run once the node has caught up with the log.
+// NewManager returns a Manager.
 func NewManager(cfg Config) *Manager { return &Manager{cfg: cfg, endpoints: map[string]resolved{}} }
 
 const (
@@ -80,13 +81,20 @@ const (
 	idleDelay   = 250 * time.Millisecond
 )
 
-// Run keeps the network in sync with the state until ctx is done. The containers keep running afterwards.
-func (m *Manager) Run(ctx context.Context) {
+// Run keeps the network in sync with the state until ctx is done. The containers keep running afterwards. Until the node has
+// caught up with the log, which requires a leader, it only publishes the ports of the plan that the router already has.
+func (m *Manager) Run(ctx context.Context, caughtUp <-chan struct{}) {
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	ports := publisher{host: m.cfg.PortHost}
 	defer ports.wg.Wait()
 	defer ports.update(ctx, nil)
+	ports.update(ctx, m.resume())
+	select {
+	case <-caughtUp:
+	case <-ctx.Done():
+		return
+	}
 	for periodic, failures := true, 0; ; {
 		changed := m.cfg.FSM.Changed()
 		inUse, err := m.pass(ctx, periodic)
@@ -112,6 +120,19 @@ func (m *Manager) Run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// resume adopts the plan that an earlier process wrote, and returns the plan in effect or nil.
+func (m *Manager) resume() *Plan {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var plan Plan
+	// The file is missing if no project uses the network, and may be incomplete after a crash. The first pass writes it.
+	if encoded, err := os.ReadFile(filepath.Join(m.cfg.Dir, PlanFile)); err == nil && m.next.Load() == nil && json.Unmarshal(encoded, &plan) == nil {
+		m.plan.Store(&plan)
+		m.next.Store(&plan)
+	}
+	return m.plan.Load()
 }
 
 // pass brings the network up to date. A periodic pass also checks the containers and releases unused addresses.

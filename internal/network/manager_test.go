@@ -141,6 +141,19 @@ func TestTheNetworkRunsOnlyWhileItIsUsed(t *testing.T) {
 	}
 }
 
+func TestARestartedNodeResumesItsPlanWithoutALeader(t *testing.T) {
+	m := newManaged(t)
+	if m.resume() != nil {
+		t.Fatal("a new node has a plan")
+	}
+	if _, err := m.Attach(t.Context(), m.live("shop", spec(fsm.Network{Ports: []fsm.PublishedPort{{Port: 5432, Target: 5432, Protocol: fsm.TCP}}}))); err != nil {
+		t.Fatal(err)
+	}
+	if plan := NewManager(m.cfg).resume(); plan == nil || len(plan.Ports) != 1 || plan.Ports[0].Port != 5432 || plan.Router() != m.plan.Load().Router() {
+		t.Errorf("after a restart, the plan is %+v", plan)
+	}
+}
+
 func TestAnOlderStateChangesNothing(t *testing.T) {
 	m := newManaged(t)
 	before := m.Applied()

@@ -320,18 +320,23 @@ func ownNames(from, target *fsm.Deployment) []string {
 }
 
 // backendTiers select the containers that receive new connections. The first tier that matches any container is used.
-// The tiers are, in order: containers on reachable nodes that are not marked unhealthy, all serving containers, and
-// containers that are starting.
+// The tiers are, in order: containers on reachable nodes that are known to work, those that are not marked unhealthy, all
+// serving containers, and containers that are starting.
 var backendTiers = []func(*fsm.Deployment, *fsm.Node) bool{
-	func(d *fsm.Deployment, n *fsm.Node) bool {
-		return n.State != fsm.NodeAway && n.State != fsm.NodeLost && slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
-			return i.Node == n.ID && i.Status != fsm.HealthUnhealthy
-		})
-	},
+	reachableAnd(fsm.HealthStatus.Serving),
+	reachableAnd(func(status fsm.HealthStatus) bool { return status != fsm.HealthUnhealthy }),
 	func(d *fsm.Deployment, n *fsm.Node) bool { return d.Serves(n.ID) },
 	func(d *fsm.Deployment, n *fsm.Node) bool {
 		return d.Live() || d.Status == fsm.StatusRunning && slices.Contains(d.Targets, n.ID)
 	},
+}
+
+// reachableAnd returns the tier of the containers on reachable nodes whose health is accepted.
+func reachableAnd(accept func(fsm.HealthStatus) bool) func(*fsm.Deployment, *fsm.Node) bool {
+	return func(d *fsm.Deployment, n *fsm.Node) bool {
+		return n.State != fsm.NodeAway && n.State != fsm.NodeLost &&
+			slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool { return i.Node == n.ID && accept(i.Status) })
+	}
 }
 
 // backends returns the containers of a service that receive new connections.

@@ -188,6 +188,8 @@ func TestBackendsPreferHealthyReplicasOnReachableNodes(t *testing.T) {
 		{[]replica{{ready, fsm.HealthHealthy}, {ready, fsm.HealthUnhealthy}, {away, fsm.HealthHealthy}, {ready, starting}, {ready, fsm.HealthHealthy}}, "[0 4]"},
 		{[]replica{{ready, fsm.HealthUnhealthy}, {away, fsm.HealthHealthy}, {ready, starting}}, "[0 1]"},
 		{[]replica{{ready, starting}}, "[0]"},
+		{[]replica{{ready, fsm.HealthUnknown}, {ready, fsm.HealthDegraded}}, "[1]"},
+		{[]replica{{ready, fsm.HealthUnknown}, {ready, fsm.HealthUnhealthy}}, "[0]"},
 	} {
 		all := topology{byID: map[string]*group{}}
 		var replicas []*fsm.Deployment
