@@ -81,6 +81,19 @@ func (s *State) ParentsIn(status Status) func(yield func(*Deployment) bool) {
 	return walk[Deployment](s.txn.Get(tableDeployments, byStatus+"_prefix", key(parentPrefix+string(status))))
 }
 
+// MaskedEnv returns the sets of variables whose values may appear in a workload's output, starting with its own. A service's values can
+// contain its parent's, as in JAVA_OPTS: -Dpassword=${PASSWORD}.
+func (s *State) MaskedEnv(w *Deployment) []map[string]Sealed {
+	if len(w.Spec.Env) == 0 {
+		return nil
+	}
+	all := []map[string]Sealed{w.Spec.Env}
+	if parent := s.Deployment(w.Parent); parent != nil && len(parent.Spec.Env) > 0 {
+		all = append(all, parent.Spec.Env)
+	}
+	return all
+}
+
 // Owner returns the deployment that workload w currently belongs to. In order of preference, that is the active parent
 // if it includes w, the newest superseded parent that includes w, or the parent that created w. A plain deployment is
 // its own owner.

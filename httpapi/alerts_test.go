@@ -140,8 +140,10 @@ func TestAlertsOfOneProject(t *testing.T) {
 	if res := g.ask(t, "GET", "/api/alerts?projects=shop", ""); res.StatusCode != http.StatusUnprocessableEntity && res.StatusCode != http.StatusBadRequest {
 		t.Error(res.Status)
 	}
-	g.must(t, fsm.ProjectDelete{Name: "shop"}, fsm.ProjectCreate{Name: "shop"})
-	if got, err := c.Alerts(t.Context(), client.AlertFilter{}); err != nil || len(got.Items) > 0 {
-		t.Errorf("a new project has the alerts of its namesake: %+v, %v", got, err)
+	for _, change := range []fsm.Body{fsm.ProjectDelete{Name: "shop"}, fsm.ProjectCreate{Name: "shop"}} {
+		g.must(t, change)
+		if got, err := c.Alerts(t.Context(), client.AlertFilter{}); err != nil || len(got.Items)+len(got.Silences) > 0 {
+			t.Errorf("after %s, the name has the alerts of the deleted project: %+v, %v", change.Kind(), got, err)
+		}
 	}
 }

@@ -47,15 +47,17 @@ func (s *secrets) masked(text string) string {
 
 // openEnv decrypts the deployment's variables and redacts their values from the log.
 func (a *Agent) openEnv(ctx context.Context, d *fsm.Deployment, log *stepLog) (map[string]string, error) {
-	if len(d.Spec.Env) == 0 {
-		return nil, nil
+	var own map[string]string
+	for i, sealed := range a.cfg.Replica.State().MaskedEnv(d) {
+		env, err := a.cfg.Apps.Secrets.Env(ctx, sealed)
+		if err != nil {
+			return nil, fmt.Errorf("failed to decrypt the variables of deployment %s: %w", d.ID, err)
+		}
+		if log.hide(a.cfg.Apps.Mask, secret.SensitiveValues(d.Project, env)...); i == 0 {
+			own = env
+		}
 	}
-	env, err := a.cfg.Apps.Secrets.Env(ctx, d.Spec.Env)
-	if err != nil {
-		return nil, fmt.Errorf("failed to decrypt the variables of deployment %s: %w", d.ID, err)
-	}
-	log.hide(a.cfg.Apps.Mask, secret.SensitiveValues(d.Project, env)...)
-	return env, nil
+	return own, nil
 }
 
 // credential decrypts a stored credential for a project and redacts its secret from the log. It returns the zero value

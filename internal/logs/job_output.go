@@ -42,6 +42,7 @@ func (l *Logs) runLines(ctx context.Context, r fsm.JobRun, w *fsm.Deployment, q 
 		return len(names) > 0
 	}
 	d := &fsm.Deployment{ID: r.ID, Spec: w.Spec}
+	d.Parent = w.Parent // for masking
 	if !saved() && l.cfg.Engine() != nil {
 		// Reading fails while the engine is removing the container. By then the output has been saved, so fall back to
 		// the saved copy.

@@ -228,17 +228,22 @@ func parsePlace(place string) (at time.Time, nth int, err error) {
 // maskFor returns a function that masks the values of the deployment's variables, because the application may print
 // them. Masks are cached because followed logs are polled repeatedly.
 func (l *Logs) maskFor(ctx context.Context, d *fsm.Deployment) (func(string) string, error) {
-	if len(d.Spec.Env) == 0 {
+	sealed := l.cfg.State().MaskedEnv(d)
+	if len(sealed) == 0 {
 		return func(line string) string { return line }, nil
 	}
 	if mask, ok := l.masks.Load(d.ID); ok {
 		return mask.(func(string) string), nil
 	}
-	env, err := l.cfg.Env(ctx, d.Spec.Env)
-	if err != nil {
-		return nil, fmt.Errorf("failed to read the output of deployment %s: %w", d.ID, err)
+	var values []string
+	for _, variables := range sealed {
+		env, err := l.cfg.Env(ctx, variables)
+		if err != nil {
+			return nil, fmt.Errorf("failed to read the output of deployment %s: %w", d.ID, err)
+		}
+		values = append(values, secret.SensitiveValues(d.Project, env)...)
 	}
-	mask := l.cfg.Mask(secret.SensitiveValues(d.Project, env))
+	mask := l.cfg.Mask(values)
 	l.masks.Store(d.ID, mask)
 	return mask, nil
 }

@@ -1,6 +1,7 @@
 package logs
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -32,5 +33,26 @@ func TestAQuerySelectsServices(t *testing.T) {
 		if slices.Sort(got); strings.Join(got, " ") != want {
 			t.Errorf("%+v selects %v, want %s", q, got, want)
 		}
+	}
+}
+
+func TestAServicesOutputMasksTheVariablesWithinItsOwn(t *testing.T) {
+	log := fsmtest.NewReplicated(t, 1)
+	spec, web := fsm.DefaultSpec(), fsmtest.Service("web", "1")
+	spec.Env = map[string]fsm.Sealed{"PASSWORD": {Key: "k", Box: []byte("tr0ub4dor-and-3")}}
+	web.Spec.Env = map[string]fsm.Sealed{"JAVA_OPTS": {Key: "k", Box: []byte("-Xmx1g -Dpassword=tr0ub4dor-and-3")}}
+	id := log.DeployServices(t, "shop", "n1", spec, web)
+	var masked []string
+	l := &Logs{cfg: Config{State: log.State,
+		Mask: func(values []string) func(string) string { masked = values; return strings.Clone },
+		Env: func(_ context.Context, sealed map[string]fsm.Sealed) (map[string]string, error) {
+			env := map[string]string{}
+			for name, value := range sealed {
+				env[name] = string(value.Box)
+			}
+			return env, nil
+		}}}
+	if _, err := l.maskFor(t.Context(), log.State().Deployment(fsm.ChildID(id, "web"))); err != nil || !slices.Contains(masked, "tr0ub4dor-and-3") {
+		t.Errorf("the masked values are %q: %v", masked, err)
 	}
 }

@@ -80,7 +80,7 @@ func (s *Handlers) ListAlerts(c *rest.Call, state *fsm.State) error {
 	}
 	out := api.Alerts{Page: p.Part(), Silences: []fsm.Silence{}}
 	for x := range state.Silences() {
-		if x.Until > now && c.CanView(projectOfAlert(state, x.Kind, x.Object)) {
+		if x.Until > now && c.CanViewRecord(projectOfAlert(state, x.Kind, x.Object), x.ModifyIndex) {
 			out.Silences = append(out.Silences, *x)
 		}
 	}

@@ -47,7 +47,7 @@ func (s *Handlers) ListRepairs(c *rest.Call, state *fsm.State) error {
 	}
 	var all []*fsm.Repair
 	for r := range state.Repairs() {
-		if f.matches(r) && c.CanView(r.Project) {
+		if f.matches(r) && c.CanViewRecord(r.Project, r.CreateIndex) {
 			all = append(all, r)
 		}
 	}

@@ -24,7 +24,7 @@ func (c *Call) CanView(project string) bool { return c.Rights.Role(project).Cove
 // extend to the records of an earlier project with that name.
 func (c *Call) CanViewRecord(project string, index uint64) bool {
 	p := c.State.Project(fsm.ParentProject(project))
-	return c.CanView("") || c.CanView(project) && (p == nil || index >= p.CreateIndex)
+	return c.CanView("") || c.CanView(project) && p != nil && index >= p.CreateIndex
 }
 
 // ScopeName returns "the cluster" or "project <name>", for use in messages.

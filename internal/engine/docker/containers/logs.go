@@ -241,11 +241,18 @@ func (sv *Supervisor) lastLines(ctx context.Context, id string) string {
 // maxOutput is the maximum number of output bytes included in an error.
 const maxOutput = 2000
 
-// TruncateOutput returns the last maxOutput bytes of a text.
+// TruncateOutput returns at most the last maxOutput bytes of a text. It drops a line or word that the limit cuts, because part
+// of a secret would not be masked.
 func TruncateOutput(text string) string {
 	text = strings.TrimSpace(text)
 	if len(text) > maxOutput {
-		text = "…" + strings.ToValidUTF8(text[len(text)-maxOutput:], "")
+		text = text[len(text)-maxOutput:]
+		if _, lines, found := strings.Cut(text, "\n"); found {
+			text = lines
+		} else {
+			text = text[strings.IndexAny(text, " \t,\"")+1:]
+		}
+		text = "…" + strings.ToValidUTF8(text, "")
 	}
 	return text
 }

@@ -63,3 +63,12 @@ func TestOnlyTheLastLinesAreKept(t *testing.T) {
 		t.Errorf("%d lines with %d bytes", len(l.lines), l.bytes)
 	}
 }
+
+func TestTruncatedOutputHasNoPartOfASecret(t *testing.T) {
+	for _, separator := range []string{"\n", " ", `","`} {
+		rest := strings.Repeat("x", maxOutput-10)
+		if got := TruncateOutput("PASSWORD=tr0ub4dor-and-3" + separator + rest); strings.Contains(got, "and-3") || !strings.HasSuffix(got, rest) {
+			t.Errorf("with the separator %q, the output starts with %.30q", separator, got)
+		}
+	}
+}
