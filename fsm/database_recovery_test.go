@@ -85,3 +85,21 @@ func TestADatabaseIsIdentifiedByItsVolume(t *testing.T) {
 		}
 	}
 }
+
+func TestRetentionKeepsTheNewestBase(t *testing.T) {
+	log := fsmtest.NewReplicated(t, 1)
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes, spec.Container.Postgres = []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}}, fsm.PostgresArchived
+	log.DeployImage(t, "shop", "n1", spec)
+	for number := range uint64(10) {
+		log.Must(t, fsm.SnapshotOrder{Project: "shop", Node: "n1"})
+		report := fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("shop", number+1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)}
+		if number < 2 { // then the database stops running
+			report.Bases = []fsm.DatabaseBase{{Volume: "data", Archive: "a", Timeline: 1, Time: 100}}
+		}
+		log.Must(t, report)
+	}
+	if s := log.State(); s.VolumeSnapshot("shop", 1) != nil || s.VolumeSnapshot("shop", 2) == nil {
+		t.Errorf("the snapshots are %+v", s.VolumeSnapshots("shop"))
+	}
+}

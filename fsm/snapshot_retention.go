@@ -28,6 +28,8 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 	stored, replicated, discarded := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	// While uploads fail or lag behind, the newest snapshot in S3 is the only one that survives the loss of all nodes.
 	inS3, usesS3 := map[string]bool{}, t.state().Settings().SnapshotsTo != ""
+	// Snapshots of a database that is not running have no base, and its WAL is kept only as long as a base needs it.
+	based := map[string]bool{}
 	for _, v := range slices.Backward(t.state().VolumeSnapshots(p.Name)) {
 		if v.Node != node || v.Status == SnapshotPending {
 			continue
@@ -39,15 +41,25 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 			continue
 		}
 		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
-		if v.Restorable() { // only snapshots that can be restored count toward the limits
+		if v.Restorable() || t.state().Repairable(v) {
 			now := t.retentionTime(v)
 			keep = keep || t.has(feature.SafetySnapshots) && v.held(now)
-			seen[v.Trigger]++
 			for i, promised := range []int{v.Retention.KeepHourly, v.Retention.KeepDaily, v.Retention.KeepWeekly} {
 				x := &periods[i]
 				if at := int64(v.FinishedAt) / int64(x.length); v.Trigger == SnapshotSchedule && at != x.last {
-					keep = keep || x.left > 0 || int64(now)/int64(x.length)-at < int64(promised)
-					x.left, x.last = x.left-1, at
+					keep = keep || int64(now)/int64(x.length)-at < int64(promised)
+					if v.Restorable() {
+						keep = keep || x.left > 0
+						x.left, x.last = x.left-1, at
+					}
+				}
+			}
+		}
+		if v.Restorable() { // only snapshots that can be restored count toward the limits
+			seen[v.Trigger]++
+			for _, b := range v.Bases {
+				if !slices.Contains(v.Discarded, b.Volume) {
+					keep, based[b.Volume] = keep || !based[b.Volume], true
 				}
 			}
 			for _, name := range v.Volumes {
@@ -65,6 +77,11 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 			erase(t, tableVolumeSnapshots, v)
 		}
 	}
+}
+
+// Repairable reports whether a member has a copy of the snapshot that it could not read. The error may be temporary.
+func (s *State) Repairable(v *VolumeSnapshot) bool {
+	return slices.ContainsFunc(v.Damaged, func(node string) bool { return s.Node(node) != nil })
 }
 
 // retentionTime returns the time to compare with a snapshot's timestamps. From Level9 on, it is no later than the cluster's

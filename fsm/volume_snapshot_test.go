@@ -288,3 +288,18 @@ func TestSnapshotOfOneVolumeRequiresLevel9(t *testing.T) {
 		t.Errorf("level 8 did not ignore the volume: %v", r.Err)
 	}
 }
+
+func TestRetentionKeepsAHeldSnapshotThatCannotBeRead(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000, KeepDaily: 7}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	start := l.State().LogTime
+	for i := range fsm.Time(8) {
+		l.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+		if ref := l.finish(start+min(i, 1)*86_400_000+i*60_000, ""); i == 0 {
+			l.Must(t, fsm.SnapshotCopy{Ref: ref, Node: "n1", Lost: true})
+		}
+	}
+	if l.State().VolumeSnapshot("db", 1) == nil || l.State().VolumeSnapshot("db", 2) != nil {
+		t.Errorf("the snapshots are %+v, want the daily one and the newest", l.State().VolumeSnapshots("db"))
+	}
+}

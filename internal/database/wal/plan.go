@@ -28,6 +28,18 @@ func basesOf(s *fsm.State, project string) (bases []Base) {
 	return bases
 }
 
+// neededBy is like needed for a project. It also keeps the WAL of snapshots whose copies cannot be read at the moment.
+func neededBy(s *fsm.State, project string) func(spool.File) bool {
+	var unreadable []Base
+	for _, v := range s.VolumeSnapshots(project) {
+		for i := 0; i < len(v.Bases) && !v.Restorable() && s.Repairable(v); i++ {
+			unreadable = append(unreadable, Base{v.Number, v.Bases[i], v.Uptime})
+		}
+	}
+	now, later := needed(basesOf(s, project)), needed(unreadable)
+	return func(f spool.File) bool { return now(f) || later(f) }
+}
+
 // branch is the WAL that leads to an archive's newest timeline. It omits what a former primary wrote after it was replaced.
 type branch struct {
 	ends      map[uint32]uint64 // where each timeline was left

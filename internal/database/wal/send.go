@@ -163,7 +163,7 @@ func (a *Archive) collect(ctx context.Context, dir string) error {
 	if err := fault.Point("wal.collect.before"); err != nil {
 		return err
 	}
-	keep := needed(basesOf(s, p.Name))
+	keep := neededBy(s, p.Name)
 	for _, f := range slices.DeleteFunc(files, keep) {
 		if err := own.remove(f); err != nil {
 			return err

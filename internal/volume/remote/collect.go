@@ -143,8 +143,7 @@ func (u *Uploader) expire(ctx context.Context, now time.Time) error {
 			if err != nil {
 				return err
 			}
-			inUse := slices.ContainsFunc(s.VolumeSnapshots(project), func(v *fsm.VolumeSnapshot) bool { return v.S3 == dir.url })
-			if marker != nil && (inUse || now.Sub(marker.Modified) <= keepDeleted) {
+			if marker != nil && (stillNeeded(s, project, dir.url) || now.Sub(marker.Modified) <= keepDeleted) {
 				continue
 			}
 			if marker != nil {
@@ -170,6 +169,22 @@ func (u *Uploader) expire(ctx context.Context, now time.Time) error {
 		}
 	}
 	return nil
+}
+
+// stillNeeded reports whether a project that was restored under its name may depend on the directory of the deleted one: for
+// snapshots, for their WAL, or because a volume from the trash is on an unavailable node and has no newer snapshot.
+func stillNeeded(s *fsm.State, project, url string) bool {
+	snapshots := s.VolumeSnapshots(project)
+	if slices.ContainsFunc(snapshots, func(v *fsm.VolumeSnapshot) bool {
+		return v.S3 == url || slices.ContainsFunc(v.Bases, func(b fsm.DatabaseBase) bool { return b.S3 == url })
+	}) {
+		return true
+	}
+	return slices.ContainsFunc(s.Volumes(s.Project(project)), func(r fsm.VolumeRecord) bool {
+		n := s.Node(r.Node)
+		return (n == nil || n.State != fsm.NodeReady) &&
+			!slices.ContainsFunc(snapshots, func(v *fsm.VolumeSnapshot) bool { return v.S3 != "" && slices.Contains(v.Volumes, r.Name) })
+	})
 }
 
 // deletionUptime returns the cluster's uptime when a directory was marked, or 0 for the marker of an earlier version.

@@ -454,6 +454,28 @@ func TestADeletedProjectExpiresAfterAWeek(t *testing.T) {
 	}
 }
 
+func TestADeletedProjectDoesNotExpireWhileItsRestoredVolumeIsUnavailable(t *testing.T) {
+	c := newCluster(t)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	c.snapshot("db", "pack")
+	must(t, c.sync("db"))
+	c.Must(t, fsm.ProjectDelete{Name: "db"})
+	must(t, c.uploader.expire(t.Context(), time.Now()))
+	restore := fsm.NewCommand(fsm.TrashRestore{Project: "db", IDs: []string{c.State().Trash()[0].ID}}, "test")
+	restore.Time += 60_000 // so that the new project has another directory
+	if r := c.Append(restore)[0]; r.Err != nil {
+		t.Fatal(r.Err)
+	}
+	c.Must(t, fsm.ClusterUptime{Uptime: fsm.Millis(2 * keepDeleted.Milliseconds())})
+	for _, state := range []fsm.NodeState{fsm.NodeLost, fsm.NodeReady} {
+		c.Must(t, fsm.NodeStatus{ID: c.State().Project("db").Volumes[0].Node, State: state})
+		must(t, c.uploader.expire(t.Context(), time.Now().Add(2*keepDeleted)))
+		if left := c.objects(""); (len(left) > 0) != (state == fsm.NodeLost) {
+			t.Errorf("the node is %s, and the bucket has %q", state, left)
+		}
+	}
+}
+
 func TestARemovedPreviewExpiresAndIsNotImported(t *testing.T) {
 	c := newCluster(t)
 	c.snapshot("db", "pack")
