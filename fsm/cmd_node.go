@@ -142,6 +142,7 @@ func applyNodeStatus(t *tx, _ Command, b NodeStatus) (any, error) {
 	put(t, tableNodes, &c, &c.Indexes)
 	if b.State == NodeReady {
 		t.settle(n.ID)
+		t.noteReturn(n.ID)
 	} else {
 		t.failMovesOn(n.ID, "is unreachable")
 	}

@@ -35,6 +35,8 @@ type Failover struct {
 	RenewIndex uint64        `json:"renew_index,omitempty"` // Lease.RenewIndex of From when the failover started
 	CreatedAt  Time          `json:"created_at"`
 	FinishedAt Time          `json:"finished_at,omitzero"`
+	// Returned is set, from Level9 on, once From has been ready again. It may have accepted writes since.
+	Returned bool `json:"returned,omitempty"`
 	// Details is set from Level9 on, if there is something to report.
 	Details *FailoverDetails `json:"details,omitempty"`
 }
@@ -168,7 +170,7 @@ func (s *State) CheckFailover(p *Project) string {
 		planned = slices.Sorted(slices.Values(slices.Concat(planned, f.Details.Remaining)))
 	}
 	switch {
-	case s.Node(f.From) != nil && lease.RenewIndex != f.RenewIndex && (held || f.Automatic), !f.Automatic && s.CheckUnreachable(f.From) != nil:
+	case s.Node(f.From) != nil && lease.RenewIndex != f.RenewIndex && (held || f.Automatic), !f.Automatic && (f.Returned || s.CheckUnreachable(f.From) != nil):
 		return "node " + f.From + " has returned"
 	case !slices.Equal(s.failoverVolumes(p, f.From), planned):
 		return "the project's volumes have changed"
@@ -247,6 +249,20 @@ func (t *tx) putFailover(project string, f Failover) {
 	p := *t.state().Project(project)
 	p.Failover = &f
 	put(t, tableProjects, &p, &p.Indexes)
+}
+
+// noteReturn marks the manual failovers from a node that is ready again, so that they cannot complete during its next absence.
+func (t *tx) noteReturn(node string) {
+	if !t.has(feature.Lineage) {
+		return
+	}
+	for _, p := range collect(t.state().Projects("")) {
+		if f := p.Failover; f.Active() && f.From == node && !f.Automatic {
+			next := *f
+			next.Returned = true
+			t.putFailover(p.Name, next)
+		}
+	}
 }
 
 // forgetFailoverNode fails the failovers to a node that has left the cluster, and removes its lease.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // Move is the part of a Restore that only a move has. A move is a restore on another node, from snapshots that the move
@@ -155,6 +156,10 @@ func (s *State) PlanMove(b MoveStart) (r Restore, err error) {
 		return r, err
 	}
 	for _, w := range s.runningUsers(p, r.Volumes) {
+		if s.Has(feature.ReplacedData) && w.HasUnmanagedData() {
+			return r, errs.New(errs.Conflict, "cannot move the volumes: %s also has data in a host path or driver volume, at %s", w.DisplayName(), join(w.UnmanagedPaths())).
+				WithHint("run `%s`, copy that data to the other node, move the volumes, and start the service again", w.StopCommand())
+		}
 		r.Services = with(r.Services, w.Service)
 	}
 	r.Node, err = s.moveTarget(p, r.Volumes, b.To)

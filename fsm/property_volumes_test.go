@@ -29,7 +29,7 @@ func (w *world) volumeData() Body {
 		deploy, ProjectDelete{Name: "blog"}, ProjectStop{Project: "blog"}, ProjectStop{Project: "blog"},
 		ClusterUptime{Uptime: s.Uptime() + Longest/4},
 		w.groupCommand(node), w.groupCommand(node),
-		VolumesPrune{Project: "blog"}, VolumeDelete{Project: "blog", Name: name}, VolumeDelete{Project: "blog", Name: name, Node: node},
+		VolumeDelete{Project: "blog", Name: name}, VolumeDelete{Project: "blog", Name: name, Node: node},
 		TrashAdd{Project: "blog", Name: name, Node: node, Generation: generation, Reason: "left"},
 		RecoveryStart{ID: id, Project: "blog", Volume: name, Node: node}, StaleVolumeSnapshot{Project: "blog", Name: name, Node: node, Generation: generation},
 		ImageStored{Project: "blog", Image: digest("image"), Digest: someDigests.Draw(w.T, "digest")},

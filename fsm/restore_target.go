@@ -27,19 +27,20 @@ func (p *Project) restoreOwner(volumes []string, prefer string) (string, error) 
 		WithHint("use --volume to select one volume, or --to to select the replica on one node. To list the volumes, run: kontiki volume list %s", p.Name)
 }
 
-// replicaNode returns the node whose replica of the volumes a restore of v prefers.
-func replicaNode(p *Project, v *VolumeSnapshot, volumes []string, to string) string {
+// replicaOwner is restoreOwner for the replica of the volumes that a restore of v prefers.
+func (s *State) replicaOwner(p *Project, v *VolumeSnapshot, volumes []string, to string) (string, error) {
+	p = s.withoutOutdated(p)
 	hasReplica := !slices.ContainsFunc(volumes, func(name string) bool { return p.volume(name, to) < 0 })
 	if v.Project == p.Name && v.Number != 0 && (!hasReplica || p.volume(volumes[0], v.Node) >= 0) {
-		return v.Node
+		return p.restoreOwner(volumes, v.Node)
 	}
-	return to
+	return p.restoreOwner(volumes, to)
 }
 
 // restoreTarget returns the node on which to restore the given volumes of a snapshot: the node that has them, unless to names
 // another one or that node was removed.
 func (s *State) restoreTarget(p *Project, v *VolumeSnapshot, volumes []string, to string) (string, error) {
-	owner, err := p.restoreOwner(volumes, replicaNode(p, v, volumes, to))
+	owner, err := s.replicaOwner(p, v, volumes, to)
 	if err != nil {
 		return "", err
 	}
@@ -104,7 +105,7 @@ func (s *State) placeRestore(p *Project, r *Restore, v *VolumeSnapshot, to strin
 	if r.Node, err = s.restoreTarget(p, v, r.Volumes, to); err != nil {
 		return err
 	}
-	if owner, _ := p.restoreOwner(r.Volumes, replicaNode(p, v, r.Volumes, to)); owner != r.Node && s.Node(owner) != nil { // restoreTarget has checked the error
+	if owner, _ := s.replicaOwner(p, v, r.Volumes, to); owner != r.Node && s.Node(owner) != nil { // restoreTarget has checked the error
 		r.Owner = owner
 	}
 	for w := range s.WorkloadsOf(p.Name) {

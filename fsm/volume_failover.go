@@ -19,6 +19,8 @@ type FailoverPlan struct {
 	Services []string `json:"services,omitempty"` // the running services that mount the volumes; "" for a single container
 	// Remaining lists the node's other volumes in use, which need another failover because the snapshot does not have them.
 	Remaining []string `json:"remaining,omitempty"`
+	// Unmanaged lists the paths at which those services also keep data in a host path or driver volume, which is not copied.
+	Unmanaged []string `json:"unmanaged,omitempty"`
 	// Snapshot is the newest snapshot in the current lineage of all the volumes that has a copy on another ready node or in S3.
 	Snapshot *VolumeSnapshot `json:"snapshot,omitempty"`
 	// Skipped and Migration are as in SnapshotChoice.
@@ -57,6 +59,9 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 	for _, w := range s.volumeUsers(p, f.Volumes) {
 		if !w.Stopped && !w.OneShot {
 			f.Services = with(f.Services, w.Service)
+			if s.Has(feature.ReplacedData) {
+				f.Unmanaged = append(f.Unmanaged, w.UnmanagedPaths()...)
+			}
 		}
 	}
 	choice, err := s.failoverSnapshot(f, snapshot)
@@ -75,6 +80,9 @@ func (f FailoverPlan) Warnings() []string {
 	if len(f.Remaining) > 0 {
 		warnings = append(warnings, fmt.Sprintf("a separate failover is required for the other volumes on node %s: %s", f.From, strings.Join(f.Remaining, ", ")))
 	}
+	if len(f.Unmanaged) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the data at %s is in a host path or driver volume: the new node must already have it, and node %s must stay powered off until its containers are removed", join(f.Unmanaged), f.From))
+	}
 	return warnings
 }
 
@@ -91,6 +99,8 @@ func (f FailoverPlan) CheckAutomatic(lastRenewal Time) *errs.Error {
 		err = errs.New(errs.Conflict, "node %s does not hold the project's failover lease", f.From)
 	case len(f.Remaining) > 0:
 		err = errs.New(errs.Conflict, "no other node has a current snapshot that includes all volumes on node %s", f.From)
+	case len(f.Unmanaged) > 0:
+		err = errs.New(errs.Conflict, "the data at %s is in a host path or driver volume, which is not part of a snapshot", join(f.Unmanaged))
 	case len(f.Services) == 0:
 		err = errs.New(errs.Conflict, "there is nothing to fail over: no running service uses the project's volumes")
 	case f.Loss(lastRenewal) > f.MaxLoss:

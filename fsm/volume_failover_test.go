@@ -164,6 +164,65 @@ func TestFailoverAfterNodesChange(t *testing.T) {
 	l.finishFailover("", fsm.FailoverComplete, "n3")
 }
 
+func TestAStalledFailoverDoesNotCompleteDuringTheNodesNextAbsence(t *testing.T) {
+	l := newFailoverLog(t, true, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, manualFailover(),
+		fsm.NodeStatus{ID: "n1", State: fsm.NodeReady}, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
+	l.finishFailover("", fsm.FailoverCanceled, "n1")
+}
+
+// newScaledDownLog returns a cluster whose project "db" is on n1, and once had another replica on n2.
+func newScaledDownLog(t *testing.T) snapshotLog {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	spec := l.State().ActiveOf(l.project()).Spec
+	spec.Replicas, spec.Container.Overlap = 2, true
+	l.DeployReplicas(t, "db", spec, "n1", "n2")
+	spec.Replicas = 1
+	l.DeployReplicas(t, "db", spec, "n1")
+	return l
+}
+
+func TestAFormerReplicaIsNeitherSnapshottedNorRecovered(t *testing.T) {
+	l := newScaledDownLog(t)
+	l.Must(t, fsm.ProjectStop{Project: "db"}, fsm.SnapshotCreate{Project: "db"})
+	if all := l.State().VolumeSnapshots("db"); len(all) != 1 || all[0].Node != "n1" {
+		t.Errorf("a stopped service has the snapshots %+v", all)
+	}
+	l = newScaledDownLog(t)
+	l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"}, fsm.VolumeAcceptEmpty{Project: "db"})
+	if p := l.project(); len(p.Volumes) > 0 {
+		t.Errorf("the service would start on %+v instead of an empty volume", p.Volumes)
+	}
+}
+
+func TestAFormerReplicaCannotTakeOverAfterAFailover(t *testing.T) {
+	l := newScaledDownLog(t)
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	start := manualFailover()
+	start.To = "n3"
+	l.Must(t, fsm.SnapshotCopy{Ref: l.finish(0, ""), Node: "n3"}, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, start, fsm.FailoverReport{Project: "db", ID: start.ID})
+	live := l.State().ActiveOf(l.project())
+	if nodes := l.State().VolumeNodes(live); !slices.Equal(nodes, []string{"n3"}) || l.State().CheckVolumePlacement(live, "n2") == nil {
+		t.Errorf("the data is on %v, and the volumes are %+v", nodes, l.project().Volumes)
+	}
+}
+
+func TestDataInAHostPathPreventsAMoveAndAnAutomaticFailover(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.HostRightGrant{Project: "db", Right: "path:/srv/pg"})
+	db := fsmtest.Service("postgres", "c")
+	db.Image, db.Spec.Container.Volumes = &fsm.Image{Reference: "postgres:17"}, []fsm.Volume{{Name: "data", Path: "/data"}}
+	db.Spec.Container.Compose = &fsm.Compose{Mounts: []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/pg", Target: "/pgdata"}}}
+	l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), db)
+	l.refuse(errs.Conflict, fsm.MoveStart{ID: fsm.NewID(), Project: "db", To: "n2"})
+	plan := l.State().PlanFailover(l.project(), "n1", "", 0)
+	plan.Refused, plan.MaxLoss, plan.Lease = nil, 120_000, testLease
+	if err := plan.CheckAutomatic(0); err == nil || !strings.Contains(err.Message, "/pgdata") || !strings.Contains(strings.Join(plan.Warnings(), ""), "/pgdata") {
+		t.Errorf("an automatic failover returns %v, and the plan warns of %q", err, plan.Warnings())
+	}
+}
+
 func TestFailoverResumesServicesThatARestoreHasStopped(t *testing.T) {
 	for _, compose := range []bool{false, true} {
 		l := newFailoverLog(t, compose, false)

@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"kontiki/internal/base/feature"
+)
 
 // CurrentVolumes is like Volumes without the outdated copies that former replicas have left. A copy counts as outdated only
 // if its volume is also recorded on a node that last ran it.
@@ -12,29 +16,41 @@ func (s *State) CurrentVolumes(p *Project) []VolumeRecord {
 	})
 }
 
-// VolumesPrune sets aside the volumes that are not among a project's CurrentVolumes. A restored cluster commits it before it
-// removes the old nodes, after which the state no longer shows which replicas were running.
-type VolumesPrune struct {
-	Project string `cbor:"project"`
-}
-
-// Kind implements Body.
-func (VolumesPrune) Kind() Kind { return "volumes.prune" }
-
-func init() {
-	registerAt(Level9, false, applyVolumesPrune, func(b VolumesPrune) string { return b.Project })
-}
-
-func applyVolumesPrune(t *tx, _ Command, b VolumesPrune) (any, error) {
-	p := t.state().Project(b.Project)
-	if p == nil {
-		return nil, notFound("project", b.Project)
+// withoutOutdated returns a copy of the project without the outdated copies of former replicas. Below Level9, it has all its Volumes.
+func (s *State) withoutOutdated(p *Project) *Project {
+	c := *p
+	if c.Volumes = s.Volumes(p); s.Has(feature.Lineage) && len(c.Volumes) > 1 {
+		current := s.CurrentVolumes(p)
+		c.Volumes = slices.DeleteFunc(slices.Clone(c.Volumes), func(r VolumeRecord) bool {
+			return !slices.Contains(current, r) && s.GroupOfVolume(p.Name, r.Name) == nil
+		})
 	}
-	current := t.state().CurrentVolumes(p)
+	return &c
+}
+
+// OriginalNodes returns those of the nodes whose volumes of d did not start empty for an additional replica, or all of them if
+// there is no such node.
+func (s *State) OriginalNodes(d *Deployment, nodes []string) []string {
+	p := s.Project(d.Project)
+	if p == nil || len(nodes) < 2 {
+		return nodes
+	}
+	original := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
+		return slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Node == node && r.Added && d.mounts(r.Name) })
+	})
+	if len(original) == 0 {
+		return nodes
+	}
+	return original
+}
+
+// setAsideOutdated sets aside the outdated copies of the project's current volumes on a node that is being removed. Afterwards, the
+// history no longer shows which replicas were running.
+func (t *tx) setAsideOutdated(p *Project, node string) {
+	current := t.state().withoutOutdated(p)
 	for _, r := range p.Volumes {
-		if !slices.Contains(current, r) {
+		if current.volume(r.Name, r.Node) < 0 && current.volume(r.Name, node) >= 0 {
 			t.setAside(p.Name, r.Name, r.Node, "left by a former replica")
 		}
 	}
-	return nil, nil
 }

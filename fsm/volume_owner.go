@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // VolumeGeneration counts how often a node's data of a volume has been set aside. The generation is part of the Docker
@@ -149,9 +150,10 @@ func (t *tx) reassignVolumes(a reassignment) {
 		next := VolumeRecord{Name: name, Node: a.To, Epoch: 1}
 		if p := t.state().Project(a.Project); p.volume(name, a.From) >= 0 {
 			old := p.Volumes[p.volume(name, a.From)]
-			next.Path, next.Epoch = old.Path, old.Epoch+1
+			next.Path, next.Epoch, next.Added = old.Path, old.Epoch+1, old.Added
 		}
 		t.setAside(a.Project, name, a.From, a.Reason)
+		t.setAsideFormerReplicas(a, name)
 		t.editVolumes(a.Project, func(p *Project) { *p.record(name, a.To) = next })
 	}
 	for _, w := range collect(t.state().WorkloadsOf(a.Project)) {
@@ -160,6 +162,23 @@ func (t *tx) reassignVolumes(a reassignment) {
 		}
 	}
 	t.reassignSnapshots(a)
+}
+
+// setAsideFormerReplicas sets aside a reassigned volume's copies on nodes that no longer run it. Until the new owner has started
+// its container, nothing else would tell them from the current data.
+func (t *tx) setAsideFormerReplicas(a reassignment, name string) {
+	s := t.state()
+	if !t.has(feature.Lineage) || !s.VolumeInUse(a.Project, name) {
+		return
+	}
+	for _, r := range s.Project(a.Project).Volumes {
+		runs := func(w *Deployment) bool {
+			return (w.Live() || w.Status == StatusActive || w.Status == StatusRunning) && w.mounts(name) && (w.Serves(r.Node) || slices.Contains(w.Targets, r.Node))
+		}
+		if r.Name == name && r.Node != a.To && r.Missing == "" && !slices.ContainsFunc(collect(s.WorkloadsOf(a.Project)), runs) {
+			t.setAside(a.Project, name, r.Node, "left by a former replica")
+		}
+	}
 }
 
 // failDeploymentsUsing fails the deployments in progress that would start a container with the volumes on their old node.

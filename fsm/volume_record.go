@@ -29,6 +29,8 @@ type VolumeRecord struct {
 	// Base is the number of the snapshot that the data was last restored from, or 0. That snapshot is in the volume's lineage even if it
 	// belongs to another node.
 	Base uint64 `json:"base,omitempty" level:"9,optional"`
+	// Added is set, from Level9 on, if the volume started empty for an additional replica. The others have the original data.
+	Added bool `json:"added,omitempty" level:"9,optional"`
 	// RestoreError is why the last automatic restore of the missing volume failed.
 	RestoreError string `json:"restore_error,omitempty" level:"9,optional"`
 }
@@ -72,7 +74,7 @@ func (s *State) ExpectedVolumes(p *Project) (out []VolumeRecord) {
 	if len(active) == 0 {
 		return nil
 	}
-	for _, r := range s.Volumes(p) {
+	for _, r := range s.withoutOutdated(p).Volumes {
 		if slices.ContainsFunc(active, func(d *Deployment) bool {
 			return d.mounts(r.Name) && (d.Serves(r.Node) || r.Missing != "" || len(d.Instances) == 0)
 		}) {
@@ -89,7 +91,7 @@ func (s *State) VolumeInUse(project, name string) bool {
 			return true
 		}
 	}
-	return len(s.jobsMounting(project, name, "")) > 0
+	return len(s.jobsMounting(project, name, "")) > 0 || s.oneShotMounts(project, name, "")
 }
 
 // VolumeMounted reports whether a live deployment of the project mounts the volume on its node, or is starting there. An enabled
@@ -100,7 +102,14 @@ func (s *State) VolumeMounted(project string, r VolumeRecord) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(s.jobsMounting(project, r.Name, r.Node), s.JobEnabled)
+	return slices.ContainsFunc(s.jobsMounting(project, r.Name, r.Node), s.JobEnabled) || s.oneShotMounts(project, r.Name, r.Node) && !s.Project(project).Stopped()
+}
+
+// oneShotMounts reports whether a one-shot service of the live deployment mounts a volume on a node, or on any node if that is "".
+func (s *State) oneShotMounts(project, volume, node string) bool {
+	return s.Has(feature.JobVolumes) && slices.ContainsFunc(s.Workloads(s.ActiveOf(s.Project(project))), func(w *Deployment) bool {
+		return w.OneShot && !w.IsJob() && w.mounts(volume) && (node == "" || slices.Contains(s.VolumeNodes(w), node))
+	})
 }
 
 // Restoring reports whether data from a backup is waiting to be written to a missing volume.
@@ -239,12 +248,16 @@ func (t *tx) recordVolumes(d *Deployment, nodes ...string) {
 		return
 	}
 	t.editVolumes(d.Project, func(p *Project) {
+		original := slices.Clone(p.Volumes)
 		for _, node := range nodes {
 			for _, v := range d.createdVolumes() {
 				if g := t.state().GroupOfVolume(d.Project, v.Name); g != nil {
 					t.recordMount(p, d, v, g.PrimaryNode())
 				} else {
-					t.recordMount(p, d, v, node)
+					added := t.has(feature.Lineage) && p.volume(v.Name, node) < 0 && slices.ContainsFunc(original, func(r VolumeRecord) bool { return r.Name == v.Name && r.Missing == "" })
+					if t.recordMount(p, d, v, node); added {
+						p.record(v.Name, node).Added = true
+					}
 				}
 			}
 		}
@@ -267,6 +280,7 @@ func (t *tx) orphanVolumes(p *Project, node string) {
 	}
 	s := t.state()
 	current := Project{Volumes: s.inferVolumes(p)}
+	t.setAsideOutdated(p, node)
 	orphaned := func(r VolumeRecord) bool {
 		g := s.GroupOfVolume(p.Name, r.Name)
 		return r.Node == node && (g == nil || s.stranded(g))

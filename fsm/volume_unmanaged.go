@@ -22,9 +22,12 @@ func (d *Deployment) HasUnmanagedData() bool {
 		return false
 	}
 	declared, _ := d.declared()
-	database := d.DatabaseEngine() != "" && !d.HasVolumes() // beside a volume, a mount at another path may hold only dumps
+	engine := d.DatabaseEngine()
+	inData := func(path string) bool { return strings.HasPrefix(path+"/", dataDirectories[engine]+"/") }
+	// Beside a volume for the data directory, a mount at another path may hold only dumps.
+	inVolume := slices.ContainsFunc(d.Spec.Container.NamedVolumes(), func(v Volume) bool { return !v.ReadOnly && inData(v.Path) })
 	return slices.ContainsFunc(d.Spec.Container.Options().Mounts, func(m Mount) bool {
-		return m.holdsData() && (slices.Contains(declared, m.Target) || database)
+		return m.holdsData() && (slices.Contains(declared, m.Target) || engine != "" && (!inVolume || inData(m.Target)))
 	})
 }
 

@@ -53,6 +53,8 @@ func TestAHostPathForDumpsIsNotADatabasesData(t *testing.T) {
 		{"/dumps", []Volume{{Name: "data", Path: data}}, false},
 		{data, []Volume{{Name: "dumps", Path: "/dumps"}}, true},
 		{"/custom", nil, true},
+		{"/custom", []Volume{{Name: "dumps", Path: "/dumps"}}, true},
+		{data + "/pgdata", []Volume{{Name: "data", Path: data}}, true},
 	} {
 		d := &Deployment{Spec: DefaultSpec(), Source: Source{Type: SourceImage, Image: &Image{Reference: "postgres:17"}}}
 		d.Artifact = &Artifact{Kind: ArtifactImage, Image: &ImageRef{Declares: Declared([]string{data})}}

@@ -189,18 +189,15 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	if s.HasJobs() {
 		out = append(out, fsm.JobsReset{})
 	}
-	var prune []fsm.Body
+	outdated := 0 // copies that former replicas have left
 	for p := range s.Projects("") {
-		if len(s.CurrentVolumes(p)) < len(s.Volumes(p)) {
-			prune = append(prune, fsm.VolumesPrune{Project: p.Name})
-		}
+		outdated += len(s.Volumes(p)) - len(s.CurrentVolumes(p))
 	}
-	if !s.Has(feature.Recovery) && len(m.Volumes)+len(m.Data)+len(m.StoredImages())+len(prune) > 0 {
+	if !s.Has(feature.Recovery) && len(m.Volumes)+len(m.Data)+len(m.StoredImages())+outdated > 0 {
 		// Raise the level before the old nodes are removed, so that their volumes are recorded. From level 9 on, each volume
 		// is restored separately from its newest data.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level9})
 	}
-	out = append(out, prune...)
 	for _, b := range m.Blobs {
 		out = append(out, fsm.BlobHeld{Digest: b.Digest, Size: b.Size, Node: id.NodeID})
 	}

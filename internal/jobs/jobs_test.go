@@ -328,6 +328,20 @@ func TestAVolumeThatOnlyAJobMountsIsInUse(t *testing.T) {
 	want(false, false)
 }
 
+func TestAVolumeThatOnlyAOneShotServiceMountsIsInUse(t *testing.T) {
+	l := fsmtest.NewReplicated(t, 1)
+	seed := fsmtest.Job("seed", "state")
+	seed.Spec.Jobs = nil
+	l.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), seed, fsmtest.Service("web", "v1"))
+	if s := l.State(); !s.VolumeInUse("shop", "state") || !s.VolumeMounted("shop", s.Project("shop").Volumes[0]) {
+		t.Error("the volume counts as unused")
+	}
+	l.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "v1"))
+	if l.State().VolumeInUse("shop", "state") {
+		t.Error("the volume is in use without its service")
+	}
+}
+
 func TestTheFirstRunCreatesItsVolumeOnAnAvailableNode(t *testing.T) {
 	for _, unavailable := range []fsm.Body{fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeDrain{ID: "n1"}} {
 		c := newCluster(t, fsm.JobSpec{})

@@ -8,7 +8,9 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/base/testtier"
+	"kontiki/internal/reconcile/placement"
 )
 
 // A service with volumes returns with its data after its node was lost for a while. In the meantime, no other node
@@ -70,4 +72,38 @@ func TestAServiceWithVolumesWaitsForItsNode(t *testing.T) {
 			t.Errorf("the version after that is %s on %v, and its volumes are on %v", d.Status, d.Targets, at)
 		}
 	})
+}
+
+func TestScalingDownKeepsTheOriginalData(t *testing.T) {
+	for _, first := range []string{"n1", "n2", "n3"} {
+		l := fsmtest.NewReplicated(t, 3)
+		spec := fsm.DefaultSpec()
+		spec.Replicas, spec.Container.Overlap, spec.Container.Volumes = 1, true, []fsm.Volume{{Name: "data", Path: "/data"}}
+		l.DeployImage(t, "db", first, spec)
+		spec.Replicas = 3
+		l.DeployReplicas(t, "db", spec, "n1", "n2", "n3")
+		place := func(replicas fsm.Replicas) []string {
+			t.Helper()
+			id := fsm.NewID()
+			spec.Replicas = replicas
+			l.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Spec: spec, Source: l.State().ActiveOf(l.State().Project("db")).Source})
+			placed, err := placement.New(l.State(), nil).Place(l.State().Deployment(id))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return placed[id].Nodes
+		}
+		for _, replicas := range []fsm.Replicas{1, 2} {
+			if nodes := place(replicas); len(nodes) != int(replicas) || !slices.Contains(nodes, first) {
+				t.Errorf("%d replicas run on %v, but the original data is on %s", replicas, nodes, first)
+			}
+		}
+		l.Must(t, fsm.NodeStatus{ID: first, State: fsm.NodeAway})
+		if nodes := place(1); !slices.Equal(nodes, []string{first}) {
+			t.Errorf("while %s is away, one replica runs on %v", first, nodes)
+		}
+		if nodes := place(3); nodes != nil {
+			t.Errorf("while %s is away, three replicas run on %v", first, nodes)
+		}
+	}
 }

@@ -80,11 +80,11 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 func move(state *fsm.State, d *fsm.Deployment, node string) api.DrainMove {
 	m := api.DrainMove{Project: d.Project, Service: d.Service, Deployment: d.ID, Number: d.Number, Preview: d.Status == fsm.StatusPreview, Volumes: d.HasVolumes()}
 	m.Folders = d.Spec.WritableFolders()
-	if !m.Volumes && d.HasUnmanagedData() {
+	if d.HasUnmanagedData() {
 		m.Volumes, m.Unmanaged = true, true
 	}
 	if w := placement.Anchor(state, d, state.Node(node)); w != nil && !m.Volumes {
-		m.StaysWith, m.Unmanaged = w.Service, !w.HasVolumes() && w.HasUnmanagedData()
+		m.StaysWith, m.Unmanaged = w.Service, w.HasUnmanagedData()
 		m.Volumes = w.HasVolumes() || m.Unmanaged
 	}
 	if d.Artifact != nil {

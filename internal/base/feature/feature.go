@@ -77,10 +77,10 @@ const (
 	Databases          Feature = 9 // attached databases, and PostgreSQL is not started on the data of another major version
 	SlowHeartbeats     Feature = 9 // non-voters receive one heartbeat per second
 	SmallSubnets       Feature = 9 // nodes beyond the 47th get part of another node's subnet
-	PreviewPromotion   Feature = 9 // a promoted preview gets the project's variables, volumes and snapshots, and its volume paths are checked
+	PreviewPromotion   Feature = 9 // a promoted preview gets the project's variables, volumes and snapshots, its volume paths are checked, and it is refused during a deployment
 	ReplacedData       Feature = 9 // a deployment is refused if more replicas or a new volume would replace a service's data; a renamed service takes over its host path
 	StoppedJobs        Feature = 9 // stop and start accept the names of jobs
-	JobVolumes         Feature = 9 // a volume that only a job mounts is in use, and the first run creates it on any available node
+	JobVolumes         Feature = 9 // a volume that only a job or a one-shot service mounts is in use, and a job's first run creates it on any available node
 	JobsAwaitRestore   Feature = 9 // job runs wait while a restore has stopped the project
 	PlanDigests        Feature = 9 // a rollback can be bound to the plan that was reviewed
 	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project

@@ -90,13 +90,15 @@ func (a *application) criteria(group []*fsm.Deployment, candidates []*fsm.Node, 
 	if len(w.Spec.SharedFiles()) > 0 {
 		sharing = slices.DeleteFunc(a.State.Workloads(a.State.Owner(w)), func(o *fsm.Deployment) bool { return o.ID == w.ID || !o.Spec.SharesFiles(w.Spec) })
 	}
+	stores := a.State.VolumeNodes(w)
 	return []criterion{
 		{"the node runs a service that mounts the same files", Prefer(func(n *fsm.Node) bool {
 			return slices.ContainsFunc(sharing, func(o *fsm.Deployment) bool { return a.replicas[serviceOn{o.Service, n.ID}] > 0 })
 		})},
 		{"the node has the files that the service wrote", Prefer(func(n *fsm.Node) bool { return w.FilesOf != "" && own(n) })},
 		{"the node has the fewest replicas of the service", func(n *fsm.Node) uint64 { return uint64(a.replicas[serviceOn{w.Service, n.ID}]) }},
-		{"the node stores the service's volumes", In(a.State.VolumeNodes(w))},
+		{"the node stores the service's volumes", In(stores)},
+		{"the node stores the service's volumes", In(a.State.OriginalNodes(w, stores))},
 		{"the service already runs on this node", Prefer(vacated)},
 		{"the service already runs on this node", Prefer(func(n *fsm.Node) bool { return vacated(n) && own(n) })},
 		{"the other nodes have less free memory", Prefer(func(n *fsm.Node) bool { return !short(a.usage(n, after(n)).Memory, lowest.Memory) })},

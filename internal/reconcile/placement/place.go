@@ -92,6 +92,9 @@ func (a *application) candidates(g fsm.PlacementGroup) (nodes []*fsm.Node, err *
 	var stranded []*fsm.Node // unavailable nodes that store the volumes
 	var obstacles []string
 	wait := false
+	if w.Spec.Replicas == 1 {
+		g.DataNodes = a.State.OriginalNodes(w, g.DataNodes)
+	}
 	for _, n := range a.Nodes {
 		stores := slices.Contains(g.DataNodes, n.ID)
 		if g.DataNodes != nil && !stores && w.Spec.Replicas == 1 {
@@ -115,6 +118,9 @@ func (a *application) candidates(g fsm.PlacementGroup) (nodes []*fsm.Node, err *
 		// The deployment then waits for those nodes, or fails when they are lost.
 		return stranded, errs.New(errs.Conflict, "%s must run on the node that stores its volumes (%s)", w.DisplayName(), strings.Join(obstacles, "; ")).
 			WithHint("move the volumes with kontiki volume move, or make the node eligible by changing its labels or the service's image, constraints or reservations")
+	}
+	if w.Spec.Replicas > 1 && !w.Replicated() && slices.ContainsFunc(stranded, a.recovering) {
+		return nil, nil // wait, or an empty replica would take the place of one with data
 	}
 	if len(nodes) > 0 || wait {
 		return nodes, nil
