@@ -21,6 +21,8 @@ type PeerRemoval struct {
 	// Snapshots lists the snapshots that are neither in S3 nor on another ready node. They are lost if the node leaves before
 	// they are copied, as a node that is away or lost does.
 	Snapshots []fsm.ProjectSnapshots `json:"snapshots,omitempty"`
+	// UnsentWAL lists the projects whose latest write-ahead log may be only on the node.
+	UnsentWAL []string `json:"unsent_wal,omitempty"`
 	// Unknown is set if the node is unreachable, and gives the reason. Its containers and volumes cannot be listed
 	// then, and are not removed until it is reachable again. Cleanup is a command that removes them when run on the
 	// node's machine, or "" if no cleanup is needed.

@@ -78,6 +78,17 @@ type ArchiveProblem struct {
 	Unsent  bool   `json:"unsent,omitempty"`  // the node is leaving, and has WAL that no destination has
 }
 
+// UnsentWALOn returns the projects whose latest WAL may be only on the node, because it cannot send it or is unreachable.
+func (s *State) UnsentWALOn(node string) (projects []string) {
+	stores := func(w *Deployment) bool { return w.Supervised() && slices.Contains(s.VolumeNodes(w), node) }
+	for p := range s.Projects("") {
+		if x := p.ArchiveProblem(node); x.Unsent || x.Failing != "" || !s.isReady(node) && slices.ContainsFunc(s.ActiveWorkloads(p), stores) {
+			projects = append(projects, p.Name)
+		}
+	}
+	return projects
+}
+
 // ArchiveStatus replaces a node's entry in Project.ArchiveProblems. A node commits it only when that changes.
 type ArchiveStatus struct {
 	Project string         `cbor:"project"`

@@ -92,6 +92,19 @@ func TestKeptVolumesAreDiscardedWithTheirNode(t *testing.T) {
 	}
 }
 
+func TestRemovalPlanListsUnsentWAL(t *testing.T) {
+	g := current(t, 2, nil)
+	c := g.client(t, adminSecret, 0)
+	g.must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	g.must(t, fsm.ArchiveStatus{Project: "shop", Problem: fsm.ArchiveProblem{Node: "n2", Failing: "no space"}})
+	for node, want := range map[string]string{"n1": "[]", "n2": "[shop]"} {
+		if plan, err := c.PeerRemoval(t.Context(), node); err != nil || fmt.Sprint(plan.UnsentWAL) != want {
+			t.Errorf("%s has the unsent WAL of %v, want %s: %v", node, plan.UnsentWAL, want, err)
+		}
+	}
+}
+
 func TestRemovalPlanListsSnapshotsWithoutAnotherCopy(t *testing.T) {
 	g := current(t, 2, nil)
 	c := g.client(t, adminSecret, 0)

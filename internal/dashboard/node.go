@@ -18,6 +18,7 @@ type nodePage struct {
 	Deployments []deploymentRow
 	Others      []container // containers that are starting or stopping
 	Plan        []destination
+	Jobs        []string         // running jobs, which a drain waits for
 	Impact      *impactSection   // nil for a node that is already unreachable
 	Failovers   []failoverRow    // only for an unreachable node
 	Removal     *api.PeerRemoval // effects of removing the node, if requested
@@ -88,7 +89,7 @@ func node(v *request) (view, error) {
 	}
 	used, _ := v.api.Usage(v.Context(), id, "") // missing usage is shown as unknown
 	n := v.node(id)
-	p := nodePage{nodeRow: v.nodeRow(n, used), Plan: v.destinations(plan), Levels: logLevels, Leaving: n.State == fsm.NodeLeaving}
+	p := nodePage{nodeRow: v.nodeRow(n, used), Plan: v.destinations(plan), Jobs: plan.Jobs, Levels: logLevels, Leaving: n.State == fsm.NodeLeaving}
 	p.matchContainers(plan.Moves, used.Containers)
 	if plan.State == fsm.NodeAway || plan.State == fsm.NodeLost {
 		p.Failovers, err = v.readFailovers(id)

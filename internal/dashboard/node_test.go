@@ -11,8 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-func TestDrainPlanWarnsAboutWritableFolders(t *testing.T) {
-	plan := api.DrainPlan{Node: "n1", State: fsm.NodeReady, Moves: []api.DrainMove{
+func TestDrainPlanWarnsAboutWritableFoldersAndJobs(t *testing.T) {
+	plan := api.DrainPlan{Node: "n1", State: fsm.NodeReady, Jobs: []string{"shop/report"}, Moves: []api.DrainMove{
 		{Project: "docs", To: []string{"n2"}}, {Project: "shop", Service: "web", To: []string{"n2"}, Folders: []string{"./cache", "./uploads"}}}}
 	w := serveSignedIn(New(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var response any = struct{}{}
@@ -26,6 +26,9 @@ func TestDrainPlanWarnsAboutWritableFolders(t *testing.T) {
 	const want = "changes that shop (web) made to <code>./cache</code>, <code>./uploads</code> do not move"
 	if body := w.Body.String(); !strings.Contains(body, want) || strings.Count(body, "Data is not moved") != 1 {
 		t.Errorf("want one warning, %q, in\n%s", want, body)
+	}
+	if !strings.Contains(w.Body.String(), "Running jobs</span><span>shop/report") {
+		t.Error("the plan omits the running job")
 	}
 }
 

@@ -138,6 +138,9 @@ func removalPlan(has api.PeerRemoval) string {
 	for _, s := range has.Snapshots {
 		fmt.Fprintf(&b, "\n  ! only this node has these snapshots of project %s: %s; %s", s.Project, joinNumbers(s.Numbers), risk)
 	}
+	for _, project := range has.UnsentWAL {
+		fmt.Fprintf(&b, "\n  ! the latest WAL segments of project %s may be only on this node; %s", project, risk)
+	}
 	switch {
 	case has.Cleanup != "":
 		b.WriteString("\n  ! the node is unreachable: its containers will keep running on its machine")

@@ -101,7 +101,7 @@ func (s *Handlers) PlanRemoval(c *rest.Call, state *fsm.State) error {
 
 func (s *Handlers) removalOf(ctx context.Context, state *fsm.State, id string) (api.PeerRemoval, error) {
 	out := api.PeerRemoval{Node: id, State: api.StateRemoved, Containers: []inventory.Belonging{}, Volumes: []inventory.Belonging{}, Kept: state.KeptOn(id),
-		Snapshots: state.SnapshotsOnlyOn(id)}
+		Snapshots: state.SnapshotsOnlyOn(id), UnsentWAL: state.UnsentWALOn(id)}
 	n := state.Node(id)
 	if n == nil && !state.Removed(id) {
 		return out, errs.New(errs.NotFound, "node %q not found", errs.Clip(id)).WithHint("list the nodes with: kontiki peers")
