@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"reflect"
 	"slices"
 
 	"kontiki/errs"
@@ -61,6 +62,9 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 	if err != nil {
 		return nil, err
 	}
+	if t.has(feature.PreviewPromotion) && s.Promotes(d) && s.mayRevertAccess(d) {
+		return nil, s.checkNoDeployment(p)
+	}
 	target := s.Deployment(cmp.Or(d.RollbackOf, d.Rebuilds))
 	if missing := s.Deployment(b.Missing); missing != nil && target.Includes(missing) {
 		return nil, ImageGone(target, b.Because)
@@ -90,6 +94,14 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 		t.notifyRollback(failed, b.Reason)
 	}
 	return DeploymentCreated{ID: d.ID, Number: d.Number}, nil
+}
+
+// mayRevertAccess reports whether d would replace a deployment in progress that may have other access rules. Only a rollback's rules
+// are certain before its source has been read.
+func (s *State) mayRevertAccess(d *Deployment) bool {
+	return slices.ContainsFunc(collect(s.DeploymentsOf(d.Project, 0)), func(o *Deployment) bool {
+		return !o.Preview && !o.Status.Terminal() && (o.RollbackOf == "" || !reflect.DeepEqual(o.Spec.Edge.Access, d.Spec.Edge.Access))
+	})
 }
 
 // ImageGone returns the error for a rollback to an image that is no longer available.

@@ -46,7 +46,32 @@ func TestIsolateProjects(t *testing.T) {
 	if got := l.State().SharedBridgeProjects(); !slices.Equal(got, []string{"old"}) {
 		t.Errorf("the projects on the shared bridge are %q", got)
 	}
+	plain.Network.Private = true
+	isolated("old", plain)
+	id := fsm.NewID()
+	l.Must(t, fsm.DeploymentRollback{ID: id, Project: "old"})
+	if !l.State().Deployment(id).OnProjectNetwork() {
+		t.Error("a rollback returns an isolated project to the shared bridge")
+	}
 	if d := (&fsm.Deployment{Project: "new", Source: fsm.Source{Type: fsm.SourceImage}, Spec: host}); d.OnSharedBridge() || l.State().IsolatesByDefault(d) {
 		t.Error("a container on the host network is on the shared bridge or the project network")
+	}
+}
+
+func TestNoAutomaticRollbackOpensAClosedPort(t *testing.T) {
+	closed := fsm.DefaultSpec()
+	closed.Network.Private = true
+	open := closed
+	open.Network.Ports = []fsm.PublishedPort{{Port: 5432, Target: 5432, Protocol: fsm.TCP}}
+	for _, tt := range []struct {
+		before, live fsm.Spec
+		refused      bool
+	}{{open, closed, true}, {open, open, false}, {closed, open, false}} {
+		l := networkCluster(t, 1)
+		l.DeployImage(t, "db", "n1", tt.before)
+		l.DeployImage(t, "db", "n1", tt.live)
+		if err := l.State().CheckAutomaticRollback(l.State().ActiveOf(l.State().Project("db"))); (err != nil) != tt.refused {
+			t.Errorf("from the ports %v to %v: %v", tt.live.Network.Ports, tt.before.Network.Ports, err)
+		}
 	}
 }

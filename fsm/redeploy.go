@@ -38,6 +38,9 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 		// old password.
 		d.Spec.Edge.Access = live.Spec.Edge.Access
 	}
+	if s.Settings().IsolateProjects && live != nil && !live.OnSharedBridge() && d.OnSharedBridge() && !d.Spec.Network.Shared {
+		d.Spec.Network.Private = true // the target is older than the project's isolation
+	}
 	if live != nil && s.Has(feature.DefaultSnapshots) && !(promotes && d.Spec.Snapshots.Enabled()) {
 		d.keepProtection(p, live)
 	}

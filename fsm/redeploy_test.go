@@ -157,3 +157,19 @@ func TestPromotedProcessesKeepVolumesAndSnapshots(t *testing.T) {
 		t.Errorf("the promotion has the volumes %v and the schedule %+v", got.Container.Volumes, got.Snapshots)
 	}
 }
+
+func TestAPreviewIsNotPromotedDuringADeployment(t *testing.T) {
+	m := redeployMachine(t, Level9)
+	m.serve(ofImage(1, "blog"), "n1")
+	preview := ofImage(2, "blog")
+	preview.Preview = true
+	m.serve(preview, "n1")
+	next := ofImage(3, "blog")
+	m.ok(next)
+	promote := DeploymentRollback{ID: creation(4, "blog").ID, Project: "blog", Target: preview.ID}
+	m.refuse(errs.Conflict, promote)
+	m.ok(DeploymentStart{ID: next.ID, Builder: "n1", Targets: []string{"n1"}})
+	m.refuse(errs.Conflict, promote)
+	m.until(next.ID, PhaseActive)
+	m.ok(promote)
+}

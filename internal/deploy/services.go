@@ -100,31 +100,20 @@ func republished(s *fsm.State, live, earlier *fsm.Deployment) (out changeList) {
 	if earlier == nil || earlier.Preview {
 		return nil
 	}
-	for _, m := range earlier.Members {
+	current := live.AllServices()
+	for _, m := range earlier.AllServices() {
 		var now []string
-		if current := live.Member(m.Name); current != nil {
-			now = published(s, *current)
+		if i := slices.IndexFunc(current, func(c fsm.Member) bool { return c.Name == m.Name }); i >= 0 {
+			now = s.Published(current[i])
 		}
-		for _, what := range published(s, m) {
-			if m.Name != "" && !m.Attached && !slices.Contains(now, what) {
+		for _, what := range s.Published(m) {
+			switch {
+			case m.Attached || slices.Contains(now, what):
+			case m.Name != "":
 				out.add(api.PlanUpdate, true, m.Name, "service %s: publish %s again", m.Name, what)
+			case len(m.Routes) == 0 || what != "route "+m.Routes[0].String(): // an unnamed service's route is implicit
+				out.add(api.PlanUpdate, true, "", "publish %s again", what)
 			}
-		}
-	}
-	return out
-}
-
-// published describes each way to reach a service from outside the cluster.
-func published(s *fsm.State, m fsm.Member) (out []string) {
-	for _, route := range m.Routes {
-		out = append(out, "route "+route.String())
-	}
-	for _, host := range m.Passthrough.Hosts {
-		out = append(out, "TLS passthrough for "+host)
-	}
-	if w := s.Deployment(m.Deployment); w != nil {
-		for _, port := range w.Spec.Network.Ports {
-			out = append(out, "port "+port.String())
 		}
 	}
 	return out

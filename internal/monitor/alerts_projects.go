@@ -3,8 +3,10 @@ package monitor
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -12,6 +14,7 @@ func (o View) projectAlerts() []api.Alert {
 	var out []api.Alert
 	for p := range o.State.Projects("") {
 		if a, is := projectAlert(p); is {
+			a.Message += skippedRollback(o.State, p)
 			out = append(out, a)
 		}
 	}
@@ -34,6 +37,21 @@ func projectAlert(p *fsm.Project) (api.Alert, bool) {
 	return api.Alert{Severity: severity, Kind: kind, Object: p.Name, Project: p.Name,
 		Message: fmt.Sprintf("project %s is %s: %s", p.Name, p.Health.Status, cmp.Or(p.Health.Reason, "reason unknown")),
 		Hint:    fmt.Sprintf("check the project's status, logs and repairs: kontiki status %s; kontiki logs %s; kontiki repairs --project %s", p.Name, p.Name, p.Name)}, true
+}
+
+// skippedRollback returns a sentence that says why an unhealthy project with a rollback window is not rolled back, or "".
+func skippedRollback(s *fsm.State, p *fsm.Project) string {
+	if live := s.ActiveOf(p); live == nil || live.Spec.RollbackWindow == 0 {
+		return ""
+	}
+	for _, w := range s.ActiveWorkloads(p) {
+		if slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool { return !i.Status.Serving() }) {
+			if err := s.CheckAutomaticRollback(w); err != nil {
+				return ". It cannot be rolled back automatically: " + errs.From(err).Message
+			}
+		}
+	}
+	return ""
 }
 
 func (o View) stuckAlerts() []api.Alert {

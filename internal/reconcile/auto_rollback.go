@@ -171,16 +171,10 @@ func (p *planner) rollbackTarget(d *fsm.Deployment) *fsm.Deployment {
 	if d == nil || d.Status != fsm.StatusActive {
 		return nil
 	}
-	if owner := p.s.Owner(d); p.isRollback(owner) || p.hasNewer(owner) {
+	if owner := p.s.Owner(d); p.isRollback(owner) || p.hasNewer(owner) || p.s.CheckAutomaticRollback(d) != nil {
 		return nil
 	}
-	project := p.s.Project(d.Project)
-	if next, err := p.s.Redeployment(project, fsm.DeploymentRollback{Automatic: true}); err == nil {
-		if p.s.CheckAutomatic(next) != nil || slices.Contains(p.s.StatefulChanges(next), d) {
-			return nil // changing the image or the volumes of a stateful service requires confirmation
-		}
-	}
-	return p.s.RollbackTarget(project)
+	return p.s.RollbackTarget(p.s.Project(d.Project))
 }
 
 // isRollback reports whether the deployment restores a deployment that was active before. Promoting a preview is not a
