@@ -113,8 +113,8 @@ func (x observation) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n 
 	hold := o.State.AlertRules().Hold.Std()
 	n = fsm.AlertNote{Severity: a.Severity, Kind: a.Kind, Object: a.Object, Project: a.Project, Message: a.Message, Hint: a.Hint}
 	switch {
-	case old == nil:
-		return n, at.Sub(x.since) >= hold
+	case old == nil: // a node remembers a loss only until it restarts, and a loss does not flap
+		return n, at.Sub(x.since) >= hold || a.Kind == api.AlertContainerDataLost
 	case a.Kind == "":
 		return fsm.AlertNote{ID: old.ID, Kind: old.Kind, Object: old.Object, Over: true}, at.Sub(x.since) >= o.resolveDelay(old, hold)
 	}

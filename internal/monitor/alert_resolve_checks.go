@@ -128,7 +128,7 @@ func fromCertificate(o View, a *fsm.Alert, _ time.Duration) bool {
 	ends, fails := o.hostAlerts()
 	same := func(x api.Alert) bool { return x.Object == a.Object }
 	if a.Kind == "certificate_ends" {
-		return !slices.ContainsFunc(ends, same) || slices.ContainsFunc(summarizeExcess(ends), same)
+		return !slices.ContainsFunc(ends, same) || slices.ContainsFunc(o.summarize(ends), same)
 	}
 	return !slices.ContainsFunc(append(ends, fails...), same)
 }

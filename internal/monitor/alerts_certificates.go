@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -16,22 +17,51 @@ func (o View) certificateAlerts() []api.Alert {
 		return nil
 	}
 	ends, fails := o.hostAlerts()
-	return append(append(summarizeExcess(ends), summarizeExcess(fails)...), authorityAlerts(o.State, o.now())...)
+	return slices.Concat(o.summarize(ends), o.summarize(fails), authorityAlerts(o.State, o.now()))
+}
+
+// summarize limits the alerts of on-demand hosts separately, so that a project's former customers cannot hide a configured domain.
+func (o View) summarize(all []api.Alert) []api.Alert {
+	var configured, onDemand []api.Alert
+	for _, a := range all {
+		if p := o.State.Project(a.Project); p == nil || slices.Contains(p.Domains, a.Object) || strings.HasSuffix(a.Object, "."+o.State.Settings().BaseDomain) {
+			configured = append(configured, a)
+		} else {
+			onDemand = append(onDemand, a)
+		}
+	}
+	summary := "" // the object of the summary for on-demand hosts; each alert needs its own
+	if len(configured) > namesInAlert {
+		summary = "on-demand"
+	}
+	return append(summarizeExcess(configured, ""), summarizeExcess(onDemand, summary)...)
+}
+
+// lacksDNSCredential reports whether c is a live project's wildcard domain, and nothing will replace its certificate.
+func (o View) lacksDNSCredential(c api.Certificate) bool {
+	p := o.State.Project(c.Project)
+	d := o.State.ActiveOf(p)
+	return d != nil && fsm.IsWildcard(c.Host) && slices.Contains(p.Domains, c.Host) && o.State.Settings().DNSCredential == "" &&
+		d.Spec.Edge.HTTPS != fsm.HTTPSOff && d.Spec.Edge.DomainCheck == "" && o.State.PassthroughOwner(c.Host) == nil
 }
 
 // hostAlerts returns the alerts for expiring certificates, most severe first, and the alerts for certificates that
 // cannot be ordered.
 func (o View) hostAlerts() (ends, fails []api.Alert) {
 	now := o.now()
-	told := map[string]bool{} // certificates already reported; one certificate may serve many hosts
+	told := map[string][]string{} // the projects that each certificate was reported to; one certificate may serve many hosts
 	for _, c := range Certificates(o.State, now) {
 		name := cmp.Or(c.Name, c.Host)
-		if told[name] {
+		if slices.Contains(told[name], c.Project) {
 			continue
+		}
+		object := name
+		if len(told[name]) > 0 { // each alert needs its own object
+			object = c.Host
 		}
 		failing := c.Order.Failures > 0 && o.State.Settings().ACMEEmail != ""
 		severity := ""
-		if c.From == api.CertificateOwn || c.From == api.CertificateACME && failing {
+		if c.From == api.CertificateOwn || c.From == api.CertificateACME && (failing || o.lacksDNSCredential(c)) {
 			severity = expirySeverity(c.NotAfter, now)
 		}
 		switch {
@@ -40,30 +70,30 @@ func (o View) hostAlerts() (ends, fails []api.Alert) {
 			if c.From == api.CertificateOwn {
 				message = fmt.Sprintf("%s: %s", name, c.Reason)
 			}
-			ends = append(ends, api.Alert{Severity: severity, Kind: "certificate_ends", Object: name, Project: c.Project, Message: message, Hint: c.Hint})
+			ends = append(ends, api.Alert{Severity: severity, Kind: "certificate_ends", Object: object, Project: c.Project, Message: message, Hint: c.Hint})
 		case failing:
 			what := "has no certificate"
 			if c.From != api.CertificateNone {
 				what = "has a certificate that cannot be renewed"
 			}
-			fails = append(fails, api.Alert{Severity: api.SeverityWarning, Kind: "certificate_fails", Object: name, Project: c.Project,
+			fails = append(fails, api.Alert{Severity: api.SeverityWarning, Kind: "certificate_fails", Object: object, Project: c.Project,
 				Message: fmt.Sprintf("%s %s: %s", name, what, c.Reason), Hint: cmp.Or(c.Hint, "check the log of the node that requested the certificate")})
 		default:
 			continue
 		}
-		told[name] = true
+		told[name] = append(told[name], c.Project)
 	}
 	slices.SortStableFunc(ends, func(a, b api.Alert) int { return cmp.Compare(weight(b.Severity), weight(a.Severity)) })
 	return ends, fails
 }
 
 // summarizeExcess keeps the first alerts of a list sorted by severity, and replaces the rest with one summary alert.
-func summarizeExcess(all []api.Alert) []api.Alert {
+func summarizeExcess(all []api.Alert, object string) []api.Alert {
 	if len(all) <= namesInAlert {
 		return all
 	}
 	first := all[namesInAlert]
-	return append(all[:namesInAlert:namesInAlert], api.Alert{Severity: first.Severity, Kind: first.Kind,
+	return append(all[:namesInAlert:namesInAlert], api.Alert{Severity: first.Severity, Kind: first.Kind, Object: object,
 		Message: fmt.Sprintf("%d more hosts have certificate problems", len(all)-namesInAlert), Hint: "check the status of each certificate: kontiki certificates"})
 }
 

@@ -61,13 +61,13 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 	return out
 }
 
-// lostDataAlerts returns an alert for each project with a container whose data could not be saved.
+// lostDataAlerts returns an alert for each project and node with a container whose data could not be saved.
 func (o View) lostDataAlerts() (out []api.Alert) {
 	if o.Leader == nil {
 		return nil
 	}
-	reported := map[string]bool{}
 	for _, node := range slices.Sorted(maps.Keys(o.Leader.Nodes)) {
+		reported := map[string]bool{}
 		for _, lost := range o.Leader.Nodes[node].Lost {
 			// Skip a deleted project, even if a new one has its name.
 			if p := o.State.Project(lost.Project); p == nil || p.CreatedAt > lost.At || reported[lost.Project] {
@@ -78,7 +78,7 @@ func (o View) lostDataAlerts() (out []api.Alert) {
 			if lost.Paths == "" {
 				message = fmt.Sprintf("project %s may have lost data outside its volumes: node %s removed a container that it could not search for data: %s", lost.Project, node, lost.Error)
 			}
-			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertContainerDataLost, Object: lost.Project, Project: lost.Project, Message: message,
+			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertContainerDataLost, Object: lost.Project + "/" + node, Project: lost.Project, Message: message,
 				Hint: "restore the data from your own copy, and add a volume for it"})
 		}
 	}

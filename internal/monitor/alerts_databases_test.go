@@ -63,6 +63,11 @@ func TestContainerDataLostAlert(t *testing.T) {
 			t.Errorf("got %+v, want %d alerts", got, want)
 		}
 	}
+	lost := api.Summarise(inventory.Report{Lost: []inventory.LostData{{Project: "shop", Paths: "/app/app.db", At: created}}})
+	notes := new(Watch).Evaluate(View{State: log.State(), Leader: &api.LeaderStatus{Nodes: map[string]api.NodeSummary{"n1": lost, "n2": lost}}}, created.Std())
+	if len(notes) != 2 || notes[0].Object != "shop/n1" || notes[1].Object != "shop/n2" {
+		t.Errorf("the first evaluation records %+v, want one alert per node", notes)
+	}
 	unknown := inventory.Report{Lost: []inventory.LostData{{Project: "shop", Error: "no space", At: created}}}
 	got := View{State: log.State(), Leader: &api.LeaderStatus{Nodes: map[string]api.NodeSummary{"n1": api.Summarise(unknown)}}}.lostDataAlerts()
 	if len(got) != 1 || !strings.Contains(got[0].Message, "may have lost data") {

@@ -128,7 +128,8 @@ func (h host) served(s *fsm.State, now fsm.Time) api.Certificate {
 			return out // nothing to report: the custom certificate takes over when this one expires
 		}
 	}
-	if c == nil {
+	// Without dns_credential a wildcard certificate is not renewed, so the host depends on its own order.
+	if c == nil || c.Name != h.name && fsm.IsWildcard(c.Name) && s.Settings().DNSCredential == "" && c.NotAfter-now < 30*day {
 		c = s.Certificate(h.name)
 	}
 	if c != nil && h.unwanted == "" {

@@ -139,9 +139,9 @@ func TestExpiringOrFailingCertificatesAlert(t *testing.T) {
 	}{
 		{"none yet", func(*log) {}, nil},
 		{"one's own lasts", own(15 * day), nil},
-		{"one's own ends soon", own(13 * day), []string{"warning certificate_ends *.example.org"}},
-		{"one's own ends now", own(2 * day), []string{"critical certificate_ends *.example.org"}},
-		{"one's own has ended", own(-day), []string{"critical certificate_ends *.example.org"}},
+		{"one's own ends soon", own(13 * day), []string{"warning certificate_ends *.example.org", "warning certificate_ends www.example.org"}},
+		{"one's own ends now", own(2 * day), []string{"critical certificate_ends *.example.org", "critical certificate_ends www.example.org"}},
+		{"one's own has ended", own(-day), []string{"critical certificate_ends *.example.org", "critical certificate_ends www.example.org"}},
 		{"renewed in time", renewed(2*day, nil), nil},
 		{"renewing fails, with time left", renewed(20*day, failed), []string{"warning certificate_fails www.example.org"}},
 		{"renewing fails, without", renewed(2*day, failed), []string{"critical certificate_ends www.example.org"}},
@@ -163,6 +163,26 @@ func TestExpiringOrFailingCertificatesAlert(t *testing.T) {
 			got := issued(60*day, "*.example.org")
 			l.order("*.example.org", &fsm.CertificateReport{Issued: &got})
 		}, nil},
+		{"a wildcard is no longer renewed, and the host's own order fails", func(l *log) {
+			got := issued(2*day, "*.example.org")
+			l.order("*.example.org", &fsm.CertificateReport{Issued: &got})
+			l.order("www.example.org", failed)
+		}, []string{"critical certificate_ends *.example.org"}},
+		{"a wildcard domain is no longer renewed", func(l *log) {
+			l.do(0, fsm.ClusterLevel{Level: fsm.Level8})
+			l.do(0, fsm.ProjectUpdate{Name: "shop", Domains: &[]string{"*.example.org"}})
+			got := issued(2*day, "*.example.org")
+			l.order("*.example.org", &fsm.CertificateReport{Issued: &got})
+		}, []string{"critical certificate_ends *.example.org"}},
+		{"on-demand hosts do not hide a domain", func(l *log) {
+			for i := range 5 {
+				host := fmt.Sprintf("c%d.example.org", i)
+				l.do(0, fsm.CertificateVouch{Host: host, Project: "shop"})
+				l.order(host, failed)
+			}
+			l.order("www.example.org", failed)
+		}, []string{"warning certificate_fails c0.example.org", "warning certificate_fails c1.example.org", "warning certificate_fails c2.example.org",
+			"warning certificate_fails c3.example.org", "warning certificate_fails c4.example.org", "warning certificate_fails www.example.org"}},
 		{"many fail", func(l *log) {
 			for i := range 8 {
 				host := fmt.Sprintf("c%d.example.org", i)

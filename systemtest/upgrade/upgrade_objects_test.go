@@ -75,10 +75,13 @@ func fill(t *testing.T, c *harness.Cluster) *filled {
 		}
 		return err
 	})
-	harness.Await(t, "the objects are read while every node responds", 20*time.Second, func() (err error) {
+	harness.Await(t, "the objects are read while every node responds and every replica is healthy", time.Minute, func() (err error) {
 		f.before, err = f.look(c.Nodes[0])
 		if peers := fmt.Sprint(f.before["/api/cluster/peers"]); err == nil && strings.Contains(peers, "reachable:false") {
 			err = errors.New(peers)
+		}
+		if all := fmt.Sprint(f.before); err == nil && (strings.Contains(all, "well:degraded") || strings.Contains(all, "well:starting")) {
+			err = fmt.Errorf("a replica is not healthy yet: %s", all)
 		}
 		return err
 	})
