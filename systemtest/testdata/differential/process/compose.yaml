@@ -10,7 +10,7 @@ services:
       EMPTY: ""
       INTERPOLATED: ${GREETING}-${MISSING:-default}-$$HOME
     labels:
-      observe: env | grep -v '^HOSTNAME=' | sort
+      observe: env | grep -Ev '^(HOSTNAME|KONTIKI_PUBLIC_URL|KONTIKI_PUBLIC_HOST)=' | sort
   identity:
     <<: *idle
     hostname: broker.example.test
