@@ -122,6 +122,9 @@ func (a *Agent) whenReady(ctx context.Context, d *fsm.Deployment, log *stepLog, 
 	if err := a.requireVolumes(ctx, d); err != nil {
 		return err
 	}
+	if err := a.checkPostgresVariables(ctx, d, log); err != nil {
+		return err
+	}
 	if err := a.claimDatabase(ctx, d); err != nil {
 		return err
 	}

@@ -89,6 +89,36 @@ func (a *Agent) awaitOrder(ctx context.Context, d *fsm.Deployment, log *stepLog)
 	return len(pending) > 0, ctx.Err()
 }
 
+// checkPostgresVariables rejects a new deployment whose PGDATA would hide the live database. It warns of a new password, which
+// PostgreSQL's images apply only to a new database.
+func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
+	live := a.cfg.Replica.State().Predecessor(d)
+	if d.Status != fsm.StatusRunning || live == nil || a.cfg.Apps.Postgres == nil || d.OneShot || !d.Spec.SharesVolume(live.Spec) {
+		return nil
+	}
+	_, had := live.Spec.Env["PGDATA"]
+	_, has := d.Spec.Env["PGDATA"]
+	unsupervised := d.DatabaseEngine() == fsm.EnginePostgres && !d.Supervised()
+	if !had && !has && !unsupervised {
+		return nil
+	}
+	liveEnv, err := a.openEnv(ctx, live, log)
+	if err != nil {
+		return err
+	}
+	env, err := a.openEnv(ctx, d, log)
+	if err != nil {
+		return err
+	}
+	if unsupervised && env["POSTGRES_PASSWORD"] != liveEnv["POSTGRES_PASSWORD"] {
+		log.line("info", "warning: POSTGRES_PASSWORD has changed, but an existing database keeps its password. Change it with ALTER ROLE, or set x-kontiki.postgres: archived")
+	}
+	if env["PGDATA"] == liveEnv["PGDATA"] {
+		return nil
+	}
+	return a.cfg.Apps.Postgres.CheckDataDirectory(ctx, d.Keeping(), live.Keeping(), env, liveEnv)
+}
+
 // claimDatabase dissolves the group that replicates the deployment's volume for another service or mode, and creates the group of a
 // replicated deployment. The caller has verified that this node has the volume's current data.
 func (a *Agent) claimDatabase(ctx context.Context, d *fsm.Deployment) error {

@@ -16,6 +16,9 @@ type Postgres interface {
 	// CheckPostgresImage returns errs.Invalid if the workload's image cannot be supervised, or cannot replicate the data of
 	// live, which may be nil. The workload's image must be present.
 	CheckPostgresImage(ctx context.Context, d, live *fsm.Deployment, env map[string]string) error
+	// CheckDataDirectory returns errs.Conflict if the workload's PGDATA would make it start without the database of live, whose
+	// variables are liveEnv. The workload's image must be present.
+	CheckDataDirectory(ctx context.Context, d, live *fsm.Deployment, env, liveEnv map[string]string) error
 	// ReleasePostgres removes what a supervisor has left in and beside the volumes of a workload that has none. No server may be
 	// running on them.
 	ReleasePostgres(ctx context.Context, d *fsm.Deployment, env map[string]string) error

@@ -245,6 +245,10 @@ func (nodeEngine) CheckPostgresImage(context.Context, *fsm.Deployment, *fsm.Depl
 	return nil
 }
 
+func (nodeEngine) CheckDataDirectory(_ context.Context, _, _ *fsm.Deployment, _, _ map[string]string) error {
+	return nil
+}
+
 func (nodeEngine) ReleasePostgres(context.Context, *fsm.Deployment, map[string]string) error {
 	return nil
 }

@@ -49,6 +49,29 @@ func TestVolumesOutliveContainers(t *testing.T) {
 	}
 }
 
+func TestAChangedDataDirectoryMustHaveTheDatabase(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	volumes := func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} }
+	live, next := e.deploy(t, serving, volumes), e.deploy(t, serving, volumes)
+	e.ensureApp(t, live, nil)
+	check := func(from, to string, refused bool) {
+		t.Helper()
+		err := e.CheckDataDirectory(t.Context(), next, live, map[string]string{"PGDATA": to}, map[string]string{"PGDATA": from})
+		if (err != nil) != refused || refused && errs.CodeOf(err) != errs.Conflict {
+			t.Errorf("from %s to %s: %v", from, to, err)
+		}
+	}
+	check("/data", "/data/pgdata", false) // there is no database yet
+	if rec, err := e.get(live, "/write?path=/data/PG_VERSION&text=17"); err != nil || rec.Code != http.StatusOK {
+		t.Fatalf("write: %d %s, %v", rec.Code, rec.Body, err)
+	}
+	check("/data", "/data/pgdata", true)
+	check("/data", "/outside", true)
+	check("/data", "/data/", false)
+	check("/data/pgdata", "/data", false)
+}
+
 func TestNoTwoProjectsHaveAVolumeInCommon(t *testing.T) {
 	t.Parallel()
 	e := open(t)

@@ -180,6 +180,36 @@ func (rn *Runner) CheckPostgresImage(ctx context.Context, d, live *fsm.Deploymen
 	return err
 }
 
+// CheckDataDirectory implements engine.Postgres.
+func (rn *Runner) CheckDataDirectory(ctx context.Context, d, live *fsm.Deployment, env, liveEnv map[string]string) error {
+	img, err := rn.images.ImageOf(ctx, d)
+	if err != nil {
+		return err
+	}
+	liveImage, err := rn.images.ImageOf(ctx, live)
+	if errs.CodeOf(err) == errs.ImageMissing {
+		liveImage = img
+	} else if err != nil {
+		return err
+	}
+	liveVolume, liveDir, liveOutside := dataDirectory(live, liveEnv, liveImage)
+	volume, dir, outside := dataDirectory(d, env, img)
+	if liveOutside != nil || outside == nil && (volume != liveVolume || dir == liveDir) { // another volume is an explicit choice
+		return nil
+	}
+	if found, err := rn.volumes.HasDatabase(ctx, d.Project, liveVolume, liveDir); !found {
+		return err
+	}
+	if outside == nil {
+		if found, err := rn.volumes.HasDatabase(ctx, d.Project, volume, dir); found || err != nil {
+			return err
+		}
+	}
+	return errs.New(errs.Conflict, "the deployment would start without the existing data: PGDATA changes from %s to %s, which has no database",
+		errs.Clip(cmp.Or(liveEnv["PGDATA"], imageVariable(liveImage, "PGDATA"))), errs.Clip(cmp.Or(env["PGDATA"], imageVariable(img, "PGDATA")))).WithField("env").
+		WithHint("#%d is still live. Keep its PGDATA, or dump the database and import it into a volume with another name", live.Number)
+}
+
 // cLibrary identifies the C library of a distribution by its os-release file. Alpine's has no collations, so its version does not count.
 func cLibrary(osRelease string) string {
 	lines := strings.Split(strings.ReplaceAll(osRelease, `"`, ""), "\n")

@@ -108,6 +108,24 @@ func (vm *Manager) ReleaseSupervised(ctx context.Context, project, name, dir str
 	return vm.dropStateVolume(ctx, project, full)
 }
 
+// HasDatabase reports whether a directory of a volume is PostgreSQL's data directory.
+func (vm *Manager) HasDatabase(ctx context.Context, project, name, dir string) (found bool, err error) {
+	data, err := vm.lookUpVolume(ctx, vm.VolumeName(project, name))
+	if data == nil {
+		return false, err
+	}
+	h := Copier(project, helperInstall, mount.Mount{Type: mount.TypeVolume, Source: dataOf(*data), Target: volumesMount, ReadOnly: true, VolumeOptions: &mount.VolumeOptions{NoCopy: true}})
+	h.Purpose = "look for a database"
+	err = vm.toolbox.WithHelper(ctx, h, func(id string) error { // the container is never started
+		return daemon.IgnoreNotFound(vm.Call(ctx, "look for a database in volume "+name, func(ctx context.Context) error {
+			_, err := vm.API.ContainerStatPath(ctx, id, path.Join(volumesMount, dir, "PG_VERSION"))
+			found = err == nil
+			return err
+		}))
+	})
+	return found, err
+}
+
 // dropStateVolume removes the volume that accompanies a data volume, if there is one.
 func (vm *Manager) dropStateVolume(ctx context.Context, project, data string) error {
 	state, err := vm.lookUpVolume(ctx, stateVolumeName(data))
