@@ -68,6 +68,9 @@ func (t *tx) declare(d *Deployment, b StepReport) error {
 		if err := checkBeside(databases, children[service.Name]); err != nil {
 			return err
 		}
+		if d.Reverts != "" {
+			children[service.Name] = s.keepConnections(children[service.Name], databases)
+		}
 	}
 	if err := t.addGenerated(d, b.Generated); err != nil {
 		return err

@@ -142,6 +142,9 @@ func (s *State) CheckAutomatic(d *Deployment) error {
 		}
 	}
 	earlier, deleted := s.EarlierVolumes(d)
+	if err := s.checkAutomaticDatabases(d, earlier); err != nil {
+		return err
+	}
 	if len(deleted) > 0 {
 		return errs.New(errs.Conflict, "the rollback would start with an empty volume in place of %s, which has been deleted", join(deleted))
 	}
@@ -152,6 +155,24 @@ func (s *State) CheckAutomatic(d *Deployment) error {
 		}
 	}
 	return s.CheckStateful(d)
+}
+
+// checkAutomaticDatabases returns an error if the automatic rollback d could disconnect the application from its current database.
+// earlier are d's EarlierVolumes.
+func (s *State) checkAutomaticDatabases(d *Deployment, earlier []string) error {
+	p, target := s.Project(d.Project), s.Deployment(cmp.Or(d.RollbackOf, d.Reverts))
+	attached := slices.ContainsFunc(s.ActiveWorkloads(p), func(w *Deployment) bool { return w.Attached != "" })
+	for _, old := range s.Workloads(target) {
+		if attached && old.DatabaseEngine() != "" && old.mountsAny(earlier) {
+			return errs.New(errs.Conflict, "the rollback would return to the former database in %s", old.DisplayName())
+		}
+		// The rollback keeps such a database running, with the password that its supervisor has applied.
+		live := s.ActiveFor(old)
+		if live != nil && live.Supervised() && (changesSupervision(live, old) || slices.Contains(s.StatefulChanges(d), live)) && len(s.PendingEnv(p, target)) > 0 {
+			return errs.New(errs.Conflict, "the rollback would restore earlier variables, but %s would keep the current ones", live.DisplayName())
+		}
+	}
+	return nil
 }
 
 // CheckAutomaticRollback returns why the failure of the live workload w does not cause a rollback of its project.

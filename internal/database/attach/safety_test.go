@@ -1,6 +1,7 @@
 package attach_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -65,6 +66,36 @@ func TestServicesLeaveAnExternalDatabase(t *testing.T) {
 		s.deploy(service("web"), service("worker"))
 		s.rollback(b)
 		s.requireConnected("a rollback", db, "web", "worker")
+	}
+	s.deploy(service("web"), service("worker"))
+	s.rollback(fsm.DeploymentRollback{Target: before.ID, KeepVariables: true}, service("web", "DATABASE_URL", "external"), process)
+	s.requireConnected("a rollback with the current variables", db, "web", "worker")
+}
+
+func TestNoAutomaticRollbackToTheFormerDatabase(t *testing.T) {
+	s := newShop(t)
+	former := service("old")
+	former.Image, former.Spec.Container.Volumes = &fsm.Image{Reference: "postgres:17"}, []fsm.Volume{{Name: "old", Path: "/var/lib/postgresql/data"}}
+	s.deploy(service("web", "DSN", "old"), former)
+	s.add(attach.Options{})
+	s.deploy(service("web"))
+	if err := s.State().CheckAutomaticRollback(s.service("web")); err == nil || !strings.Contains(err.Error(), "former database") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestNoAutomaticRollbackToAFormerPassword(t *testing.T) {
+	s := newShop(t)
+	s.deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1")...)
+	for _, changed := range []bool{false, true} {
+		if changed {
+			s.Must(t, fsm.ProjectEnv{Project: "shop", Set: seal(map[string]string{"PASSWORD": "new"})})
+		}
+		version := fmt.Sprint(changed)
+		s.deploy(fsmtest.PostgresServices(fsm.PostgresArchived, version, version)...)
+		if err := s.State().CheckAutomaticRollback(s.service("web")); (err != nil) != changed {
+			t.Errorf("changed variables: %t: %v", changed, err)
+		}
 	}
 }
 
