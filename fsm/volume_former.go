@@ -28,7 +28,7 @@ func (s *State) withoutOutdated(p *Project) *Project {
 	return &c
 }
 
-// OriginalNodes returns those of the nodes whose volumes of d did not start empty for an additional replica, or all of them if
+// OriginalNodes returns those of the nodes that have the original data of d's volumes, or all of them if
 // there is no such node.
 func (s *State) OriginalNodes(d *Deployment, nodes []string) []string {
 	p := s.Project(d.Project)
@@ -44,12 +44,36 @@ func (s *State) OriginalNodes(d *Deployment, nodes []string) []string {
 	return original
 }
 
+// markAdded updates VolumeRecord.Added in p after d has mounted a volume on a node. before are the records that p had until then.
+func (t *tx) markAdded(p *Project, d *Deployment, before []VolumeRecord, name, node string) {
+	if !t.has(feature.Lineage) || d.OneShot || d.Preview {
+		return
+	}
+	if d.Spec.Replicas == 1 { // the only replica has the original data from now on
+		for i := range p.Volumes {
+			if r := &p.Volumes[i]; r.Name == name {
+				r.Added = r.Node != node
+			}
+		}
+	} else if holders := nodesOf(before, name); len(holders) > 0 && !slices.Contains(holders, node) {
+		p.record(name, node).Added = true
+	}
+}
+
+// runsOrStarts reports whether a workload runs with the volume on its node, is about to, or is stopped there.
+func (s *State) runsOrStarts(project string, r VolumeRecord) bool {
+	return slices.ContainsFunc(collect(s.WorkloadsOf(project)), func(w *Deployment) bool {
+		return (w.Live() || w.Status == StatusActive || w.Status == StatusRunning) && w.mounts(r.Name) &&
+			(w.Serves(r.Node) || slices.Contains(w.Targets, r.Node) || s.placing(w, r.Node))
+	})
+}
+
 // setAsideOutdated sets aside the outdated copies of the project's current volumes on a node that is being removed. Afterwards, the
 // history no longer shows which replicas were running.
 func (t *tx) setAsideOutdated(p *Project, node string) {
 	current := t.state().withoutOutdated(p)
 	for _, r := range p.Volumes {
-		if current.volume(r.Name, r.Node) < 0 && current.volume(r.Name, node) >= 0 {
+		if current.volume(r.Name, r.Node) < 0 && current.volume(r.Name, node) >= 0 && !t.state().runsOrStarts(p.Name, r) {
 			t.setAside(p.Name, r.Name, r.Node, "left by a former replica")
 		}
 	}

@@ -17,6 +17,9 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 		return nil
 	}
 	if nodes = slices.DeleteFunc(s.lastNodes(d), func(n string) bool { return !s.staying(n) }); len(nodes) > 0 {
+		if d.Spec.Replicas == 1 && !d.OneShot && (d.Status == StatusQueued || d.Status == StatusRunning) { // it may be scaling down
+			return s.OriginalNodes(d, nodes)
+		}
 		return nodes
 	}
 	if nodes = s.RecordedNodes(d); len(nodes) > 0 || !s.Has(feature.Trash) {

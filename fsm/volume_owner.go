@@ -172,10 +172,7 @@ func (t *tx) setAsideFormerReplicas(a reassignment, name string) {
 		return
 	}
 	for _, r := range s.Project(a.Project).Volumes {
-		runs := func(w *Deployment) bool {
-			return (w.Live() || w.Status == StatusActive || w.Status == StatusRunning) && w.mounts(name) && (w.Serves(r.Node) || slices.Contains(w.Targets, r.Node))
-		}
-		if r.Name == name && r.Node != a.To && r.Missing == "" && !slices.ContainsFunc(collect(s.WorkloadsOf(a.Project)), runs) {
+		if r.Name == name && r.Node != a.To && r.Missing == "" && !s.runsOrStarts(a.Project, r) {
 			t.setAside(a.Project, name, r.Node, "left by a former replica")
 		}
 	}

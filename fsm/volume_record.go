@@ -29,7 +29,7 @@ type VolumeRecord struct {
 	// Base is the number of the snapshot that the data was last restored from, or 0. That snapshot is in the volume's lineage even if it
 	// belongs to another node.
 	Base uint64 `json:"base,omitempty" level:"9,optional"`
-	// Added is set, from Level9 on, if the volume started empty for an additional replica. The others have the original data.
+	// Added is set, from Level9 on, if the volume belongs to an additional replica, which starts empty. The others have the original data.
 	Added bool `json:"added,omitempty" level:"9,optional"`
 	// RestoreError is why the last automatic restore of the missing volume failed.
 	RestoreError string `json:"restore_error,omitempty" level:"9,optional"`
@@ -248,16 +248,14 @@ func (t *tx) recordVolumes(d *Deployment, nodes ...string) {
 		return
 	}
 	t.editVolumes(d.Project, func(p *Project) {
-		original := slices.Clone(p.Volumes)
+		before := slices.Clone(p.Volumes)
 		for _, node := range nodes {
 			for _, v := range d.createdVolumes() {
 				if g := t.state().GroupOfVolume(d.Project, v.Name); g != nil {
 					t.recordMount(p, d, v, g.PrimaryNode())
 				} else {
-					added := t.has(feature.Lineage) && p.volume(v.Name, node) < 0 && slices.ContainsFunc(original, func(r VolumeRecord) bool { return r.Name == v.Name && r.Missing == "" })
-					if t.recordMount(p, d, v, node); added {
-						p.record(v.Name, node).Added = true
-					}
+					t.recordMount(p, d, v, node)
+					t.markAdded(p, d, before, v.Name, node)
 				}
 			}
 		}

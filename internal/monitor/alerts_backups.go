@@ -24,7 +24,7 @@ func (o View) backupAlerts() []api.Alert {
 	}
 	for b := range o.State.Backups() {
 		if b.Made() && b.Failures > 0 && o.State.BackupHere(b) {
-			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "backup_failing",
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "backup_failing", Object: "retention",
 				Message: fmt.Sprintf("old backup %s cannot be deleted: node %s: %s", b.Name, b.Node, b.Message),
 				Hint:    cmp.Or(b.Hint, "allow deletions at the destination, or delete the file and run: kontiki backup forget "+b.Name)})
 			break

@@ -91,6 +91,9 @@ func TestScalingDownKeepsTheOriginalData(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			if other := slices.DeleteFunc([]string{"n1", "n2", "n3"}, func(n string) bool { return n == first }); replicas == 1 && !l.State().Parted(l.State().Deployment(id), other...) {
+				t.Errorf("the only replica could be reassigned from %s", first)
+			}
 			return placed[id].Nodes
 		}
 		for _, replicas := range []fsm.Replicas{1, 2} {

@@ -92,9 +92,6 @@ func (a *application) candidates(g fsm.PlacementGroup) (nodes []*fsm.Node, err *
 	var stranded []*fsm.Node // unavailable nodes that store the volumes
 	var obstacles []string
 	wait := false
-	if w.Spec.Replicas == 1 {
-		g.DataNodes = a.State.OriginalNodes(w, g.DataNodes)
-	}
 	for _, n := range a.Nodes {
 		stores := slices.Contains(g.DataNodes, n.ID)
 		if g.DataNodes != nil && !stores && w.Spec.Replicas == 1 {
