@@ -54,10 +54,11 @@ type grant struct {
 // grants maps project names to their leases.
 type grants map[string]grant
 
+// readGrants returns nil if there is no file.
 func readGrants(dir string) (grants, error) {
 	encoded, err := os.ReadFile(filepath.Join(dir, fileName))
 	if errors.Is(err, fs.ErrNotExist) {
-		return grants{}, nil
+		return nil, nil
 	}
 	var all grants
 	if err == nil {
@@ -65,6 +66,9 @@ func readGrants(dir string) (grants, error) {
 	}
 	if err != nil {
 		return nil, fmt.Errorf("failed to read the leases: %w", err)
+	}
+	if all == nil { // the file contains null
+		all = grants{}
 	}
 	return all, nil
 }

@@ -142,6 +142,9 @@ func (w *Watchdog) reload() error {
 	w.reading.Lock()
 	defer w.reading.Unlock()
 	all, err := readGrants(w.dir)
+	if err == nil && all == nil && len(*w.grants.Load()) > 0 { // the data directory was wiped, and the leader will fail over
+		err = errors.New("failed to read the leases: their file was deleted")
+	}
 	if err == nil {
 		w.grants.Store(&all)
 	}

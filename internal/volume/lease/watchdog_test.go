@@ -57,21 +57,23 @@ func TestAReplacedWatchdogLeavesContainersRunning(t *testing.T) {
 	}
 }
 
-func TestADamagedFileKeepsTheLeasesAndStopsRenewals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		dir := t.TempDir()
-		w, m := newTestWatchdog(t, dir)
-		if s := w.status(); s.Error != "" {
-			t.Fatal(s.Error)
-		}
-		if err := os.WriteFile(filepath.Join(dir, fileName), []byte("{"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if s := w.status(); s.Error == "" {
-			t.Errorf("the status is %+v", s)
-		}
-		m.after(time.Hour, "a")
-		w.enforce()
-		m.after(0)
-	})
+func TestADamagedOrDeletedFileKeepsTheLeasesAndStopsRenewals(t *testing.T) {
+	for _, damage := range []func(string) error{os.Remove, func(path string) error { return os.WriteFile(path, []byte("{"), 0o600) }} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			w, m := newTestWatchdog(t, dir)
+			if s := w.status(); s.Error != "" {
+				t.Fatal(s.Error)
+			}
+			if err := damage(filepath.Join(dir, fileName)); err != nil {
+				t.Fatal(err)
+			}
+			if s := w.status(); s.Error == "" {
+				t.Errorf("the status is %+v", s)
+			}
+			m.after(time.Hour, "a")
+			w.enforce()
+			m.after(0)
+		})
+	}
 }
