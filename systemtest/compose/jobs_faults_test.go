@@ -115,6 +115,11 @@ func TestDjangoJobRunsOncePerPeriod(t *testing.T) {
 	t.Logf("%d periods, %d rows", runs[0].Number, rows)
 
 	a.CLI(t, "jobs", "run", a.Project, "hold", "--detach")
+	defer func() {
+		if t.Failed() {
+			t.Logf("hold printed:\n%s", a.CLI(t, "jobs", "logs", a.Project, "hold"))
+		}
+	}()
 	a.AwaitRun(t, a.Project, "hold", fsm.JobRunning)
 	a.Edit(t, "VERSION", "v1", "v2")
 	deploy()
