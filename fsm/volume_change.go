@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -117,7 +118,8 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 		"`kontiki volume accept-change %s`, redeploy, and import it. The old volume is kept for rollbacks", active.Number, p.Name)
 }
 
-// DataChange is like VolumeChange, and also covers host paths, driver volumes, and a service that gets several replicas.
+// DataChange is like VolumeChange, and also covers host paths, driver volumes, a database's options, and a service that gets
+// several replicas.
 func (s *State) DataChange(live, next *Deployment) string {
 	if change := VolumeChange(live, next); change != "" || !s.Has(feature.ReplacedData) || next.Preview || next.OneShot {
 		return change
@@ -129,7 +131,7 @@ func (s *State) DataChange(live, next *Deployment) string {
 			}
 		}
 	}
-	return unmanagedChange(live, next)
+	return cmp.Or(unmanagedChange(live, next), databaseOptionChange(live, next))
 }
 
 // VolumeChange describes how next would lose access to data that live keeps in a volume, and names the paths. It returns ""

@@ -91,9 +91,14 @@ func (s *State) checkUnmanagedData(node string) error {
 	return nil
 }
 
-// unmanagedChange is like VolumeChange for a host path or driver volume that next replaces with a new volume.
+// unmanagedChange is like VolumeChange for a host path or driver volume that next replaces with a new volume, or the reverse.
 func unmanagedChange(live, next *Deployment) string {
 	after := next.Spec.Container.Options().Mounts
+	for _, v := range live.Spec.Container.Volumes {
+		if i := slices.IndexFunc(after, func(m Mount) bool { return m.holdsData() && m.Target == v.Path }); i >= 0 && !v.ReadOnly {
+			return fmt.Sprintf("the data at %s is in a volume, but the new deployment mounts the host path or driver volume %q there", v.Path, after[i].Source)
+		}
+	}
 	for _, old := range live.Spec.Container.Options().Mounts {
 		if !old.holdsData() {
 			continue

@@ -16,7 +16,8 @@ func TestDataChange(t *testing.T) {
 	driver := func(name, size string) Mount {
 		return Mount{Type: MountDriver, Source: "data", Target: at, Driver: name, Options: map[string]string{"size": size}}
 	}
-	fresh := workload(1)
+	fresh, declared := workload(1), workload(1)
+	declared.Spec.Container.Volumes = []Volume{{Name: "data", Path: at}}
 	fresh.Spec.Container.ImageVolumes = ImageVolumesFresh
 	old, now := atLevel(t, Level8).state(), atLevel(t, Level9).state()
 	for name, tt := range map[string]struct {
@@ -26,6 +27,7 @@ func TestDataChange(t *testing.T) {
 		"a host path is kept":              {workload(1, host("/srv/a")), workload(1, host("/srv/a")), false},
 		"another host path":                {workload(1, host("/srv/a")), workload(1, host("/srv/b")), false},
 		"a host path becomes a volume":     {workload(1, host("/srv/a")), workload(1), true},
+		"a volume becomes a host path":     {declared, workload(1, host("/srv/a")), true},
 		"a driver volume becomes a volume": {workload(1, driver("", "1")), workload(1), true},
 		"options of the local driver":      {workload(1, driver("", "1")), workload(1, driver("", "2")), false},
 		"a plugin's volume is kept":        {workload(1, driver("disk", "1")), workload(1, driver("disk", "1")), false},

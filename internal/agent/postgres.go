@@ -89,10 +89,11 @@ func (a *Agent) awaitOrder(ctx context.Context, d *fsm.Deployment, log *stepLog)
 	return len(pending) > 0, ctx.Err()
 }
 
-// checkPostgresVariables rejects a new deployment whose PGDATA would hide the live database. It warns of a new password, which
+// checkPostgresVariables rejects a new deployment whose PGDATA or mounts would hide the live database. It warns of a new password, which
 // PostgreSQL's images apply only to a new database.
 func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
-	live := a.cfg.Replica.State().Predecessor(d)
+	s := a.cfg.Replica.State()
+	live := s.Predecessor(d)
 	if d.Status != fsm.StatusRunning || live == nil || a.cfg.Apps.Postgres == nil || d.OneShot || !d.Spec.SharesVolume(live.Spec) {
 		return nil
 	}
@@ -113,10 +114,12 @@ func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, l
 	if unsupervised && env["POSTGRES_PASSWORD"] != liveEnv["POSTGRES_PASSWORD"] {
 		log.line("info", "warning: POSTGRES_PASSWORD has changed, but an existing database keeps its password. Change it with ALTER ROLE, or set x-kontiki.postgres: archived")
 	}
-	if env["PGDATA"] == liveEnv["PGDATA"] {
+	d, live = d.Keeping(), live.Keeping()
+	unchanged := env["PGDATA"] == liveEnv["PGDATA"] && slices.Equal(d.Spec.Container.Volumes, live.Spec.Container.Volumes)
+	if unchanged || s.DataChange(live, d) != "" { // checkVolumeChange has allowed that change
 		return nil
 	}
-	return a.cfg.Apps.Postgres.CheckDataDirectory(ctx, d.Keeping(), live.Keeping(), env, liveEnv)
+	return a.cfg.Apps.Postgres.CheckDataDirectory(ctx, d, live, env, liveEnv)
 }
 
 // claimDatabase dissolves the group that replicates the deployment's volume for another service or mode, and creates the group of a

@@ -70,6 +70,9 @@ func TestAChangedDataDirectoryMustHaveTheDatabase(t *testing.T) {
 	check("/data", "/outside", true)
 	check("/data", "/data/", false)
 	check("/data/pgdata", "/data", false)
+	next.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/moved"}}
+	check("/data", "/data", true)
+	check("/data", "/moved", false)
 }
 
 func TestNoTwoProjectsHaveAVolumeInCommon(t *testing.T) {

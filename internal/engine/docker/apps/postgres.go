@@ -194,7 +194,8 @@ func (rn *Runner) CheckDataDirectory(ctx context.Context, d, live *fsm.Deploymen
 	}
 	liveVolume, liveDir, liveOutside := dataDirectory(live, liveEnv, liveImage)
 	volume, dir, outside := dataDirectory(d, env, img)
-	if liveOutside != nil || outside == nil && (volume != liveVolume || dir == liveDir) { // another volume is an explicit choice
+	declared := slices.ContainsFunc(d.Spec.Container.NamedVolumes(), func(v fsm.Volume) bool { return v.Name == volume })
+	if liveOutside != nil || volume == liveVolume && dir == liveDir || volume != liveVolume && declared { // another volume is an explicit choice
 		return nil
 	}
 	if found, err := rn.volumes.HasDatabase(ctx, d.Project, liveVolume, liveDir); !found {
@@ -205,9 +206,10 @@ func (rn *Runner) CheckDataDirectory(ctx context.Context, d, live *fsm.Deploymen
 			return err
 		}
 	}
-	return errs.New(errs.Conflict, "the deployment would start without the existing data: PGDATA changes from %s to %s, which has no database",
-		errs.Clip(cmp.Or(liveEnv["PGDATA"], imageVariable(liveImage, "PGDATA"))), errs.Clip(cmp.Or(env["PGDATA"], imageVariable(img, "PGDATA")))).WithField("env").
-		WithHint("#%d is still live. Keep its PGDATA, or dump the database and import it into a volume with another name", live.Number)
+	return errs.New(errs.Conflict, "the deployment would start without the existing data: its PGDATA, %s, has no database",
+		errs.Clip(cmp.Or(env["PGDATA"], imageVariable(img, "PGDATA")))).WithField("volumes").
+		WithHint("#%d is still live. Keep its mounts and its PGDATA (%s), or dump the database and import it into a volume with another name",
+			live.Number, errs.Clip(cmp.Or(liveEnv["PGDATA"], imageVariable(liveImage, "PGDATA"))))
 }
 
 // cLibrary identifies the C library of a distribution by its os-release file. Alpine's has no collations, so its version does not count.

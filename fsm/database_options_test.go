@@ -1,0 +1,40 @@
+package fsm
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestAnOptionThatHidesADatabaseIsADataChange(t *testing.T) {
+	for _, tt := range []struct {
+		image, live, next string
+		refused           bool
+	}{
+		{"mysql:8", "--datadir=/data", "", true},
+		{"mariadb", "", "--datadir /var/lib/mysql/data", true},
+		{"mariadb", "", "mariadbd --datadir=/var/lib/mysql/ --max-connections=5", false},
+		{"mongo:7", "mongod --dbpath /data/one", `sh -c "mongod --dbpath /data/two"`, true},
+		{"redis:7", "", "redis-server --appendonly yes", true},
+		{"redis:7", "--appendonly yes", "--dir /data --appendonly yes", false},
+		{"builder", "--dir /a", "--dir /b", false},
+	} {
+		workload := func(command string) *Deployment {
+			d := &Deployment{Spec: DefaultSpec(), Source: Source{Type: SourceImage, Image: &Image{Reference: tt.image}}}
+			d.Artifact = &Artifact{Kind: ArtifactImage, Image: &ImageRef{}}
+			d.Spec.Container.Command, d.Spec.Container.Volumes = strings.Fields(command), []Volume{{Name: "data", Path: "/data"}}
+			return d
+		}
+		if change := atLevel(t, Level9).state().DataChange(workload(tt.live), workload(tt.next)); (change != "") != tt.refused {
+			t.Errorf("%+v: %q", tt, change)
+		}
+	}
+}
+
+func FuzzOption(f *testing.F) {
+	f.Add("redis-server --dir=/data --dir")
+	f.Fuzz(func(t *testing.T, command string) {
+		if got := (Container{Command: []string{command, "--dir", "/last"}}).option("--dir", ""); got != "/last" {
+			t.Errorf("the option is %q", got)
+		}
+	})
+}
