@@ -80,7 +80,11 @@ func (sv *Supervisor) Finished(ctx context.Context, p daemon.Part, c container.I
 		if exit := sv.exits.of(c.ID); exit.died.After(started) {
 			return exit.signaled.Before(started)
 		}
-		if time.Since(ended).Abs() > eventDelay || backoff.For(ctx, 10*time.Millisecond) != nil {
+		if time.Since(ended).Abs() > eventDelay { // the event stream of a busy engine lags behind
+			died, signaled, err := sv.pastExit(ctx, c)
+			return err == nil && died && !signaled
+		}
+		if backoff.For(ctx, 10*time.Millisecond) != nil {
 			return false
 		}
 	}
@@ -92,23 +96,25 @@ func (sv *Supervisor) Failure(ctx context.Context, c container.InspectResponse) 
 	if c.State.ExitCode != 0 {
 		return DescribeExit(strconv.Itoa(c.State.ExitCode), c.State.OOMKilled), nil
 	}
-	if signaled, err := sv.signaled(ctx, c); err != nil || !signaled {
+	if _, signaled, err := sv.pastExit(ctx, c); err != nil || !signaled {
 		return "", err
 	}
 	return "container was interrupted by a signal, for example from docker stop", nil
 }
 
-// signaled reports whether the engine has sent a signal to a container since its last start. The engine's recent events have
-// those that this process has not received, and sv.exits has those that the engine has dropped.
-func (sv *Supervisor) signaled(ctx context.Context, c container.InspectResponse) (signaled bool, err error) {
+// pastExit reports whether the engine's recent events have a container's exit since its last start, and whether the engine has sent it
+// a signal. Those events include the ones that this process has not received, and sv.exits has the signals that the engine has dropped.
+func (sv *Supervisor) pastExit(ctx context.Context, c container.InspectResponse) (died, signaled bool, err error) {
 	if started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt); err == nil && sv.exits.of(c.ID).signaled.After(started) {
-		return true, nil
+		return false, true, nil
 	}
 	now, err := sv.EngineTime(ctx)
 	if err != nil {
-		return false, err
+		return false, false, err
 	}
-	args := filters.NewArgs(filters.Arg("container", c.ID), filters.Arg("event", string(events.ActionKill)))
-	err = sv.PastEvents(ctx, sv.Limits.Call, events.ListOptions{Since: c.State.StartedAt, Until: now, Filters: args}, func(events.Message) { signaled = true })
-	return signaled, err
+	args := filters.NewArgs(filters.Arg("container", c.ID), filters.Arg("event", string(events.ActionKill)), filters.Arg("event", string(events.ActionDie)))
+	err = sv.PastEvents(ctx, sv.Limits.Call, events.ListOptions{Since: c.State.StartedAt, Until: now, Filters: args}, func(m events.Message) {
+		died, signaled = died || m.Action == events.ActionDie, signaled || m.Action == events.ActionKill
+	})
+	return died, signaled, err
 }
