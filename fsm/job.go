@@ -206,6 +206,11 @@ func (s *State) stoppedForRestore(p *Project) bool {
 	return r.Move == nil && len(r.Services) > 0 && (r.Active() || start != nil && !start.Status.Terminal())
 }
 
+// awaitsBackupData reports whether data from a backup has yet to be written to a volume of w. p may be nil.
+func (s *State) awaitsBackupData(p *Project, w *Deployment) bool {
+	return p != nil && s.Has(feature.JobsAwaitRestore) && slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return w.mounts(r.Name) && p.Restoring(r) })
+}
+
 // splitJobs separates the names of a project's jobs from other names. A name that also selects a service means the service.
 func (s *State) splitJobs(project string, names []string) (services, jobs []string) {
 	live := s.ActiveOf(s.Project(project))
@@ -239,7 +244,7 @@ func (t *tx) setJobsStopped(project string, stopped bool, selected func(name str
 // the leader chooses another node; see JobUpdate. A node in engineDown is chosen only if no other node can run the job.
 func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback string) {
 	w := s.Deployment(j.Deployment)
-	if w == nil || s.stoppedForRestore(s.Project(j.Project)) {
+	if p := s.Project(j.Project); w == nil || s.stoppedForRestore(p) || s.awaitsBackupData(p, w) {
 		return ""
 	}
 	usual := slices.DeleteFunc(slices.Concat(w.nodes(), w.Targets), func(id string) bool { return !s.staying(id) })

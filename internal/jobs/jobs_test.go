@@ -358,6 +358,18 @@ func TestTheFirstRunCreatesItsVolumeOnAnAvailableNode(t *testing.T) {
 	}
 }
 
+func TestARunWaitsForItsVolumeFromABackup(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{})
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	c.deployCompose("dumps")
+	c.Must(t, c.StartRun(t, ref.Project, ref.Job))
+	data := fsm.KeptVolumes{Digest: "sha256:" + strings.Repeat("a", 64), Size: 1, Names: []string{"dumps"}, From: "n1", Holder: "n2"}
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"}, fsm.VolumesKeep{Project: ref.Project, Kept: []fsm.KeptVolumes{data}})
+	if node := c.State().JobNode(c.job(), "n2"); node != "" {
+		t.Errorf("the job would run on %s", node)
+	}
+}
+
 // restoreUntilStart restores the project's volumes across 01:00. It returns the ID of the queued deployment that starts the
 // project again.
 func (c cluster) restoreUntilStart() string {
