@@ -59,6 +59,9 @@ func (e DatabaseEngine) Port() int {
 	return map[DatabaseEngine]int{EnginePostgres: 5432, EngineMariaDB: 3306, EngineRedis: 6379}[e]
 }
 
+// MetadataDatabaseWarning is the key in Deployment.PhaseMetadata that says which change has no effect on an existing database.
+const MetadataDatabaseWarning = "database_warning"
+
 // DatabaseEngine returns the database server that a workload runs, or "".
 func (d *Deployment) DatabaseEngine() DatabaseEngine {
 	switch {

@@ -45,8 +45,10 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 			status.Primary = g.PrimaryNode()
 		}
 		c.Services = append(c.Services, status)
-		if warning := w.PhaseMetadata[MetadataSnapshotWarning]; warning != "" && w.Number == d.Number {
-			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataSnapshotWarning: warning})
+		for _, key := range []string{MetadataSnapshotWarning, MetadataDatabaseWarning} {
+			if warning := w.PhaseMetadata[key]; warning != "" && w.Number == d.Number {
+				c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{key: warning})
+			}
 		}
 		if w.Service != main {
 			continue

@@ -17,7 +17,7 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 		return nil
 	}
 	if nodes = slices.DeleteFunc(s.lastNodes(d), func(n string) bool { return !s.staying(n) }); len(nodes) > 0 {
-		if d.Spec.Replicas == 1 && !d.OneShot && (d.Status == StatusQueued || d.Status == StatusRunning) { // it may be scaling down
+		if d.Spec.Replicas == 1 && !d.OneShot && (d.Status == "" || !d.Status.Terminal()) { // a draft or a new deployment may scale down
 			return s.OriginalNodes(d, nodes)
 		}
 		return nodes

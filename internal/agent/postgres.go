@@ -112,7 +112,7 @@ func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, l
 		return err
 	}
 	if unsupervised && env["POSTGRES_PASSWORD"] != liveEnv["POSTGRES_PASSWORD"] {
-		log.line("info", "warning: POSTGRES_PASSWORD has changed, but an existing database keeps its password. Change it with ALTER ROLE, or set x-kontiki.postgres: archived")
+		log.warn(fsm.MetadataDatabaseWarning, "POSTGRES_PASSWORD has changed, but an existing database keeps its password. Change it with ALTER ROLE, or set x-kontiki.postgres: archived")
 	}
 	d, live = d.Keeping(), live.Keeping()
 	unchanged := env["PGDATA"] == liveEnv["PGDATA"] && slices.Equal(d.Spec.Container.Volumes, live.Spec.Container.Volumes)

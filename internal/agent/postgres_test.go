@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -142,4 +143,36 @@ func TestAStoppedDatabaseStartsOnAllNodesAtOnce(t *testing.T) {
 		}
 		return false
 	})
+}
+
+func TestANewPasswordForAnUnsupervisedDatabaseIsReported(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 1)
+	services := func(password string) []fsm.Service {
+		all := fsmtest.PostgresServices("", "1", password)
+		all[1].Image, all[1].Spec.Env = &fsm.Image{Reference: "postgres:17"}, map[string]fsm.Sealed{"POSTGRES_PASSWORD": {Key: "k1", Box: []byte(password)}}
+		return all
+	}
+	r.Deploy(services("first"))
+	var db *fsm.Deployment
+	r.Advance(r.Create(), services("second"), func(w *fsm.Deployment, _ fsm.StepReport) bool {
+		db = w
+		return w.Service == "db" && w.Phase == fsm.PhaseCopyingFiles
+	})
+	a := databaseAgent(r, "n1")
+	a.cfg.Apps.Secrets, a.cfg.Apps.Mask = plainSecrets{}, func([]string) func(string) string { return strings.Clone }
+	log := &stepLog{logger: a.cfg.Logger}
+	if err := a.checkPostgresVariables(t.Context(), db, log); err != nil || !strings.Contains(log.warnings[fsm.MetadataDatabaseWarning], "ALTER ROLE") {
+		t.Errorf("the warnings are %q: %v", log.warnings, err)
+	}
+}
+
+// plainSecrets decrypts values that are not encrypted.
+type plainSecrets struct{ Secrets }
+
+func (plainSecrets) Env(_ context.Context, sealed map[string]fsm.Sealed) (map[string]string, error) {
+	env := map[string]string{}
+	for name, value := range sealed {
+		env[name] = string(value.Box)
+	}
+	return env, nil
 }

@@ -43,8 +43,7 @@ func (a *Agent) snapshot(ctx context.Context, owner *fsm.Deployment, log *stepLo
 // trySnapshot is like snapshot, but only warns of a failure. It leaves at least half of the phase's time to the deployment.
 func (a *Agent) trySnapshot(ctx context.Context, p *fsm.Project, owner *fsm.Deployment, log *stepLog) error {
 	warn := func(reason string) {
-		log.snapshotWarning = errs.ClipTo(errs.Line("the deployment continued without a snapshot: "+reason), maxWarning)
-		log.line("info", "warning: "+log.snapshotWarning)
+		log.warn(fsm.MetadataSnapshotWarning, "the deployment continued without a snapshot: "+reason)
 	}
 	s, wait := a.cfg.Replica.State(), maxOptionalWait
 	for _, r := range s.ExpectedVolumes(p) {

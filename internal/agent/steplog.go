@@ -25,8 +25,8 @@ const (
 type stepLog struct {
 	secrets
 	percent atomic.Int32 // progress of the phase
-	// snapshotWarning says why the step continued without a snapshot. Only the step's own goroutine uses it.
-	snapshotWarning string
+	// warnings become part of the deployment's metadata. Only the step's own goroutine uses them.
+	warnings map[string]string
 
 	mu      sync.Mutex
 	w       io.WriteCloser // nil if the step has no log
@@ -135,3 +135,12 @@ func (st *step) failure(err error) *fsm.Failure {
 type finalError struct{ error }
 
 func (e *finalError) Unwrap() error { return e.error }
+
+// warn logs a warning, and keeps it under a metadata key for the user who follows the deployment.
+func (l *stepLog) warn(key, text string) {
+	if l.warnings == nil {
+		l.warnings = map[string]string{}
+	}
+	l.warnings[key] = errs.ClipTo(errs.Line(text), maxWarning)
+	l.line("info", "warning: "+l.warnings[key])
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"kontiki/errs"
@@ -186,10 +187,7 @@ func (st *step) ensure(ctx context.Context) (fsm.StepReport, error) {
 	if err != nil {
 		return fsm.StepReport{}, err
 	}
-	report := fsm.StepReport{Instance: &inst, Held: held}
-	if warning := st.log.snapshotWarning; warning != "" {
-		report.Metadata = map[string]string{fsm.MetadataSnapshotWarning: warning}
-	}
+	report := fsm.StepReport{Instance: &inst, Held: held, Metadata: maps.Clone(st.log.warnings)}
 	if st.d.OneShot {
 		return report, nil
 	}

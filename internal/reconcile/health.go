@@ -153,7 +153,7 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 	n := p.node(x.Node)
 	if n != nil && placement.Pinned(d, n) && p.s.GroupOf(d) == nil {
 		if words, status := p.engineProblem(n); words != "" { // the instance is pinned by its volumes, so no other node can take over
-			x.Status, x.Reason = status, fmt.Sprintf("node %s stores the volumes, but %s: %s", x.Node, words, recoveryHintFor(d, x.Node))
+			x.Status, x.Reason = status, fmt.Sprintf("node %s stores the volumes, but %s: %s", x.Node, words, p.recoveryHint(d, x.Node))
 			return
 		}
 	}

@@ -160,7 +160,7 @@ func (p *planner) planImmovable(d *fsm.Deployment) {
 		if placement.Retained(p.node(id)) || p.s.GroupOf(d).Holds(p.node(id)) || d.OneShot && d.WaitingFor != "" {
 			continue
 		}
-		why, hint := "the node stores the service's volumes", recoveryHintFor(d, id)
+		why, hint := "the node stores the service's volumes", p.recoveryHint(d, id)
 		if d.OneShot {
 			why, hint = "the service may still be running on that node", fsm.TaskLockHint(id)
 		}

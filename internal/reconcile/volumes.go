@@ -21,17 +21,15 @@ func (p *planner) engineProblem(n *fsm.Node) (string, fsm.HealthStatus) {
 	return "", ""
 }
 
-// recoveryHint returns the hint for a deployment whose volumes are on an unavailable node.
-func recoveryHint(node string) string {
-	return "restart the node. To recover its services from snapshots instead, power it off and run: kontiki node failover " + node
-}
-
-// recoveryHintFor is like recoveryHint, and also covers data that has no snapshots.
-func recoveryHintFor(d *fsm.Deployment, node string) string {
+// recoveryHint returns the hint for a deployment whose data is on an unavailable node.
+func (p *planner) recoveryHint(d *fsm.Deployment, node string) string {
 	if d.HasUnmanagedData() && !d.HasVolumes() {
 		return "restart the node. If another node has the data, power this one off instead and run: kontiki node remove " + node
 	}
-	return recoveryHint(node)
+	if live := p.s.ActiveFor(d); live != nil && live.HasVolumes() && !live.Replicated() && len(p.s.VolumeNodes(live)) > 1 { // replicas do not fail over
+		return "restart the node. To continue without it, power it off, run kontiki node remove " + node + ", and restore a snapshot of its replica if you need that data"
+	}
+	return "restart the node. To recover its services from snapshots instead, power it off and run: kontiki node failover " + node
 }
 
 // volumesUnavailable returns a failure if the deployment's existing volumes are unavailable, and nil if they are available or may
@@ -43,7 +41,7 @@ func (p *planner) volumesUnavailable(d *fsm.Deployment) *fsm.Failure {
 		nodes, what = p.s.UnmanagedDataNodes(d), "the service's host path or driver volume"
 	}
 	for _, id := range nodes {
-		n, hint := p.node(id), recoveryHintFor(d, id)
+		n, hint := p.node(id), p.recoveryHint(d, id)
 		words, _ := p.engineProblem(n)
 		if words == "" && n.Drain != "" {
 			words, hint = "is drained", "resume scheduling on the node: kontiki node undrain "+id

@@ -105,6 +105,10 @@ func TestScalingDownKeepsTheOriginalData(t *testing.T) {
 		if nodes := place(1); !slices.Equal(nodes, []string{first}) {
 			t.Errorf("while %s is away, one replica runs on %v", first, nodes)
 		}
+		draft := &fsm.Deployment{Project: "db", Spec: spec, Source: l.State().ActiveOf(l.State().Project("db")).Source}
+		if certain, _ := placement.Predict(l.State(), nil, draft); !slices.Equal(certain, []string{first}) {
+			t.Errorf("while %s is away, the plan names %v", first, certain)
+		}
 		if nodes := place(3); nodes != nil {
 			t.Errorf("while %s is away, three replicas run on %v", first, nodes)
 		}

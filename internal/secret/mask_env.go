@@ -18,7 +18,7 @@ func Sensitive(name, value string) bool { return SensitiveName(name) || !plainVa
 func SensitiveValues(project string, env map[string]string) []string {
 	var out []string
 	for name, value := range env {
-		setting := !SensitiveName(name) && settingName.MatchString(name) && settingValue.MatchString(value)
+		setting := !SensitiveName(name) && settingName.MatchString(name) && settingValue.MatchString(strings.TrimPrefix(value, "/var/lib/"))
 		if Sensitive(name, value) && !setting && !strings.EqualFold(value, project) {
 			out = append(out, value)
 		}

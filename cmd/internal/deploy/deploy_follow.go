@@ -121,7 +121,7 @@ func succeeded(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploy
 	if a.JSON {
 		return cmp.Or(a.PrintJSON(result), notRunningError(end))
 	}
-	for _, key := range []string{"warning", fsm.MetadataSnapshotWarning} {
+	for _, key := range []string{"warning", fsm.MetadataSnapshotWarning, fsm.MetadataDatabaseWarning} {
 		if warning := end.PhaseMetadata[key]; warning != "" {
 			a.Say("warning: %s", warning)
 		}

@@ -190,7 +190,7 @@ func (rn *Runner) execute(ctx context.Context, p daemon.Part, c container.Inspec
 	}
 	result, err := rn.InspectExec(ctx, made.ID)
 	if err == nil && result.ExitCode != 0 {
-		err = errs.New(errs.Unhealthy, "the health check of %s exited with code %d: %s", p, result.ExitCode, output)
+		err = errs.New(errs.Unhealthy, "the health check of %s exited with code %d: %s", p, result.ExitCode, cmp.Or(output, "no output"))
 	}
 	return err
 }
