@@ -140,8 +140,8 @@ func (s *State) View(w *Deployment) []Peer {
 	var out []Peer
 	for _, m := range owner.Members {
 		peers := s.replicas(m)
-		stopped := func(w *Deployment) bool {
-			return w.Status == StatusSuperseded && (len(w.Instances) == 0 || w.Spec.Exclusive())
+		stopped := func(peer *Deployment) bool { // old services stop without waiting for a job's run
+			return peer.Status == StatusSuperseded && (w.IsJob() || len(peer.Instances) == 0 || peer.Spec.Exclusive())
 		}
 		if n := s.Workload(active, m.Name); n != nil && active.IsParent() && !n.OneShot && every(peers, stopped) {
 			peers = s.replicas(*active.Member(m.Name))

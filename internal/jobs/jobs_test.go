@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -367,6 +368,18 @@ func TestARunWaitsForItsVolumeFromABackup(t *testing.T) {
 	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"}, fsm.VolumesKeep{Project: ref.Project, Kept: []fsm.KeptVolumes{data}})
 	if node := c.State().JobNode(c.job(), "n2"); node != "" {
 		t.Errorf("the job would run on %s", node)
+	}
+}
+
+func TestAnOldJobConnectsToTheNewServicesOnceTheyAreLive(t *testing.T) {
+	l := fsmtest.NewReplicated(t, 1)
+	first := l.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "1"), fsmtest.Job("report"))
+	job := fsmtest.Job("report")
+	job.Input = "v2"
+	l.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "2"), job)
+	peers := l.State().View(l.State().Deployment(fsm.ChildID(first, "report")))
+	if i := slices.IndexFunc(peers, func(p fsm.Peer) bool { return p.Name == "web" }); i < 0 || peers[i].Workload.Number != 2 {
+		t.Errorf("the job sees %+v", peers)
 	}
 }
 
