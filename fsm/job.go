@@ -208,7 +208,10 @@ func (s *State) stoppedForRestore(p *Project) bool {
 
 // awaitsBackupData reports whether data from a backup has yet to be written to a volume of w. p may be nil.
 func (s *State) awaitsBackupData(p *Project, w *Deployment) bool {
-	return p != nil && s.Has(feature.JobsAwaitRestore) && slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return w.mounts(r.Name) && p.Restoring(r) })
+	return p != nil && s.Has(feature.JobsAwaitRestore) && slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool {
+		restored := func(o VolumeRecord) bool { return o.Name == r.Name && o.Missing == "" } // on another replica's node
+		return w.mounts(r.Name) && p.Restoring(r) && !slices.ContainsFunc(p.Volumes, restored)
+	})
 }
 
 // splitJobs separates the names of a project's jobs from other names. A name that also selects a service means the service.

@@ -73,6 +73,8 @@ func TestAChangedDataDirectoryMustHaveTheDatabase(t *testing.T) {
 	next.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/moved"}}
 	check("/data", "/data", true)
 	check("/data", "/moved", false)
+	live.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data", ReadOnly: true}} // as in a backup sidecar
+	check("/data", "/data", false)
 }
 
 func TestNoTwoProjectsHaveAVolumeInCommon(t *testing.T) {

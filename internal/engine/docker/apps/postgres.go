@@ -192,10 +192,11 @@ func (rn *Runner) CheckDataDirectory(ctx context.Context, d, live *fsm.Deploymen
 	} else if err != nil {
 		return err
 	}
-	liveVolume, liveDir, liveOutside := dataDirectory(live, liveEnv, liveImage)
+	liveVolume, liveDir, _ := dataDirectory(live, liveEnv, liveImage) // without a volume, it writes to none
 	volume, dir, outside := dataDirectory(d, env, img)
 	declared := slices.ContainsFunc(d.Spec.Container.NamedVolumes(), func(v fsm.Volume) bool { return v.Name == volume })
-	if liveOutside != nil || volume == liveVolume && dir == liveDir || volume != liveVolume && declared { // another volume is an explicit choice
+	writes := slices.ContainsFunc(live.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == liveVolume && !v.ReadOnly })
+	if !writes || volume == liveVolume && dir == liveDir || volume != liveVolume && declared { // another volume is an explicit choice
 		return nil
 	}
 	if found, err := rn.volumes.HasDatabase(ctx, d.Project, liveVolume, liveDir); !found {
