@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -168,4 +169,39 @@ func (k *Staging) unused(files []blob.Ref, s *fsm.State) []blob.Ref {
 		needed[data.Digest] = true
 	}
 	return slices.DeleteFunc(slices.Clone(files), func(f blob.Ref) bool { return needed[f.Digest] })
+}
+
+// OpenStaged opens volume data that is waiting to be restored, on any node.
+func (t *Volumes) OpenStaged(ctx context.Context, kept fsm.KeptVolumes) (io.ReadCloser, error) {
+	if kept.Holder == t.Node {
+		store, err := t.Staging.existing()
+		if err != nil {
+			return nil, err
+		}
+		return store.Get(kept.Digest)
+	}
+	holder := t.Replica.State().Node(kept.Holder)
+	if holder == nil {
+		return nil, errs.New(errs.NodeLost, "node %s held the volume data, but is no longer a member of the cluster", kept.Holder).WithHint("restore the cluster from its backup again, or delete the project and redeploy it")
+	}
+	return blob.Read(ctx, t.Peers.Client.Downloads(), peer.URL(holder.ID, holder.ClusterAddr)+"/kept", kept.Digest)
+}
+
+// pruneInterval is how often a node checks whether its staged volume data is still needed.
+const pruneInterval = 2 * time.Second
+
+// PruneStaged removes volume data once it has been restored, until ctx ends.
+func (t *Volumes) PruneStaged(ctx context.Context) {
+	tick := time.NewTicker(pruneInterval)
+	defer tick.Stop()
+	for {
+		if err := t.Staging.prune(t.Replica.State, func() error { return t.CatchUp(ctx) }); err != nil {
+			t.Logger.Warn("failed to clean up the backup data after restoring a volume", "error", err)
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
