@@ -432,3 +432,14 @@ func TestSystemACancelledPullEnds(t *testing.T) {
 		t.Errorf("the engine has the image as %q", names)
 	}
 }
+
+func TestSweepRemovesAMarkerThatWasBeingWritten(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	if err := errors.Join(os.MkdirAll(e.pullsDir(), 0o700), os.WriteFile(filepath.Join(e.pullsDir(), ".new-1"), nil, 0o600), e.SweepPulls(t.Context(), nil)); err != nil {
+		t.Fatal(err)
+	}
+	if left, err := os.ReadDir(e.pullsDir()); err != nil || len(left) != 0 {
+		t.Errorf("left are %v, %v", left, err)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -182,7 +183,12 @@ const (
 // removes such an image, unless the image is tagged for a deployment or keep returns true for the list of the image's
 // names. The engine may still finish a pull later; CollectGarbage cleans up such pulls.
 func (st *Store) SweepPulls(ctx context.Context, keep func(names []string) bool) error {
-	return st.CleanUpPulls(ctx, 0, keep)
+	var failed []error
+	unwritten, _ := fs.Glob(os.DirFS(st.pulls()), disk.NewPrefix+"*") // the pattern is valid
+	for _, name := range unwritten {                                  // markers that a killed process was writing
+		failed = append(failed, pullMarker(filepath.Join(st.pulls(), name)).end())
+	}
+	return errors.Join(append(failed, st.CleanUpPulls(ctx, 0, keep))...)
 }
 
 // CleanUpPulls cleans up the pulls that were interrupted at least the given duration ago. It is safe to run alongside
