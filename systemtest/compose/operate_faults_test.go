@@ -132,6 +132,13 @@ func TestFaultsRestoreAStoppedProject(t *testing.T) {
 	c.CLI(t, n, "backup", file, "--volumes", "--recipient", strings.TrimSpace(string(n.Run(t, "backup", "key", key))))
 	n.Stop(t)
 	next, restored := c.RestoredOnDocker(t, file, "--identity-file", key)
+	harness.Await(t, "the volume is restored", time.Minute, func() error {
+		p, err := next.Client(t).Project(t.Context(), "store")
+		if err == nil && (p.Restore.Active() || len(p.Volumes) != 1 || p.Volumes[0].Missing != "") {
+			err = fmt.Errorf("the volumes are %+v", p.Volumes)
+		}
+		return err
+	})
 	staysStopped(t, next, "store", "")
 	t.Log(next.CLI(t, restored, "status"), next.CLI(t, restored, "volume", "list", "store"))
 	next.CLI(t, restored, "start", "store")
