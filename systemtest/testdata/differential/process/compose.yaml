@@ -31,7 +31,7 @@ services:
     security_opt: [no-new-privileges]
     labels:
       observe: >-
-        touch /file || echo read-only; touch /scratch/file && echo writable; df -k /dev/shm; ulimit -Sn; ulimit -Hn; umask;
+        touch /file || echo read-only; touch /scratch/file && echo writable; df -k /dev/shm; grep 'open files' /proc/1/limits; umask;
         cat /proc/sys/net/core/somaxconn; grep -E 'CapEff|NoNewPrivs' /proc/self/status
   files:
     <<: *idle
