@@ -292,7 +292,7 @@ func TestSnapshotOfOneVolumeRequiresLevel9(t *testing.T) {
 func TestRetentionKeepsAHeldSnapshotThatCannotBeRead(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000, KeepDaily: 7}, false)
 	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
-	start := l.State().LogTime
+	start := (l.State().LogTime/86_400_000 + 1) * 86_400_000 // midnight, so that the later snapshots are in one hour
 	for i := range fsm.Time(8) {
 		l.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
 		if ref := l.finish(start+min(i, 1)*86_400_000+i*60_000, ""); i == 0 {
