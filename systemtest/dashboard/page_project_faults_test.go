@@ -139,6 +139,7 @@ func TestSystemDashboardOperatesAComposeApplication(t *testing.T) {
 	p.Press("Stop shop")
 	p.Press("Stop project")
 	p.Press("Start shop")
+	p.AwaitText("#4 is live") // the form's redirect would replace the next page
 	settled(4, "4 of 4 replicas serving")
 	c.AwaitServing(t, domain, "/env?name=GREETING", "Ahoy")
 	if problems := p.ConsoleErrors(); len(problems) > 0 {
