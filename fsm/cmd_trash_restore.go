@@ -200,15 +200,10 @@ func (s *State) mayHaveUnrecorded(project, name string) bool {
 // followRestored makes the services that mount a restored volume start on the nodes that have it now.
 func (t *tx) followRestored(e *TrashEntry) {
 	p := t.state().Project(e.Project)
-	for _, g := range p.VolumeGenerations {
-		if g.Name != e.Name || !g.Trashed || p.volume(g.Name, g.Node) >= 0 {
-			continue
-		}
-		g.Trashed = false // for placement, the volume has moved away from this node
-		t.putGeneration(p.Name, g)
-		for _, w := range t.state().volumeUsers(p, []string{e.Name}) {
-			if slices.Contains(w.Targets, g.Node) {
-				t.reassignWorkload(w, reassignment{From: g.Node, To: e.Node, Reason: "a volume was restored from the trash"})
+	for _, w := range t.state().volumeUsers(p, []string{e.Name}) {
+		for _, node := range w.Targets {
+			if p.volume(e.Name, node) < 0 {
+				t.reassignWorkload(t.state().Deployment(w.ID), reassignment{From: node, To: e.Node, Reason: "a volume was restored from the trash"})
 			}
 		}
 	}

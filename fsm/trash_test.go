@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -144,6 +145,26 @@ func TestDeletedVolumeDoesNotKeepAServiceFromItsFormerNode(t *testing.T) {
 	m.reassign("blog", "n2", "n1", 0, "data")
 	if err := m.state().CheckVolumePlacement(m.deployment(b.ID), "n1"); err != nil || m.state().Project("blog").movedAway(m.deployment(b.ID), "n1") {
 		t.Errorf("the service cannot start on the node with its data: %v", err)
+	}
+}
+
+// A stopped service can be assigned to another node after its volume was deleted, without ever creating a volume there.
+func TestRestoredVolumeBringsItsServiceBackFromANodeThatNeverHadIt(t *testing.T) {
+	m, b := forTrash(t), exclusive(1)
+	b.Spec.Container.Volumes = append(b.Spec.Container.Volumes, Volume{Name: "cache", Path: "/cache"})
+	m.serve(b, "n1")
+	m.ok(ProjectStop{Project: "blog"})
+	m.finishAllRepairs()
+	m.ok(VolumeDelete{Project: "blog", Name: "data"})
+	data := m.wantTrash("data@n1/0")
+	m.reassign("blog", "n1", "n2", 0, "cache")
+	m.ok(VolumeDelete{Project: "blog", Name: "cache"})
+	m.ok(TrashRestore{Project: "blog", IDs: data})
+	if got := m.deployment(b.ID).Targets; !slices.Equal(got, []string{"n1"}) {
+		t.Errorf("the stopped service is assigned to %v, want n1", got)
+	}
+	if got := m.state().VolumeNodes(m.deployment(b.ID)); !slices.Equal(got, []string{"n1"}) {
+		t.Errorf("the service would start on %v, want n1", got)
 	}
 }
 
