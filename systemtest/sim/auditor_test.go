@@ -72,6 +72,10 @@ func (a *auditor) observe(was, s *fsm.State, requests []fsm.Body) {
 	a.observeGroup(was, s)
 	for _, c := range a.containers {
 		for _, b := range requests {
+			// A leader can be deposed after it has replaced an unreachable node, but before it has recorded that the node is away.
+			if b, ok := b.(fsm.DeploymentAssign); ok && b.ID == c.d.ID && !slices.Contains(b.Targets, c.node) && a.w.recentlyFaulty() {
+				c.mayStop = true
+			}
 			stop, ok := b.(fsm.ProjectStop)
 			c.mayStop = c.mayStop || ok && (stop.Services == nil || c.d.Service == "" || slices.Contains(stop.Services, c.d.Service))
 		}
