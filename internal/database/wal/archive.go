@@ -20,6 +20,7 @@ import (
 	"kontiki/internal/base/disk"
 	"kontiki/internal/base/loop"
 	"kontiki/internal/database/archiver"
+	"kontiki/internal/database/spool"
 	"kontiki/internal/peer"
 	"kontiki/internal/propose"
 	"kontiki/internal/volume/remote"
@@ -78,9 +79,11 @@ type failure struct {
 // dirName returns the name of a project's directory, which differs from that of a deleted project with the same name.
 func dirName(p *fsm.Project) string { return fmt.Sprintf("%s.%013d", p.Name, p.CreatedAt) }
 
+func projectName(dir string) string { return dir[:max(strings.LastIndexByte(dir, '.'), 0)] }
+
 // projectOf reverses dirName. It returns nil if the project has been deleted.
 func projectOf(s *fsm.State, dir string) *fsm.Project {
-	if p := s.Project(dir[:max(strings.LastIndexByte(dir, '.'), 0)]); p != nil && dirName(p) == dir {
+	if p := s.Project(projectName(dir)); p != nil && dirName(p) == dir {
 		return p
 	}
 	return nil
@@ -90,7 +93,13 @@ func (a *Archive) project(dir string) *project {
 	p, found := a.projects.Load(dir)
 	if !found {
 		p, _ = a.projects.LoadOrStore(dir, &project{
-			local:   local{dir: filepath.Join(a.Dir, dir), space: func() (int64, int64, error) { return disk.Space(filepath.Dir(a.Dir)) }},
+			local: local{
+				dir:   filepath.Join(a.Dir, dir),
+				space: func() (int64, int64, error) { return disk.Space(filepath.Dir(a.Dir)) },
+				chains: func(files []spool.File) [][]spool.File {
+					return newestChains(basesOf(a.Replica.State(), projectName(dir)), files)
+				},
+			},
 			servers: map[string]server{}, targets: map[store]*target{}, failures: map[string]failure{}, ordered: map[string]time.Time{},
 			requested: map[string]uint64{}})
 	}
@@ -98,7 +107,7 @@ func (a *Archive) project(dir string) *project {
 }
 
 func (p *project) listing() (l listing, err error) {
-	l.Files, l.Full, err = p.list()
+	l.Files, l.Evicted, err = p.list()
 	p.state.Lock()
 	defer p.state.Unlock()
 	l.Servers = slices.Collect(maps.Values(p.servers))

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -447,30 +446,5 @@ func TestInterruptedStepsAreRepeated(t *testing.T) {
 				t.Error("the fault did not fire")
 			}
 		})
-	}
-}
-
-func TestLocalArchiveIsBounded(t *testing.T) {
-	free := int64(1 << 40)
-	l := &local{dir: filepath.Join(t.TempDir(), "shop"), space: func() (int64, int64, error) { return free, 1 << 40, nil }}
-	files := segments(first, 1, 1, 2, 3, 4)
-	put := func(f spool.File) {
-		must(t, l.put(f, []byte("x")))
-		if _, kept := l.sizes[f]; kept { // pretend that it is large
-			l.used, l.sizes[f] = l.used-l.sizes[f]+minLimit/2, minLimit/2
-		}
-	}
-	for _, f := range files[:3] {
-		put(f)
-	}
-	free = 1 << 20
-	put(files[3])
-	put(files[0])
-	got, full, err := l.list()
-	if stored, _ := os.ReadDir(l.dir); err != nil || !full || !slices.Equal(got, files[1:]) || len(stored) != 3 {
-		t.Errorf("on a full disk, it has %v in %d files; full is %v, %v", got, len(stored), full, err)
-	}
-	if skipped := slices.SortedFunc(maps.Keys(holdings(listing{Files: files[1:3], Full: true}, files)), spool.Compare); !slices.Equal(skipped, files[:3]) {
-		t.Errorf("a full store is not sent %v", skipped)
 	}
 }

@@ -111,7 +111,7 @@ func (a *Archive) collectFile(ctx context.Context, own *project, client archiver
 }
 
 // ensureBase requests a snapshot unless one can be rolled forward to the end of an archive. That is not so for a new or restored
-// database, or after a gap.
+// database, or after a gap. It also requests one before the size limit evicts WAL that the newest base needs.
 func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, archive string, grown bool) error {
 	s := a.Replica.State()
 	own.state.Lock()
@@ -129,7 +129,7 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(reaches(basesOf(s, p.Name), files), func(r reach) bool { return r.Archive == archive && !r.broken }) {
+	if !slices.ContainsFunc(reaches(basesOf(s, p.Name), files), func(r reach) bool { return r.Archive == archive && !r.broken && !own.overHalf(r.segments) }) {
 		if a.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: a.Node}) != nil {
 			return nil // the cluster has no leader, or a restore has just begun; the next pass retries
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -30,12 +31,15 @@ const (
 type local struct {
 	dir   string
 	space func() (free, total int64, err error)
+	// chains returns, for each database, the segments among the sorted files that roll its newest base forward.
+	chains func(files []spool.File) [][]spool.File
 
 	mu      sync.Mutex
 	sizes   map[spool.File]int64 // nil until the directory has been read
 	used    int64
-	version uint64 // increases with each new file
-	full    bool   // whether storing the last file has evicted others
+	limit   int64       // as of the last new file
+	version uint64      // increases with each new file
+	evicted *spool.File // the last segment that was evicted; nil once the directory is half empty
 }
 
 // load reads the directory once.
@@ -66,16 +70,29 @@ func (l *local) load() error {
 // cost returns what a file counts for, so that many small files are limited too.
 func cost(size int64) int64 { return max(size, 16<<10) }
 
-// list returns the sorted files, and whether the directory has reached its limit.
-func (l *local) list() (files []spool.File, full bool, err error) {
+// list returns the sorted files and, if the directory has reached its limit, the last segment that it evicted.
+func (l *local) list() (files []spool.File, evicted *spool.File, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	err = l.load()
-	for f := range l.sizes {
-		files = append(files, f)
+	return slices.SortedFunc(maps.Keys(l.sizes), spool.Compare), l.evicted, err
+}
+
+// overHalf reports whether the files take more than half of the limit.
+func (l *local) overHalf(files []spool.File) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.within(files, max(l.limit, minLimit)/2)) < len(files)
+}
+
+// within returns the longest prefix of the files that takes at most size.
+func (l *local) within(files []spool.File, size int64) []spool.File {
+	for i, f := range files {
+		if size -= l.sizes[f]; size < 0 {
+			return files[:i]
+		}
 	}
-	slices.SortFunc(files, spool.Compare)
-	return files, l.full, err
+	return files
 }
 
 func (l *local) changes() uint64 {
@@ -86,7 +103,7 @@ func (l *local) changes() uint64 {
 
 func (l *local) path(f spool.File) string { return filepath.Join(l.dir, f.String()) }
 
-// put durably stores a file, and evicts the oldest segments if the directory exceeds its limit.
+// put durably stores a file, and evicts segments if the directory exceeds its limit.
 func (l *local) put(f spool.File, sealed []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -105,27 +122,44 @@ func (l *local) put(f spool.File, sealed []byte) error {
 	if err != nil {
 		return err
 	}
-	limit := max(min(total/10, maxLimit, l.used+free-min(total/10, maxReserve)), minLimit)
+	l.limit = max(min(total/10, maxLimit, l.used+free-min(total/10, maxReserve)), minLimit)
 	if free < min(total/10, maxReserve) { // other data is filling the disk, so keep what is there
-		limit = max(min(total/10, maxLimit, l.used), minLimit)
+		l.limit = max(min(total/10, maxLimit, l.used), minLimit)
 	}
 	if err := disk.Replace(l.path(f), sealed); err != nil {
 		return err
 	}
 	l.sizes[f] = cost(int64(len(sealed)))
 	l.used, l.version = l.used+l.sizes[f], l.version+1
-	if l.used <= limit {
-		l.full = l.full && l.used > limit/2
-		return nil
+	if l.used > l.limit {
+		return l.evict()
+	} else if l.used <= l.limit/2 {
+		l.evicted = nil
 	}
-	l.full = true
+	return nil
+}
+
+// evict removes the oldest segments until the directory is within its limit. Half of the limit is reserved for the segments right
+// after the newest bases, because later ones cannot be replayed without them. The other half is left for the next base's.
+func (l *local) evict() error {
+	chains, reserved := l.chains(slices.SortedFunc(maps.Keys(l.sizes), spool.Compare)), map[spool.File]bool{}
+	for _, chain := range chains {
+		for _, f := range l.within(chain, l.limit/2/int64(len(chains))) {
+			reserved[f] = true
+		}
+	}
 	for _, old := range oldestFirst(l.sizes) {
-		if l.used <= limit || err != nil {
+		if l.used <= l.limit {
 			break
 		}
-		err = l.removeLocked(old)
+		if !reserved[old] {
+			if err := l.removeLocked(old); err != nil {
+				return err
+			}
+			l.evicted = &old
+		}
 	}
-	return err
+	return nil
 }
 
 // histories returns the space that timeline histories take.

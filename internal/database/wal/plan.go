@@ -186,6 +186,17 @@ func reaches(bases []Base, files []spool.File) (out []reach) {
 	return out
 }
 
+// newestChains returns the segments that roll each database's newest base forward. files must be sorted.
+func newestChains(bases []Base, files []spool.File) (chains [][]spool.File) {
+	seen := map[string]bool{}
+	for _, r := range slices.Backward(reaches(bases, files)) {
+		if !seen[r.Service] {
+			seen[r.Service], chains = true, append(chains, r.segments)
+		}
+	}
+	return chains
+}
+
 // maxClockSkew is how many milliseconds a commit may be dated before an earlier one, such as after a failover.
 const maxClockSkew = 5000
 

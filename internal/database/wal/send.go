@@ -117,15 +117,13 @@ func holdings(l listing, own []spool.File) map[spool.File]bool {
 	for _, f := range l.Files {
 		has[f] = true
 	}
-	if l.Full {
+	if l.Evicted != nil {
 		all := maps.Clone(has)
-		for _, f := range own {
+		for _, f := range slices.Concat(own, []spool.File{*l.Evicted}) {
 			all[f] = true
 		}
-		for _, f := range oldestFirst(all) {
-			if has[f] {
-				break
-			}
+		order := oldestFirst(all)
+		for _, f := range order[:slices.Index(order, *l.Evicted)+1] {
 			has[f] = true
 		}
 	}

@@ -53,8 +53,8 @@ func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 		if c.Files > 0 || c.Error != "" {
 			out.Copies = append(out.Copies, c)
 		}
-		if v.listings[i].Full {
-			out.Warnings = append(out.Warnings, fmt.Sprintf("the WAL on %s has reached its size limit, so the oldest is removed early", from))
+		if v.listings[i].Evicted != nil {
+			out.Warnings = append(out.Warnings, fmt.Sprintf("the WAL on %s has reached its size limit, so older WAL is removed early", from))
 		}
 	}
 	slices.SortFunc(out.Copies, func(x, y api.WALCopy) int {

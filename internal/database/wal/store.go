@@ -31,7 +31,8 @@ const (
 // listing describes a project's files in one store.
 type listing struct {
 	Files []spool.File `json:"files"`
-	Full  bool         `json:"full,omitempty"` // the store has evicted older files
+	// Evicted is the last segment that the store removed because of its size limit. It would not keep older ones either.
+	Evicted *spool.File `json:"evicted,omitempty"`
 	// Servers describes the databases that run on the node.
 	Servers []server `json:"servers,omitempty"`
 }

@@ -1,0 +1,73 @@
+package wal
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/internal/database/spool"
+)
+
+// newLocal returns a directory with the smallest limit.
+func newLocal(t *testing.T, bases *[]Base) *local {
+	return &local{
+		dir:    filepath.Join(t.TempDir(), "shop"),
+		space:  func() (int64, int64, error) { return 10 * minLimit, 10 * minLimit, nil },
+		chains: func(files []spool.File) [][]spool.File { return newestChains(*bases, files) },
+	}
+}
+
+// putLarge stores files, and pretends that each has a size.
+func putLarge(t *testing.T, l *local, size int64, files ...spool.File) {
+	for _, f := range files {
+		must(t, l.put(f, []byte("x")))
+		if _, kept := l.sizes[f]; kept {
+			l.used, l.sizes[f] = l.used-l.sizes[f]+size, size
+		}
+	}
+}
+
+func TestLocalArchiveIsBounded(t *testing.T) {
+	l, free := newLocal(t, new([]Base)), int64(1<<40)
+	l.space = func() (int64, int64, error) { return free, 1 << 40, nil }
+	files := segments(first, 1, 1, 2, 3, 4)
+	putLarge(t, l, minLimit/2, files[:3]...)
+	free = 1 << 20
+	putLarge(t, l, minLimit/2, files[3], files[0])
+	got, evicted, err := l.list()
+	if stored, _ := os.ReadDir(l.dir); err != nil || evicted == nil || !slices.Equal(got, files[1:]) || len(stored) != 3 {
+		t.Errorf("on a full disk, it has %v in %d files, and evicted %v, %v", got, len(stored), evicted, err)
+	}
+	if skipped := slices.SortedFunc(maps.Keys(holdings(listing{Files: files[1:3], Evicted: evicted}, files)), spool.Compare); !slices.Equal(skipped, files[:3]) {
+		t.Errorf("a full store is not sent %v", skipped)
+	}
+}
+
+func TestEvictionKeepsTheWALAfterTheNewestBase(t *testing.T) {
+	files := segments(first, 1, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
+	baseAt := func(f spool.File) Base {
+		return Base{DatabaseBase: fsm.DatabaseBase{Service: "db", Archive: first, Timeline: 1, Position: f.Start}}
+	}
+	bases := []Base{baseAt(files[0]), baseAt(files[1])}
+	l := newLocal(t, &bases)
+	putLarge(t, l, minLimit/4, files[:3]...)
+	if !l.overHalf(files[:3]) || l.overHalf(files[1:3]) {
+		t.Error("two files fit into half of the limit, and three do not")
+	}
+	putLarge(t, l, minLimit/4, files[3:8]...)
+	got, evicted, err := l.list()
+	if want := slices.Concat(files[1:3], files[6:8]); err != nil || !slices.Equal(got, want) {
+		t.Fatalf("while snapshots fail, it keeps %v, %v; want %v", got, err, want)
+	}
+	if has := holdings(listing{Files: got, Evicted: evicted}, files); len(has) != 8 {
+		t.Errorf("it would be sent the evicted files again: %v", has)
+	}
+	bases = append(bases, baseAt(files[6]))
+	putLarge(t, l, minLimit/4, files[8:]...)
+	if got, _, err = l.list(); err != nil || !slices.Equal(got, files[6:]) {
+		t.Errorf("after the next snapshot, it keeps %v, %v; want %v", got, err, files[6:])
+	}
+}
