@@ -240,6 +240,24 @@ func TestFailedContainerGetsAShortGracePeriod(t *testing.T) {
 	})
 }
 
+func TestAContainerWithDataKeepsItsGracePeriod(t *testing.T) {
+	for name, end := range map[string]fsm.Body{"cancel": fsm.DeploymentCancel{ID: id(1)}, "delete": fsm.ProjectDelete{Name: "shop"}} {
+		t.Run(name, func(t *testing.T) {
+			onStage(t, nil, func(s *stage) {
+				if name == "cancel" {
+					s.disk.set(func() { s.disk.check = func(c *appContainer) error { return sick(c, id(1)) } })
+				}
+				s.run(1, withVolume, func(spec *fsm.Spec) { spec.Container.StopGrace = 60_000 })
+				s.must(end)
+				pass(10 * time.Second)
+				if got := s.disk.stops; !slices.Equal(got, []string{"shop/" + id(1) + " 1m0s"}) {
+					t.Errorf("stopped: %q", got)
+				}
+			})
+		})
+	}
+}
+
 // Containers that share volumes never run at the same time. The old one stops first and is restarted if the new one
 // fails, even if the node crashes in between.
 func TestExclusiveContainers(t *testing.T) {

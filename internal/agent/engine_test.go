@@ -58,6 +58,7 @@ type fakeEngine struct {
 type appContainer struct {
 	inventory.ContainerState
 	env     map[string]string
+	grace   time.Duration
 	answers string // error that the application responds with
 }
 
@@ -270,7 +271,7 @@ func (a apps) EnsureContainer(ctx context.Context, dep *fsm.Deployment, env map[
 		key := dep.Project + "/" + dep.ID
 		c := d.containers[key]
 		if c == nil {
-			c = &appContainer{}
+			c = &appContainer{grace: dep.Spec.Container.StopGrace.Std()}
 			d.containers[key] = c
 		}
 		for other, o := range d.containers {
@@ -375,7 +376,10 @@ func (a apps) Busy(deployment string) bool {
 func (a apps) StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error {
 	return a.d.call(ctx, "Containers.StopContainer", func() {
 		key := project + "/" + deployment
-		if a.d.containers[key] != nil {
+		if c := a.d.containers[key]; c != nil {
+			if grace == engine.OwnGrace {
+				grace = c.grace
+			}
 			a.d.stops = append(a.d.stops, fmt.Sprint(key, " ", grace))
 			if kept := func(v engine.Volume) bool { return v.Project == project && strings.HasPrefix(v.Name, "image.") }; len(a.d.declares) > 0 && !slices.ContainsFunc(a.d.volumes, kept) {
 				a.d.lost = append(a.d.lost, key)

@@ -12,10 +12,10 @@ import (
 	"kontiki/internal/engine"
 )
 
-// graceOf returns the stop grace period of a deployment's container, or the default if d is nil.
+// graceOf returns the stop grace period of a deployment's container. d is nil if the deployment is no longer in the state.
 func (a *Agent) graceOf(d *fsm.Deployment) time.Duration {
 	if d == nil {
-		return fsm.DefaultSpec().Container.StopGrace.Std()
+		return engine.OwnGrace
 	}
 	return d.Spec.Container.StopGrace.Std()
 }
@@ -112,10 +112,10 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 	grace := a.graceOf(d)
 	if d == nil {
 		d = &fsm.Deployment{ID: deployment, Project: project}
-	} else if d.Status.InVain() && d.Tasks.Node == "" && d.Service == "" {
-		// Shorten the grace period, because the container never received traffic. Tasks and Compose services keep theirs,
-		// because they may be doing work before they go live. Only a cancellation skips it: without a grace period, a slow
-		// engine is not given time to return the container's last output, which explains a failure.
+	} else if d.Status.InVain() && d.Tasks.Node == "" && d.Service == "" && !d.HasVolumes() && !d.Spec.Exclusive() {
+		// Shorten the grace period, because the container never received traffic. Tasks, Compose services and containers with
+		// data keep theirs, because they may be doing work before they go live. Only a cancellation skips it: without a grace
+		// period, a slow engine is not given time to return the container's last output, which explains a failure.
 		if grace = min(grace, time.Second); d.Status == fsm.StatusCancelled {
 			grace = 0
 		}
@@ -230,7 +230,7 @@ func (a *Agent) stopDeleted(ctx context.Context, project string) error {
 	}
 	a.stopOrder.sort(project, gone)
 	for _, id := range gone {
-		if err := a.cfg.Apps.Containers.StopContainer(ctx, project, id, a.graceOf(nil)); err != nil {
+		if err := a.cfg.Apps.Containers.StopContainer(ctx, project, id, engine.OwnGrace); err != nil {
 			return fmt.Errorf("failed to remove the container of deployment %s: %w", id, err)
 		}
 	}

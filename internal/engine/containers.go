@@ -33,7 +33,7 @@ type Containers interface {
 	// A container that has finished passes the check; see fsm.Compose.MayFinish.
 	CheckContainer(ctx context.Context, d *fsm.Deployment) (http bool, err error)
 	// StopContainer waits up to grace for the container's requests to finish, then stops and removes it. A missing
-	// container is not an error.
+	// container is not an error. grace may be OwnGrace.
 	StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error
 	// UnusedFilesCopies lists the project's copies of source files that no container mounts. A copy with writable folders
 	// outlives its container, so that the next container of the same fsm.Deployment.FilesOwner can mount it.
@@ -103,3 +103,6 @@ type SiteServers interface {
 	// ExpectedServer returns the expected state of the project's server.
 	ExpectedServer(project string, health fsm.Health) (inventory.ContainerOrder, error)
 }
+
+// OwnGrace stands for the grace period that a container was created with.
+const OwnGrace time.Duration = -1

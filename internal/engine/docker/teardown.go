@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 
 	"kontiki/errs"
+	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/inventory"
 )
@@ -163,6 +164,9 @@ func (e *Engine) removeZombieContainer(ctx context.Context, p daemon.Part, id st
 	}
 	if c.ID != id || p.Role == daemon.RoleApp && p.Deployment == "" || !e.Owns(c.Config.Labels, c.Image, p) {
 		return errs.New(errs.Conflict, "container %s was not removed: its Docker labels do not match %s on this node", id, p)
+	}
+	if grace == engine.OwnGrace {
+		grace = e.StopTimeout(c)
 	}
 	if err := e.RemoveContainer(ctx, p, id, grace); err != nil {
 		return err

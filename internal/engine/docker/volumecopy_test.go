@@ -238,6 +238,14 @@ func (e *Engine) checkBackupWithoutSpace(t *testing.T) {
 		t.Errorf("a backup whose writer fails: %v", err)
 	}
 	e.awaitResumed(t, e.onlyApp(t).ID)
+	intrude := sync.OnceValue(func() error {
+		data := mount.Mount{Type: mount.TypeVolume, Source: e.VolumeName("shop", "data"), Target: "/volumes/data", ReadOnly: true}
+		return e.RunHelper(t.Context(), volumes.Copier("shop", "pack", data), strings.NewReader(""), io.Discard)
+	})
+	if _, err := m.ReadVolumes(t.Context(), "shop", writer(func(b []byte) (int, error) { return len(b), intrude() }), func() {}); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("a backup during which a container started and exited: %v", err)
+	}
+	e.awaitResumed(t, e.onlyApp(t).ID)
 }
 
 // archive snapshots the named volumes of the project "shop", and exports them. paused is called during the pause.

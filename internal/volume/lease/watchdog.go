@@ -19,8 +19,9 @@ const (
 	checkInterval = 200 * time.Millisecond
 	// reloadInterval matters only while two watchdogs run, because the node then notifies only one of them.
 	reloadInterval = time.Second
-	// StopGrace is how long a watchdog that is being stopped lets the containers shut down before it kills them.
-	StopGrace = 10 * time.Second
+	// StopGrace is how long a watchdog that is being stopped lets the containers shut down before it kills them. It covers the
+	// grace period of an attached database. The leases are enforced meanwhile.
+	StopGrace = 65 * time.Second
 )
 
 // Host is the machine that a watchdog guards.

@@ -127,7 +127,7 @@ func (d *Delta) remove(root Root, out *volume.Writer) error {
 	if err == nil {
 		err = d.linkRenamed(added, kept, out)
 	}
-	for _, name := range slices.Sorted(maps.Keys(d.base)) {
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(d.base))) { // a very long path cannot be resolved once its parent is gone
 		if err == nil {
 			err = out.Remove(name)
 		}

@@ -45,7 +45,7 @@ func TestPathsBeyondPathMax(t *testing.T) {
 	root, err := os.OpenRoot(f.path(""))
 	must(t, err)
 	defer root.Close()
-	must(t, errors.Join(root.MkdirAll(deep+"gone", 0o750), root.WriteFile(deep+"file", random(5*blockSize), 0o640), root.Link(deep+"file", deep+"link"),
+	must(t, errors.Join(root.MkdirAll(deep+"gone", 0o750), root.MkdirAll("tree/"+deep, 0o750), root.WriteFile(deep+"file", random(5*blockSize), 0o640), root.Link(deep+"file", deep+"link"),
 		root.Symlink("file", deep+"symlink"), volume.At(f.path(deep+"fifo"), func(path string) error { return unix.Mkfifo(path, 0o600) })))
 	if err := volume.At(f.path(deep+"file"), func(path string) error { return unix.Setxattr(path, "user.note", []byte("x"), 0) }); !errors.Is(err, unix.EOPNOTSUPP) {
 		must(t, err)
@@ -67,7 +67,7 @@ func TestPathsBeyondPathMax(t *testing.T) {
 	unpack("restore", to, func(w io.Writer) error { return f.export(first.Root, w) })
 
 	f.hook = Hook{Volume: "data", Run: func() error {
-		return errors.Join(root.WriteFile(deep+"file", random(blockSize), 0o640), root.Remove(deep+"gone"))
+		return errors.Join(root.WriteFile(deep+"file", random(blockSize), 0o640), root.Remove(deep+"gone"), root.RemoveAll("tree"))
 	}}
 	second := f.create(first.Root, func() {})
 	delta, err := f.NewDelta(f.key, first.Root, []string{"data"})

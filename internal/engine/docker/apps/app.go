@@ -13,6 +13,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/containers"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/images"
@@ -134,6 +135,9 @@ func (rn *Runner) StopContainer(ctx context.Context, project, deployment string,
 	running := false
 	for _, c := range found {
 		running = running || c.State.Running && daemon.Published(c) != ""
+		if grace == engine.OwnGrace {
+			grace = rn.containers.StopTimeout(c)
+		}
 	}
 	if running && rn.Config.Drain != nil {
 		drained, err := rn.Config.Drain(ctx, deployment, grace)

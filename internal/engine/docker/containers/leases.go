@@ -16,8 +16,9 @@ import (
 
 const (
 	leaseMount = "/lease"
-	// watchdogGrace must exceed the time that a stopping watchdog waits before it kills the containers that have a lease.
-	watchdogGrace = 20 * time.Second
+	// watchdogGrace must exceed the time that a stopping watchdog waits before it kills the containers that have a lease. The
+	// engine's shutdown can take this long, and systemd allows it 90 seconds.
+	watchdogGrace = 75 * time.Second
 )
 
 // wantWatchdog returns the watchdog's blueprint. The engine restarts it after a crash, and with the engine itself.

@@ -62,19 +62,12 @@ func (vm *Manager) PackVolumes(ctx context.Context, project string, names []stri
 		return err
 	}
 	return vm.toolbox.WithHelper(ctx, Copier(project, helperPack, mounts...), func(id string) error {
-		unlock, err := vm.lockUsers(ctx, project, mounts)
-		defer unlock()
-		if err != nil {
+		return vm.withUsers(ctx, project, mounts, id, func(users []string) error {
+			_, err := vm.WhilePaused(ctx, users, vm.Limits.PackLease, func(ctx context.Context, renew func()) error {
+				return vm.toolbox.Stream(ctx, id, nil, iofunc.Writer(func(b []byte) (int, error) { renew(); return w.Write(b) }))
+			})
 			return err
-		}
-		users, err := vm.volumeUsers(ctx, project, mounts)
-		if err != nil {
-			return err
-		}
-		_, err = vm.WhilePaused(ctx, users, vm.Limits.PackLease, func(ctx context.Context, renew func()) error {
-			return vm.toolbox.Stream(ctx, id, nil, iofunc.Writer(func(b []byte) (int, error) { renew(); return w.Write(b) }))
 		})
-		return err
 	})
 }
 
@@ -186,37 +179,46 @@ func (vm *Manager) existingMounts(ctx context.Context, project string, names []s
 
 // pauseWriters calls during while all containers that use the volumes are paused, and returns how long that took. The
 // watchdog resumes the containers after limit, whatever happens to this process.
-func (vm *Manager) pauseWriters(ctx context.Context, project string, mounts []mount.Mount, limit time.Duration, during func(context.Context) error) (time.Duration, error) {
+func (vm *Manager) pauseWriters(ctx context.Context, project string, mounts []mount.Mount, limit time.Duration, during func(context.Context) error) (paused time.Duration, err error) {
+	err = vm.withUsers(ctx, project, mounts, "", func(users []string) (err error) {
+		paused, err = vm.WhilePaused(ctx, users, limit, func(ctx context.Context, _ func()) error { return during(ctx) })
+		return err
+	})
+	if errors.Is(err, volume.ErrPauseLimit) {
+		return 0, errs.New(errs.Timeout, "%w (%s)", engine.ErrPauseExceeded, limit).
+			WithHint("raise snapshots.max_pause, or create a snapshot with kontiki volume snapshot --max-pause; volume export --snapshot can then use it")
+	}
+	return paused, err
+}
+
+// withUsers locks the containers that use the volumes, and calls read with their IDs. It fails if any container other than those
+// and the helper has used the volumes meanwhile.
+func (vm *Manager) withUsers(ctx context.Context, project string, mounts []mount.Mount, helper string, read func(users []string) error) error {
 	unlock, err := vm.lockUsers(ctx, project, mounts)
 	defer unlock()
 	if err != nil {
-		return 0, err
+		return err
 	}
 	since, err := vm.EngineTime(ctx)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	users, err := vm.volumeUsers(ctx, project, mounts)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	paused, err := vm.WhilePaused(ctx, users, limit, func(ctx context.Context, _ func()) error { return during(ctx) })
-	switch {
-	case errors.Is(err, volume.ErrPauseLimit):
-		return 0, errs.New(errs.Timeout, "%w (%s)", engine.ErrPauseExceeded, limit).
-			WithHint("raise snapshots.max_pause, or create a snapshot with kontiki volume snapshot --max-pause; volume export --snapshot can then use it")
-	case err != nil:
-		return 0, err
+	if err := read(users); err != nil {
+		return err
 	}
 	after, err := vm.volumeUsers(ctx, project, mounts)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	exited, err := vm.unmountedSince(ctx, since, mounts) // a job may have started and finished during the pause
-	if err == nil && slices.ContainsFunc(append(after, exited...), func(id string) bool { return !slices.Contains(users, id) }) {
+	exited, err := vm.unmountedSince(ctx, since, mounts) // a job may have started and finished meanwhile
+	if err == nil && slices.ContainsFunc(append(after, exited...), func(id string) bool { return id != helper && !slices.Contains(users, id) }) {
 		err = errs.New(errs.Conflict, "another container used the volumes while they were being copied").WithHint("try again")
 	}
-	return paused, err
+	return err
 }
 
 // unmountedSince returns the containers that have unmounted one of the volumes since the given EngineTime.
