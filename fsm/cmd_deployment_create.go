@@ -6,6 +6,7 @@ import (
 	"regexp"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // maxQueued limits the queued deployments per project, and maxQueuedTotal those of the whole cluster.
@@ -192,9 +193,10 @@ func (t *tx) checkQueue(project string) ([]*Deployment, error) {
 }
 
 // supersedeQueued cancels the project's older queued deployments. The new deployment takes their position in the queue.
+// It leaves those whose effect the new one lacks.
 func (t *tx) supersedeQueued(older []*Deployment, newer *Deployment) {
 	for _, q := range older {
-		if q.Preview || q.ChangesDatabase() {
+		if q.Preview || q.ChangesDatabase() || q.Operation == OperationStart && t.has(feature.Recovery) {
 			continue
 		}
 		if newer.QueuedIndex == 0 || q.Waits() < newer.QueuedIndex {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // ProjectStop stops some services of a project, or all if Services is empty. Their containers get no new requests from this
@@ -83,6 +84,11 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 	}
 	p := *old
 	p.Health, p.UpdatedAt = p.Health.withStatus(status, reason, t.now), t.now
+	if t.has(feature.Recovery) && p.Restore.Active() && p.Restore.Move == nil { // the restore must not start these services again
+		r := *p.Restore
+		r.Services = slices.DeleteFunc(slices.Clone(r.Services), func(name string) bool { return len(names) == 0 || slices.Contains(names, name) })
+		p.Restore = &r
+	}
 	put(t, tableProjects, &p, &p.Indexes)
 	for _, d := range collect(t.state().OnDemand()) {
 		if d.Project == p.Name && p.Stopped() {

@@ -236,14 +236,14 @@ func (s *State) planRestore(project string, r *Restore, v *VolumeSnapshot, to st
 	return nil
 }
 
-// restoreLeftStopped reports whether the services that the last restore or move stopped have failed to start, and no deployment
-// has gone live since.
+// restoreLeftStopped reports whether the services that the last restore or move stopped have failed to start or were canceled,
+// and no deployment has gone live since.
 func (s *State) restoreLeftStopped(p *Project) bool {
 	if p.Restore == nil {
 		return false
 	}
 	start, live := s.Deployment(p.Restore.ID), s.ActiveOf(p)
-	return start != nil && live != nil && start.Status == StatusFailed && live.CreateIndex < start.CreateIndex
+	return start != nil && live != nil && start.Status.InVain() && live.CreateIndex < start.CreateIndex
 }
 
 func applyRestoreCancel(t *tx, cmd Command, b RestoreCancel) (any, error) {

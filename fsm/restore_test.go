@@ -233,7 +233,7 @@ func TestUndoingARestoreStartsTheServicesThatItLeftStopped(t *testing.T) {
 	for _, compose := range []bool{false, true} {
 		l := withSnapshot(t, compose)
 		l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
-		for range 2 {
+		for round := range 3 {
 			l.Must(t, restoreOf(1))
 			for _, phase := range []fsm.RestorePhase{fsm.RestoreStopping, fsm.RestoreWriting, fsm.RestoreComplete} {
 				l.report("", phase)
@@ -242,7 +242,48 @@ func TestUndoingARestoreStartsTheServicesThatItLeftStopped(t *testing.T) {
 			if !r.Started {
 				t.Fatalf("with compose = %t, the restore %+v starts nothing", compose, r)
 			}
-			l.Must(t, fsm.DeploymentFail{ID: r.ID, Phase: fsm.PhaseQueued, Failure: fsm.Failure{Code: errs.Internal, Message: "the container exited"}})
+			if round == 0 {
+				l.Must(t, fsm.DeploymentCancel{ID: r.ID})
+			} else {
+				l.Must(t, fsm.DeploymentFail{ID: r.ID, Phase: fsm.PhaseQueued, Failure: fsm.Failure{Code: errs.Internal, Message: "the container exited"}})
+			}
 		}
+	}
+}
+
+// restoring returns a log at the newest level whose restore has stopped the services.
+func restoring(t *testing.T, compose bool) snapshotLog {
+	l := withSnapshot(t, compose)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	l.Must(t, restoreOf(1))
+	l.report("", fsm.RestoreStopping)
+	return l
+}
+
+func TestAProjectIsNotDeletedWhileARestoreReplacesItsData(t *testing.T) {
+	l := restoring(t, false)
+	l.report("", fsm.RestoreWriting)
+	l.refuse(errs.Conflict, fsm.ProjectDelete{Name: "db"})
+	l.report("", fsm.RestoreComplete)
+	l.Must(t, fsm.ProjectDelete{Name: "db"})
+}
+
+func TestARestoreDoesNotStartWhatWasStoppedMeanwhile(t *testing.T) {
+	for _, compose := range []bool{false, true} {
+		l := restoring(t, compose)
+		l.Must(t, fsm.ProjectStop{Project: "db"})
+		if r := l.runRestore("db"); r.Phase != fsm.RestoreComplete || r.Started {
+			t.Errorf("with compose = %t, the restore is %+v", compose, r)
+		}
+	}
+}
+
+func TestADeploymentDoesNotReplaceTheStartAfterARestore(t *testing.T) {
+	l := restoring(t, false)
+	r := l.runRestore("db")
+	live := l.State().ActiveOf(l.project())
+	l.Must(t, fsm.DeploymentCreate{ID: fsm.NewID(), Project: "db", Source: live.Source, Spec: live.Spec})
+	if got := l.State().Deployment(r.ID).Status; got != fsm.StatusQueued {
+		t.Errorf("the start is %s", got)
 	}
 }

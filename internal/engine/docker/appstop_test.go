@@ -3,12 +3,15 @@ package docker
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"sync"
 	"testing"
@@ -19,6 +22,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/ingress/proxy"
 )
 
@@ -119,6 +123,36 @@ func TestSystemEndlessRequestDelaysStopOnlyForTheGracePeriod(t *testing.T) {
 		t.Errorf("it took %s: a second to drain and one to stop, and not the minute of the request", took)
 	}
 	request.Wait()
+}
+
+// The engine continues a stop whose request was canceled.
+func TestAContainerWhoseStopWasCanceledIsStartedAgain(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	e.ensureApp(t, d, nil)
+	before := e.onlyApp(t)
+	direct, err := url.Parse(daemon.Published(before))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := httptest.NewServer(httputil.NewSingleHostReverseProxy(direct))
+	defer s.Close()
+	var all sync.WaitGroup
+	defer all.Wait()
+	all.Go(func() { fetch(t, s.URL+"/slow?ms=60000") }) // delays the shutdown, without the drain knowing of it
+	eventually(t, "the request is under way", func() bool { return strings.Contains(e.output(t, d), "begun") })
+	ctx, cancel := context.WithCancel(t.Context())
+	stopped := make(chan error, 1)
+	go func() { stopped <- e.StopContainer(ctx, d.Project, d.ID, time.Minute) }()
+	eventually(t, "the container is shutting down", func() bool { code, _ := fetch(t, s.URL); return code != http.StatusOK })
+	if cancel(); <-stopped == nil {
+		t.Fatal("the stop was not interrupted")
+	}
+	e.ensureApp(t, d, nil)
+	if after := e.onlyApp(t); after.State.StartedAt == before.State.StartedAt {
+		t.Error("the container that is shutting down counts as started")
+	}
 }
 
 func TestOldAndNewContainerServeAtTheSameTime(t *testing.T) {

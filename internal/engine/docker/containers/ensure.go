@@ -28,6 +28,7 @@ type Supervisor struct {
 	inspections inspectCache
 	exits       exits
 	finishers   finishers
+	stopping    sync.Map // has the ID of each container whose stop was interrupted
 
 	mu        sync.Mutex                     // guards endpoints
 	endpoints map[daemon.Part]*endpointCache // has an entry for each server and application that may exist
@@ -65,6 +66,9 @@ func (sv *Supervisor) Run(ctx context.Context, want Desired) (c container.Inspec
 		return c, err
 	}
 	keep, rest := choose(have, want.Blueprint)
+	if keep, err = sv.finishStop(ctx, keep, want.Grace); err != nil {
+		return c, err
+	}
 	if keep != nil && daemon.Ended(keep.State) && want.StaysExited != nil && want.StaysExited(ctx, *keep) {
 		return *keep, nil
 	}

@@ -179,10 +179,7 @@ func (sv *Supervisor) removeWith(ctx context.Context, p daemon.Part, id string, 
 	if err := fault.Point("docker.remove.before"); err != nil {
 		return err
 	}
-	seconds := WholeSeconds(grace)
-	err := daemon.CallWithin(ctx, sv.Limits.Call+grace, "stop container "+id, func(ctx context.Context) error {
-		return sv.API.ContainerStop(ctx, id, container.StopOptions{Timeout: &seconds})
-	})
+	err := sv.stop(ctx, id, grace)
 	if err == nil {
 		sv.keepOutput(ctx, p, id, grace)
 		err = sv.saveData(ctx, p, id)
@@ -200,6 +197,36 @@ func (sv *Supervisor) removeWith(ctx context.Context, p daemon.Part, id string, 
 	}
 	sv.Config.Logger.Info("container removed", p.Attrs("container", id)...)
 	return fault.Point("docker.remove.after")
+}
+
+// stop stops a container within grace.
+func (sv *Supervisor) stop(ctx context.Context, id string, grace time.Duration) error {
+	seconds := WholeSeconds(grace)
+	err := daemon.CallWithin(ctx, sv.Limits.Call+grace, "stop container "+id, func(ctx context.Context) error {
+		return sv.API.ContainerStop(ctx, id, container.StopOptions{Timeout: &seconds})
+	})
+	if err == nil || cerrdefs.IsNotFound(err) {
+		sv.stopping.Delete(id)
+	} else if ctx.Err() != nil {
+		sv.stopping.Store(id, true)
+	}
+	return err
+}
+
+// finishStop waits for a container, which may be nil, whose stop was interrupted. The engine continues a stop after its request is
+// canceled, so such a container would exit soon after it was reported as running.
+func (sv *Supervisor) finishStop(ctx context.Context, c *container.InspectResponse, grace time.Duration) (*container.InspectResponse, error) {
+	if c == nil {
+		return nil, nil
+	}
+	if _, interrupted := sv.stopping.Load(c.ID); !interrupted {
+		return c, nil
+	}
+	if err := sv.stop(ctx, c.ID, grace); err != nil {
+		return nil, err
+	}
+	stopped, err := sv.InspectContainer(ctx, c.ID)
+	return &stopped, err
 }
 
 // WholeSeconds rounds up to seconds, the engine's smallest unit.
