@@ -42,6 +42,8 @@ type PortConfig struct {
 	// Authorize is called for every incoming and outgoing connection, and rejects the peer by returning an error. It is
 	// how removed nodes are rejected (errs.RemovedPeer). If nil, every node of the cluster is allowed.
 	Authorize func(nodeID string) error
+	// AuthorizeRaft, if not nil, must also accept the peer of an incoming Raft connection.
+	AuthorizeRaft func(nodeID string) error
 	// AcceptHTTP, if not nil, reports whether a node that Authorize rejects may still open HTTP connections. The HTTP
 	// handler must then authorize each request.
 	AcceptHTTP func(nodeID string) bool
@@ -187,7 +189,11 @@ func (p *Port) handshake(raw net.Conn) {
 	state := conn.ConnectionState()
 	peer := pki.NodeID(state)
 	accepted := state.NegotiatedProtocol == protoHTTP && p.cfg.AcceptHTTP != nil && p.cfg.AcceptHTTP(peer)
-	if err := p.cfg.Authorize(peer); err != nil && !accepted {
+	err := p.cfg.Authorize(peer)
+	if err == nil && state.NegotiatedProtocol == ProtoRaft && p.cfg.AuthorizeRaft != nil {
+		err = p.cfg.AuthorizeRaft(peer)
+	}
+	if err != nil && !accepted {
 		if omitted, ok := p.refusals.allow("node"); ok {
 			p.cfg.Logger.With(omitted...).Info("refused a connection from another node", "peer", peer, "err", err)
 		}

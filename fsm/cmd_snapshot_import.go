@@ -122,6 +122,7 @@ func (t *tx) importSnapshots(b SnapshotsImport) {
 			erase(t, tableVolumeSnapshots, old)
 		}
 	}
+	renumbered := map[string]bool{} // by node
 	for _, v := range b.Snapshots {
 		v.Project, v.Status, v.Error, v.Copies, v.Damaged, v.Indexes = p.Name, SnapshotComplete, "", nil, nil, Indexes{}
 		v.Uptime = s.Uptime()
@@ -130,9 +131,10 @@ func (t *tx) importSnapshots(b SnapshotsImport) {
 			location := cmp.Or(known.S3, v.S3)
 			v = *known
 			v.S3 = location
-		case other != nil && (other.Status != SnapshotFailed || p.Restore.uses(v.Number)): // the number was used again before the import
+		case other != nil && (other.Status != SnapshotFailed || p.Restore.uses(v.Number)), // the number was used again before the import
+			renumbered[v.Node] && t.has(feature.Lineage): // a node's snapshots must keep their order
 			p.LastSnapshot++
-			v.Number = p.LastSnapshot
+			v.Number, renumbered[v.Node] = p.LastSnapshot, true
 		}
 		put(t, tableVolumeSnapshots, &v, &v.Indexes)
 	}

@@ -136,6 +136,17 @@ func TestRecoveryFromS3FollowsTheLineage(t *testing.T) {
 	}
 }
 
+func TestAnImportKeepsTheOrderOfRenumberedSnapshots(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	l.snapshotTo()
+	l.lose("data", "n1")
+	catalog := catalogOf(1000, 2000, 3000)
+	l.Must(t, catalog)
+	if got := l.State().ChooseSnapshot(fsm.SnapshotQuery{Project: "db", Volumes: []string{"data"}, Node: "n1"}).Snapshot; got == nil || got.Root != catalog.Snapshots[2].Root {
+		t.Errorf("the newest snapshot is %+v", got)
+	}
+}
+
 // deployMigration enables automatic failover with a deployment that runs a migration. The snapshot before it is copied to n3.
 func (l snapshotLog) deployMigration() {
 	t := l.t
@@ -475,6 +486,6 @@ func TestImportDoesNotExtendTheLineageOfExistingData(t *testing.T) {
 	l.wantChoice(0, 2, 1)
 
 	l.snapshotTo("n3")
-	l.Must(t, catalog) // its third snapshot gets the number 6
-	l.wantChoice(3, 6, 5, 4)
+	l.Must(t, catalog) // its third snapshot gets the number 6, and the later ones follow it
+	l.wantChoice(3, 8, 7, 6)
 }

@@ -74,7 +74,8 @@ func (n *Node) openCluster(ctx context.Context) (err error) {
 	n.gate = &member.Gate{State: n.fsm.State, Fenced: n.fence.Removed, Trusted: n.ca.Trusts,
 		CleanupLine: func(node string) string { return teardown.CleanupLine(n.identity.ClusterID, node) }}
 	n.port, err = cluster.NewPort(cluster.PortConfig{Bind: n.cfg.ClusterAddr, Advertise: addr, Bundle: n.bundle(),
-		Authorize: n.gate.Authorize, AcceptHTTP: n.gate.MayRelay, Elsewhere: n.addresses.Candidates, Wrap: ingress.Coalescing, Logger: n.cfg.Logger})
+		Authorize: n.gate.Authorize, AuthorizeRaft: n.fence.AuthorizeRaft, AcceptHTTP: n.gate.MayRelay,
+		Elsewhere: n.addresses.Candidates, Wrap: ingress.Coalescing, Logger: n.cfg.Logger})
 	if err != nil {
 		return err
 	}

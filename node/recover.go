@@ -39,6 +39,8 @@ type Recovery struct {
 	Kept     []string `json:"kept,omitempty"` // the other nodes that stay in the cluster
 	// LostSnapshots is the number of volume snapshots that only the removed nodes have.
 	LostSnapshots int `json:"lost_snapshots,omitempty"`
+	// S3 is set if snapshots are copied to S3, which may then have newer ones than the recovered state.
+	S3 bool `json:"s3,omitempty"`
 	// Databases lists the projects whose replicated database loses members, but keeps one that has its data.
 	Databases []string `json:"databases,omitempty"`
 	Leave     []string `json:"leave"` // nodes that the recovery removes and then rejects
@@ -109,6 +111,7 @@ func previewRecovery(ctx context.Context, o RecoverOptions) (r Recovery, lc loca
 // describeRecovery summarises the data that survives on this node and the kept ones, and the data that is lost with the others.
 func describeRecovery(s *fsm.State, self string, kept ...string) Recovery {
 	r := Recovery{Node: self, Kept: kept, At: s.LogTime, Missing: []string{}, Leave: []string{}, Volumes: []LostVolumes{}}
+	r.S3 = s.Cluster() != nil && s.Cluster().Generation != ""
 	stays := func(node string) bool { return node == self || slices.Contains(kept, node) }
 	lost := func(holders []string) bool { return len(holders) > 0 && !slices.ContainsFunc(holders, stays) }
 	for b := range s.Blobs() {

@@ -112,6 +112,27 @@ func (s *Service) Removed(node string) bool {
 	return ok
 }
 
+// AuthorizeRaft rejects a node that is not known to have been a member since the last recovery. It may have joined the old cluster in
+// the log entries that the recovery lost, and would overwrite this node's log if it led that cluster. A node that has missed a join
+// learns of it from the record of another member.
+func (s *Service) AuthorizeRaft(node string) error {
+	if r := s.record.Load(); r.Members[node] < r.recoveredAt() && s.cfg.State().Node(node) == nil {
+		return errs.New(errs.Forbidden, "node %q has not been a member of this cluster since kontiki recover", node)
+	}
+	return nil
+}
+
+// recordMembers adds the nodes that have joined since the last recovery to the record.
+func (s *Service) recordMembers() error {
+	r, members := s.record.Load(), map[string]fsm.Time{}
+	for n := range s.cfg.State().Nodes() {
+		if at := r.recoveredAt(); at > 0 && !s.Removed(n.ID) {
+			members[n.ID] = at
+		}
+	}
+	return s.update(record{Members: members})
+}
+
 // SplitFrom reports whether a member has left to form a recovered cluster while this cluster continued without it. Such
 // a member claims that this node was removed, but this node must not stop because of that claim.
 func (s *Service) SplitFrom(node string) bool {

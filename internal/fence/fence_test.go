@@ -223,6 +223,31 @@ func TestALaterMemberTakesOverWatching(t *testing.T) {
 	}
 }
 
+func TestOnlyNodesThatJoinedTheRecoveredClusterMayReplicateToIt(t *testing.T) {
+	ca, n1, n2, _ := recovered(t)
+	n4, n5 := newMember(t, ca, "n4"), newMember(t, ca, "n5")
+	if n1.service.Load().AuthorizeRaft("n4") == nil {
+		t.Error("the recovered node accepts a node that may have joined the old cluster")
+	}
+	if err := n2.service.Load().AuthorizeRaft("n4"); err != nil {
+		t.Errorf("in a cluster that was not recovered: %v", err)
+	}
+	// n4 joins, and misses the entry in which n5 does.
+	n1.join(t, n4.Node)
+	n4.log = fsmtest.New(t, fsm.DefaultSettings(), n1.Node, n4.Node)
+	n4.start()
+	n1.join(t, n5.Node)
+	n5.log = n1.log
+	n5.start()
+	if err := n1.service.Load().recordMembers(); err != nil {
+		t.Fatal(err)
+	}
+	n1.service.Load().push(t.Context())
+	if s := n4.start(); s.AuthorizeRaft("n5") != nil || s.AuthorizeRaft("n6") == nil {
+		t.Errorf("the record of n4 is %+v", s.record.Load())
+	}
+}
+
 // Both clusters may add a node n4, and the old one still counts n1 as a member.
 func TestAFenceDoesNotSpreadToTheRecoveredCluster(t *testing.T) {
 	ca, n1, n2, _ := recovered(t)

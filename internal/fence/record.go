@@ -51,16 +51,29 @@ type order struct {
 type record struct {
 	Former map[string]former `json:"former,omitempty"` // keyed by node ID
 	Orders map[string]order  `json:"orders,omitempty"` // keyed by recovery.key
+	// Members has, for each node that was a member after a recovery, the time of the latest such recovery. Earlier versions omit it.
+	Members map[string]fsm.Time `json:"members,omitempty"`
+}
+
+// recoveredAt returns the time of the latest recovery whose members are recorded, or 0.
+func (r record) recoveredAt() (at fsm.Time) {
+	for _, t := range r.Members {
+		at = max(at, t)
+	}
+	return at
 }
 
 func (r record) equal(other record) bool {
-	return maps.Equal(r.Former, other.Former) && maps.Equal(r.Orders, other.Orders)
+	return maps.Equal(r.Former, other.Former) && maps.Equal(r.Orders, other.Orders) && maps.Equal(r.Members, other.Members)
 }
 
 // merge combines two records. Entries are never removed and flags are never cleared, so members converge whatever the order of merges.
 func (r record) merge(other record) record {
-	out := record{Former: map[string]former{}, Orders: map[string]order{}}
+	out := record{Former: map[string]former{}, Orders: map[string]order{}, Members: map[string]fsm.Time{}}
 	for _, from := range []record{r, other} {
+		for id, at := range from.Members {
+			out.Members[id] = max(out.Members[id], at)
+		}
 		for id, f := range from.Former {
 			known, ok := out.Former[id]
 			if ok && known.Recovery.At > f.Recovery.At {
@@ -126,9 +139,11 @@ func RecordRecovery(dataDir string, s *fsm.State, survivor, ca string, kept ...s
 		return err
 	}
 	change, now := r.lifted(), recovery{Survivor: survivor, At: fsm.Now()}
-	change.Former = map[string]former{}
+	change.Former, change.Members = map[string]former{}, map[string]fsm.Time{}
 	for n := range s.Nodes() {
-		if n.ID != survivor && !slices.Contains(kept, n.ID) {
+		if n.ID == survivor || slices.Contains(kept, n.ID) {
+			change.Members[n.ID] = now.At
+		} else {
 			change.Former[n.ID] = former{Recovery: now, Address: n.ClusterAddr, Incarnation: n.Incarnation, CA: ca}
 		}
 	}

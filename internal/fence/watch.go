@@ -31,6 +31,9 @@ const (
 func (s *Service) Lead(ctx context.Context) {
 	defer s.setSeen(nil)
 	for range loop.Every(ctx, checkInterval) {
+		if err := s.recordMembers(); err != nil {
+			s.cfg.Logger.Warn("cannot record the members that have joined since kontiki recover; retrying", "error", err)
+		}
 		s.check(ctx)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"kontiki/internal/base/loop"
 )
 
-// Scheduler proposes the runs that are due. All exported fields are required.
+// Scheduler proposes the runs that are due. All exported fields except Fenced are required.
 type Scheduler struct {
 	Node    string
 	State   func() *fsm.State
@@ -22,7 +22,9 @@ type Scheduler struct {
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	// EngineDown returns the nodes whose Docker engine is down.
 	EngineDown func() []string
-	Logger     *slog.Logger
+	// Fenced reports whether a recovered cluster has replaced this one, and runs the same jobs.
+	Fenced func() bool
+	Logger *slog.Logger
 }
 
 const (
@@ -36,6 +38,10 @@ const (
 func (s *Scheduler) Lead(ctx context.Context, term uint64) {
 	var plan planner
 	for pace := range (loop.Pace{MinDelay: minDelay, Changed: s.Changed}).Passes(ctx) {
+		if s.Fenced != nil && s.Fenced() {
+			pace.Interval = maxDelay
+			continue
+		}
 		now := fsm.Now()
 		commands, next := plan.pass(s.State(), now, s.EngineDown())
 		pace.Interval = fsm.Millis(next - now).Std()

@@ -14,6 +14,7 @@ import (
 
 	"kontiki/cmd/internal/cli"
 	"kontiki/internal/config/nodeconf"
+	"kontiki/internal/engine/teardown"
 	"kontiki/node"
 )
 
@@ -34,8 +35,8 @@ lost and no leader can be elected. Stop the node first.
 Acknowledged writes that had not reached this node are lost. If several nodes survive, recover the one with the highest log index. With
 --keep-running, the others stay in the cluster with their volumes, snapshots and content. Otherwise they are removed too, and must rejoin with empty data directories.
 
-Volume data on the removed nodes is also lost, and the projects that used it stay stopped. To start them from a snapshot that has a remaining copy, run
-kontiki node failover. Otherwise, run kontiki volume restore or kontiki volume accept-empty. A replicated database that has a remaining member continues after
+Volume data on the removed nodes is also lost, and the projects that used it stay stopped. With snapshots in S3, run kontiki volume import-snapshots --restore first.
+To start them from a snapshot that has a remaining copy, run kontiki node failover. Otherwise, run kontiki volume restore or kontiki volume accept-empty. A replicated database that has a remaining member continues after
 kontiki db promote --accept-loss. A service with data in a host path or driver volume on a removed node is stopped; provide the data on a
 remaining node and run kontiki start.
 
@@ -95,6 +96,14 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 	}
 	if len(done.Kept) > 0 {
 		r.app.Say("  then: keep the removed nodes off until kontiki peers shows the kept nodes as ready, or those may rejoin the old cluster")
+	}
+	if done.S3 && len(done.Leave) > 0 {
+		r.app.Say("  then: S3 may have newer data than this node, also for its own volumes; import it: kontiki volume import-snapshots --restore")
+	}
+	for _, id := range done.Leave {
+		if slices.ContainsFunc(done.Unmanaged, func(u node.UnmanagedService) bool { return u.Node == id }) {
+			r.app.Say("  then: if the machine of node %s returns, its containers still write to their host paths; remove them there: %s", id, teardown.CleanupLine(done.Cluster, id))
+		}
 	}
 	for _, project := range done.Databases {
 		r.app.Say("  then: if the replicated database of project %s is unavailable, continue with its remaining member: kontiki db promote %[1]s --accept-loss", project)
