@@ -88,7 +88,11 @@ func (s *State) MaskedEnv(w *Deployment) []map[string]Sealed {
 		return nil
 	}
 	all := []map[string]Sealed{w.Spec.Env}
-	if parent := s.Deployment(w.Parent); parent != nil && len(parent.Spec.Env) > 0 {
+	parent := s.Deployment(w.Parent)
+	if parent == nil && w.IsChild() { // an unchanged service can outlive the record of its parent
+		parent = s.Owner(w)
+	}
+	if parent != nil && len(parent.Spec.Env) > 0 {
 		all = append(all, parent.Spec.Env)
 	}
 	return all

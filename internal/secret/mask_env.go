@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"kontiki/fsm"
 )
 
 // SensitiveName reports whether a variable's name suggests a secret.
@@ -22,6 +24,13 @@ func SensitiveValues(project string, env map[string]string) []string {
 		if Sensitive(name, value) && !setting && !strings.EqualFold(value, project) {
 			out = append(out, value)
 		}
+		if strings.HasPrefix(name, fsm.PrivateVariable("")) { // an env file, whose secrets may be interpolated into other values
+			for _, m := range assignment.FindAllStringSubmatch(value, -1) {
+				if SensitiveName(m[1]) {
+					out = append(out, SensitiveValues(project, map[string]string{m[1]: m[2] + m[3] + m[4]})...)
+				}
+			}
+		}
 		if u, err := url.Parse(value); err == nil && u.Host != "" { // applications print the parts of a connection URL
 			if password, _ := u.User.Password(); password != "" && !settingValue.MatchString(password) {
 				out = append(out, password)
@@ -38,6 +47,8 @@ var (
 	secretName = regexp.MustCompile(`(?i)pass|pwd|secret|token|key|auth|cred|private|salt|hash|dsn|pin$|code$`)
 	plainValue = regexp.MustCompile(`(?i)^(?:[0-9]{1,5}|true|false|yes|no|on|off|none|null|auto|enabled|disabled|default|production|staging|` +
 		`development|preview|test|testing|local|localhost|debug|trace|info|notice|warn|warning|error|json|text|utf-8|utc|http|https)$`)
+	// assignment matches the name and the value in a line of an env file. Short values are more likely settings than secrets.
+	assignment = regexp.MustCompile(`(?m)^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*=[ \t]*(?:"([^"\n]{8,})"|'([^'\n]{8,})'|([^\s"']\S{7,}))`)
 	// settingName matches the names of settings that identify something. settingValue matches up to four short words, such as
 	// a host name, a directory or a time zone, or an IPv4 address.
 	settingName = regexp.MustCompile(`(?i)(?:^|_|^PG)(?:HOST|HOSTNAME|ADDR|ADDRESS|USER|USERNAME|DB|DATABASE|NAME|SCHEMA|DRIVER|CONNECTION|ENGINE|ADAPTER|TYPE|` +

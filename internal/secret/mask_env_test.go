@@ -3,6 +3,8 @@ package secret
 import (
 	"slices"
 	"testing"
+
+	"kontiki/fsm"
 )
 
 func TestOnlySecretsAreHidden(t *testing.T) {
@@ -32,5 +34,12 @@ func TestThePasswordInAURLIsMasked(t *testing.T) {
 	want := []string{env["DATABASE_URL"], env["CACHE_URL"], "x7f3k9q2/m1z8"}
 	if got := SensitiveValues("shop", env); !slices.Equal(got, want) {
 		t.Errorf("masked values are %q, want %q", got, want)
+	}
+}
+
+func TestTheSecretsInAnEnvFileAreMasked(t *testing.T) {
+	file := "TITLE=storefront-one\nexport DB_PASSWORD='correct horse'\r\nAPI_TOKEN=battery-staple # a comment\nKEY_SIZE=2048\n"
+	if got, want := SensitiveValues("shop", map[string]string{fsm.SentFileVariable("env"): file}), []string{file, "battery-staple", "correct horse"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -129,7 +129,7 @@ type Inputs struct {
 // Load reads and converts a Compose application. Errors have the code Invalid, name the file and line, and never contain the
 // value of a variable. The App is returned even with an error, but only its Files, Inputs and Incomplete are then meaningful.
 func Load(tree Tree, o Options) (app *App, err error) {
-	l := &loader{tree: tree, Options: o, app: &App{Generated: map[string]string{}, Referenced: map[string]bool{}}, origins: origins{}, used: map[string]string{},
+	l := &loader{tree: tree, Options: o, app: &App{Generated: map[string]string{}, Referenced: map[string]bool{}}, origins: origins{}, used: map[string][]string{},
 		unset: map[string]origin{}, required: map[string]origin{}}
 	defer func() {
 		if recover() != nil { // compose-go can panic on a type assertion even if the input matches its schema

@@ -318,6 +318,22 @@ services:
 	}
 }
 
+func TestEachIncludesSecretStaysSealed(t *testing.T) {
+	f := files{"compose.yaml": "include: [a/compose.yaml, b/compose.yaml]", "a/.env": "PASSWORD=horse-of-a", "b/.env": "PASSWORD='horse-of-b&z'"}
+	for _, name := range []string{"a", "b"} {
+		f[name+"/compose.yaml"] = "services: {" + name + ": {image: redis, command: 'redis-server --requirepass ${PASSWORD}'}}"
+	}
+	app := mustLoad(t, f, Options{})
+	equal(t, "services", len(app.Services), 2)
+	for _, s := range app.Services {
+		command := strings.Join(s.Spec.Container.Command, " ")
+		if strings.Contains(command, "horse") {
+			t.Errorf("the command of %s contains the password: %s", s.Name, command)
+		}
+		equal(t, "command", fsm.ExpandPrivate(command, s.Env), "redis-server --requirepass horse-of-"+s.Name)
+	}
+}
+
 func TestEnvFileFallsBackToTheProjectsVariables(t *testing.T) {
 	f := files{"compose.yaml": "services: {web: {image: nginx, env_file: .env}}"}
 	variables := map[string]string{"A": "project", "B": "project"}

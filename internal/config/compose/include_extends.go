@@ -163,7 +163,8 @@ func (l *loader) passThrough(parent map[string]any, key string, variables lookup
 			value, ok = l.templateValue(name)
 		}
 		if ok {
-			env[name], l.used[name], found = value, value, append(found, name)
+			env[name], found = value, append(found, name)
+			l.noteUse(name, value)
 		} else if env[name] == nil {
 			l.valueless = append(l.valueless, name)
 		}

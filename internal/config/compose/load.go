@@ -39,11 +39,11 @@ type loader struct {
 	origins  origins // file and line of each key in the merged model
 	reading  string  // the file being loaded
 
-	variables       lookup            // variables used to interpolate the main files
-	used            map[string]string // the variables that were interpolated
-	unset, required map[string]origin // the variables that were missing, with their first use
-	objectVariables map[string]lookup // by key path, the variables of the file that defines a config or secret
-	template        *coolify          // nil unless a file is a Coolify template
+	variables       lookup              // variables used to interpolate the main files
+	used            map[string][]string // the distinct values of each interpolated variable, which differ between includes; see noteUse
+	unset, required map[string]origin   // the variables that were missing, with their first use
+	objectVariables map[string]lookup   // by key path, the variables of the file that defines a config or secret
+	template        *coolify            // nil unless a file is a Coolify template
 
 	files, values, text, ports, merged int      // running totals, checked against the input limits
 	valueless                          []string // names under environment or args that have no value and match no variable

@@ -150,13 +150,14 @@ func (l *loader) result() (*App, error) {
 // from .env files. Error messages may truncate a value or change its case, so every 8-byte substring of its first 128
 // bytes is masked too, also in upper and lower case.
 func (l *loader) masker() func(string) string {
-	hidden := map[string]string{}
-	for name, value := range l.used {
-		if _, sealed := l.Variables[name]; sealed || isSecretName(name) {
-			hidden[name] = value
+	var values []string
+	for _, name := range slices.Sorted(maps.Keys(l.used)) {
+		for _, value := range l.used[name] {
+			if _, sealed := l.Variables[name]; sealed || isSecretName(name) {
+				values = append(values, secret.SensitiveValues(l.Project, map[string]string{name: value})...)
+			}
 		}
 	}
-	values := secret.SensitiveValues(l.Project, hidden)
 	const chunk = 8
 	for _, v := range slices.Clone(values) {
 		for i := 0; i+chunk <= min(len(v), 128); i++ {

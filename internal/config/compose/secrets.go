@@ -58,16 +58,13 @@ func (l *loader) collectSecret(entry any, key string) {
 func (s *service) sealer(at origin) func(text string) string {
 	values := map[string]string{} // secret values, keyed by private variable name
 	for _, name := range sortedSet(slices.Clone(at.variables)) {
-		value := s.used[name]
-		if value == "" || !secret.Sensitive(name, value) {
-			continue
-		}
-		values[fsm.PrivateVariable(name)] = value
-		// Also replace each word of the value separately, because splitting a command into arguments may split the
-		// value too.
-		for i, part := range strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(" \t\r\n'\"\\", r) }) {
-			if part != value {
-				values[fsm.PrivateVariable(name+"."+strconv.Itoa(i))] = part
+		for i, value := range s.used[name] {
+			key := fsm.PrivateVariable(name)
+			if i > 0 {
+				key += ".other" + strconv.Itoa(i)
+			}
+			if value != "" && secret.Sensitive(name, value) {
+				addFragments(values, key, value)
 			}
 		}
 	}
@@ -86,6 +83,25 @@ func (s *service) sealer(at origin) func(text string) string {
 			}
 		}
 		return text
+	}
+}
+
+// noteUse records that a variable was interpolated with a value. The most recent value comes first.
+func (l *loader) noteUse(name, value string) {
+	l.used[name] = slices.Insert(slices.DeleteFunc(l.used[name], func(old string) bool { return old == value }), 0, value)
+}
+
+// addFragments adds a secret to values, and the parts that may remain of it when a command is split into arguments: its words, each
+// also up to a shell operator, where the splitting stops.
+func addFragments(values map[string]string, key, value string) {
+	values[key] = value
+	for i, word := range strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(" \t\r\n'\"\\", r) }) {
+		if word != value {
+			values[key+"."+strconv.Itoa(i)] = word
+		}
+		if end := strings.IndexAny(word, ";&|<>"); end > 0 {
+			values[key+".cut"+strconv.Itoa(i)] = word[:end]
+		}
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -264,7 +263,9 @@ func (d *decoder) use(p keyPath, variables map[string]string) int {
 	if len(variables) == 0 || len(variables) > maxEntries {
 		return len(variables)
 	}
-	maps.Copy(d.used, variables)
+	for name, value := range variables {
+		d.noteUse(name, value)
+	}
 	depth := 3
 	if len(p) > 3 && (p[2] == "build" || p[2] == "volumes") {
 		depth = 4

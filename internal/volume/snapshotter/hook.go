@@ -55,11 +55,15 @@ func (m *Snapshotter) runHook(ctx context.Context, v *fsm.VolumeSnapshot) error 
 
 // hookOutput returns the end of a hook's standard error as one line, with the workload's variables masked.
 func (m *Snapshotter) hookOutput(ctx context.Context, w *fsm.Deployment, stderr tail) string {
-	env, err := m.Secrets.Env(ctx, w.Spec.Env)
-	if err != nil {
-		return "the hook's output is omitted because the service's variables cannot be decrypted"
+	var values []string
+	for _, sealed := range m.Replica.State().MaskedEnv(w) {
+		env, err := m.Secrets.Env(ctx, sealed)
+		if err != nil {
+			return "the hook's output is omitted because the service's variables cannot be decrypted"
+		}
+		values = append(values, secret.SensitiveValues(w.Project, env)...)
 	}
-	return cmp.Or(stderr.masked(secret.SensitiveValues(w.Project, env)), "no error output")
+	return cmp.Or(stderr.masked(values), "no error output")
 }
 
 // exec runs a command in a workload's container and returns its exit code. It ends the command if ctx is done first.
