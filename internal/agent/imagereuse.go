@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/secret/credential"
 )
 
 // reuseBuilt reports the image that a promoted or reverted deployment was built as, if a build with spec would have the same
@@ -49,6 +50,9 @@ func (st *step) expandedBuild(ctx context.Context, d *fsm.Deployment) (fsm.Build
 func (st *step) reusePulled(ctx context.Context, report *fsm.StepReport) (bool, error) {
 	s := st.a.cfg.Replica.State()
 	from := s.PinnedImage(st.d)
+	if from == nil && st.d.PromotedFrom == "" {
+		from = st.liveImage(ctx, s)
+	}
 	if from != nil {
 		report.Resolved = &fsm.Resolved{ImageDigest: from.Source.Image.Digest}
 		return true, st.reuse(ctx, from, report)
@@ -57,6 +61,32 @@ func (st *step) reusePulled(ctx context.Context, report *fsm.StepReport) (bool, 
 		return false, errs.New(errs.Conflict, "the promoted deployment has been deleted, so its image is no longer known").WithHint("promote the project again")
 	}
 	return false, nil
+}
+
+// liveImage returns a live workload whose image the step must use for the same tag, or nil. Otherwise the image would depend on what
+// the builder has pulled before, and a database could be upgraded or downgraded by a change to one of its variables. That applies to
+// a service with data, and to a service that shares its tag with one that keeps running, such as a migration.
+func (st *step) liveImage(ctx context.Context, s *fsm.State) *fsm.Deployment {
+	d, image := st.d, st.d.Source.Image
+	if image.Pull == fsm.PullAlways || image.Pull == fsm.PullNever || d.Preview {
+		return nil
+	}
+	var found *fsm.Deployment
+	for _, w := range s.ActiveWorkloads(s.Project(d.Project)) {
+		switch {
+		case !w.IsImage() || w.Source.Image == nil || w.Source.Image.Reference != image.Reference || w.Artifact.Image.Reference == "":
+		case w.Service == d.Service && (w.HasVolumes() || w.Spec.Exclusive()),
+			found == nil && d.IsChild() && s.Deployment(d.Parent).Includes(w):
+			found = w
+		}
+	}
+	if found != nil && d.Service == "" { // docker pull on the node is a way to update a single container
+		local := fsm.Image{Reference: image.Reference, Pull: fsm.PullNever}
+		if _, err := st.a.cfg.Apps.Images.Pull(ctx, local, credential.Credential{}, func(string, int) {}); err == nil {
+			return nil
+		}
+	}
+	return found
 }
 
 // otherImages returns a warning for each service of the promotion d that names another image than the promoted one, as a variable can cause.

@@ -42,6 +42,29 @@ func TestImageDeployment(t *testing.T) {
 	})
 }
 
+func TestAMovedTagReachesAServiceWithDataOnlyOnRequest(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		reference, old := s.version(1, false)
+		_, newer := s.version(2, false)
+		s.create(1, "shop", ofImage(reference), appSpec(withVolume))
+		s.want(1, fsm.StatusActive)
+		s.disk.set(func() { // as on a builder that has never pulled the tag
+			s.disk.registry[reference] = newer
+			clear(s.disk.names)
+		})
+		s.create(2, "shop", ofImage(reference), appSpec(withVolume, withEnv))
+		if got := s.want(2, fsm.StatusActive).Artifact.Image.ID; got != old.ID {
+			t.Errorf("a new variable changed the image to %s", got)
+		}
+		always := ofImage(reference)
+		always.Image.Pull = fsm.PullAlways
+		s.create(3, "shop", always, appSpec(withVolume))
+		if got := s.want(3, fsm.StatusActive).Artifact.Image.ID; got != newer.ID {
+			t.Errorf("--pull always kept the image %s", got)
+		}
+	})
+}
+
 // An image that no registry has is saved once, and not again while an earlier deployment has it stored.
 func TestImageOfThisEngineIsSavedOnce(t *testing.T) {
 	onStage(t, nil, func(s *stage) {

@@ -327,11 +327,21 @@ func describePreviewTasks(app *compose.App, s *compose.Service) {
 // values of its variables, and the ID of the deployment that first had those values. The values are left out of the
 // digest because a plain hash would allow guessing them, and a keyed hash would change whenever the key changes.
 func (a application) input(ctx context.Context, state *fsm.State, s compose.Service, contextDigest string, secrets agent.Secrets) (string, error) {
-	public, err := json.Marshal([]any{s.Image, s.Spec, contextDigest, slices.Sorted(maps.Keys(s.Env))})
-	if err != nil {
-		return "", errs.New(errs.Internal, "failed to encode service %s: %w", s.Name, err)
+	images := []*fsm.Image{s.Image}
+	if s.Image != nil && s.Image.Pull != fsm.PullNever { // checking the tag does not change the service
+		plain, checked := *s.Image, *s.Image
+		plain.Pull, checked.Pull = "", fsm.PullAlways
+		images = append(images, &plain, &checked)
 	}
-	prefix := fmt.Sprintf("%x.", sha256.Sum256(public))
+	var prefixes []string
+	for _, image := range images {
+		public, err := json.Marshal([]any{image, s.Spec, contextDigest, slices.Sorted(maps.Keys(s.Env))})
+		if err != nil {
+			return "", errs.New(errs.Internal, "failed to encode service %s: %w", s.Name, err)
+		}
+		prefixes = append(prefixes, fmt.Sprintf("%x.", sha256.Sum256(public)))
+	}
+	prefix := prefixes[0]
 	live := a.liveService(state, s.Name)
 	if again := live != nil && live.Health.Finished() && a.d.Rebuilds == ""; again || s.Spec.Build.NoCache { // docker compose up also runs it again
 		return prefix + a.d.ID, nil
@@ -342,7 +352,7 @@ func (a application) input(ctx context.Context, state *fsm.State, s compose.Serv
 	}
 	compared := map[string]bool{}
 	for _, w := range candidates {
-		if w.Service != s.Name || !strings.HasPrefix(w.Input, prefix) || compared[w.Input] {
+		if digest, _, _ := strings.Cut(w.Input, "."); w.Service != s.Name || !slices.Contains(prefixes, digest+".") || compared[w.Input] {
 			continue
 		}
 		compared[w.Input] = true

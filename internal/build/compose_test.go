@@ -125,6 +125,20 @@ func TestInputOmitsDiscardWrites(t *testing.T) {
 	}
 }
 
+func TestCheckingATagDoesNotChangeTheInput(t *testing.T) {
+	for _, policies := range [][2]string{{"missing", "always"}, {"always", "missing"}} {
+		log := composeCluster(t)
+		declare := func(policy string) fsm.Service {
+			return declareIn(t, log, uploadOf(t, "", nil), map[string]string{"compose.yaml": "services: {db: {image: a, pull_policy: " + policy + "}}"}, nil).Services[0]
+		}
+		live := declare(policies[0])
+		log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), live)
+		if got := declare(policies[1]).Input; got != live.Input {
+			t.Errorf("%v: the input changes from %s to %s", policies, live.Input, got)
+		}
+	}
+}
+
 func TestRemovingAServiceIsAWarning(t *testing.T) {
 	log := composeCluster(t)
 	log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "1"), fsmtest.Service("cache", "1"))

@@ -122,7 +122,7 @@ func sources(s *fsm.State, self, reference string) []*fsm.Node {
 	var after, before, others []*fsm.Node
 	for n := range s.Nodes() {
 		switch {
-		case n.ID == self || n.State != fsm.NodeReady || !n.HasDocker():
+		case n.ID == self || n.State != fsm.NodeReady && !(n.State == fsm.NodeLeaving && runs[n.ID]) || !n.HasDocker():
 		case !runs[n.ID]:
 			others = append(others, n)
 		case n.ID > self:

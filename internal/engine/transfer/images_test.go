@@ -125,6 +125,7 @@ func TestNodesThatRunAnImageAreAskedFirst(t *testing.T) {
 		log.Must(t, fsm.NodeStatus{ID: n.ID, State: fsm.NodeReady})
 	}
 	id := log.DeployServices(t, "shop", "n3", fsm.DefaultSpec(), fsmtest.Service("web", "1"))
+	log.Must(t, fsm.NodeRemove{ID: "n3"}) // a leaving node may have the last copy
 	s := log.State()
 	var got []string
 	for _, n := range sources(s, "n2", s.Workload(s.Deployment(id), "web").Artifact.Image.ID) {
