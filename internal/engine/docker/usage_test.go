@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
@@ -79,6 +80,7 @@ func TestSystemOneContainerIsNotTold(t *testing.T) {
 		real.ServeHTTP(w, r)
 	})
 	e := open(t, func(c *engine.Config) { c.Host = f.host() })
+	e.Machine = fstest.MapFS{} // as with a remote engine
 	one, two := e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}}), e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}})
 	hangs.Store(new(e.ensureApp(t, one, nil).Container))
 	e.ensureApp(t, two, nil)

@@ -36,6 +36,10 @@ const dockerCheckTimeout = 30 * time.Second
 // engine shutdown stopped it, the error is errs.DockerError with an Interrupted method. If the engine itself fails, the
 // result is an engine error, not a failed check.
 func (rn *Runner) CheckContainer(ctx context.Context, d *fsm.Deployment) (http bool, err error) {
+	// An inventory lists all containers and then checks each one. The cache lacks the results of the engine's own health checks.
+	if c, listed := rn.containers.JustListed(daemon.App(d.Project, d.ID)); listed && d.Live() && !hasHealthcheck(c) && !d.Spec.Container.Options().MayFinish {
+		return rn.Check(ctx, d, c)
+	}
 	c, err := rn.containerOf(ctx, d)
 	if err != nil {
 		return false, err

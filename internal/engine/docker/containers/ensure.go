@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"strings"
 	"sync"
 	"time"
@@ -23,6 +25,8 @@ import (
 // Supervisor runs and observes one node's containers.
 type Supervisor struct {
 	*daemon.Client
+	Machine fs.FS // the root directory, for the containers' cgroups
+
 	toolbox     *toolbox.Toolbox
 	volumes     *volumes.Manager
 	inspections inspectCache
@@ -36,7 +40,7 @@ type Supervisor struct {
 
 // New returns a Supervisor.
 func New(cli *daemon.Client, tb *toolbox.Toolbox, vm *volumes.Manager) *Supervisor {
-	return &Supervisor{Client: cli, toolbox: tb, volumes: vm, endpoints: map[daemon.Part]*endpointCache{}}
+	return &Supervisor{Client: cli, Machine: os.DirFS("/"), toolbox: tb, volumes: vm, endpoints: map[daemon.Part]*endpointCache{}}
 }
 
 // Desired describes a container that should run and how to bring it up.

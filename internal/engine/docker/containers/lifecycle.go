@@ -205,6 +205,7 @@ func (sv *Supervisor) stop(ctx context.Context, id string, grace time.Duration) 
 	err := daemon.CallWithin(ctx, sv.Limits.Call+grace, "stop container "+id, func(ctx context.Context) error {
 		return sv.API.ContainerStop(ctx, id, container.StopOptions{Timeout: &seconds})
 	})
+	sv.inspections.forget(id) // the event may arrive after the next check
 	if err == nil || cerrdefs.IsNotFound(err) {
 		sv.stopping.Delete(id)
 	} else if ctx.Err() != nil {

@@ -121,8 +121,9 @@ type inspectCache struct {
 }
 
 type inspection struct {
-	listed string // fingerprint of the list entry; see listFingerprint
-	c      container.InspectResponse
+	listed    string // fingerprint of the list entry; see listFingerprint
+	c         container.InspectResponse
+	confirmed time.Time // when a list last agreed with it
 }
 
 // listFingerprint returns the fields of a container's list entry that may change.
@@ -172,7 +173,24 @@ func (l *inspectCache) known(s container.Summary) (container.InspectResponse, bo
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	seen, ok := l.by[s.ID]
-	return seen.c, ok && l.watching && seen.listed == listFingerprint(s)
+	if ok = ok && l.watching && seen.listed == listFingerprint(s); ok {
+		seen.confirmed = time.Now()
+		l.by[s.ID] = seen
+	}
+	return seen.c, ok
+}
+
+// JustListed returns the part's running container if a list has confirmed its state within the last two seconds.
+func (sv *Supervisor) JustListed(p daemon.Part) (container.InspectResponse, bool) {
+	l := &sv.inspections
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, x := range l.by {
+		if c := x.c; c.Config.Labels[daemon.LabelDeployment] == p.Deployment && time.Since(x.confirmed) < 2*time.Second && stateOf(c).Running && sv.Owns(c.Config.Labels, c.Image, p) {
+			return c, true
+		}
+	}
+	return container.InspectResponse{}, false
 }
 
 // note caches an inspection that started in the given epoch, unless something has changed since. It does not cache a container that
@@ -181,7 +199,7 @@ func (l *inspectCache) note(s container.Summary, c container.InspectResponse, ep
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.watching && l.epoch == epoch && !strings.HasSuffix(s.Status, "(unhealthy)") {
-		l.by[s.ID] = inspection{listFingerprint(s), c}
+		l.by[s.ID] = inspection{listFingerprint(s), c, time.Now()}
 	}
 }
 

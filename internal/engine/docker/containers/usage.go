@@ -47,7 +47,10 @@ func (sv *Supervisor) measure(ctx context.Context, listed container.Summary, use
 	if err != nil || len(looked) == 0 {
 		return
 	}
-	stats, err := sv.stats(ctx, listed.ID)
+	stats, local := cgroupStats(sv.Machine, listed.ID, looked[0].State.Pid)
+	if !local {
+		stats, err = sv.stats(ctx, listed.ID)
+	}
 	if err != nil || stats.Read.IsZero() || stats.MemoryStats.Usage == 0 { // the container has just exited
 		return
 	}
