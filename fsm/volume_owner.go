@@ -30,12 +30,11 @@ func (p *Project) VolumeGeneration(name, node string) uint64 {
 	return 0
 }
 
-// movedAway reports whether the node lacks one of d's volumes that has been reassigned from it, or to another node.
+// movedAway reports whether the node had one of d's volumes, and no longer has it because it was reassigned.
 func (p *Project) movedAway(d *Deployment, node string) bool {
 	return slices.ContainsFunc(d.Spec.Container.Volumes, func(v Volume) bool {
 		return p != nil && p.volume(v.Name, node) < 0 &&
-			(slices.ContainsFunc(p.VolumeGenerations, func(g VolumeGeneration) bool { return g.Name == v.Name && g.Node == node && !g.Trashed }) ||
-				slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == v.Name && r.Epoch > 0 }))
+			slices.ContainsFunc(p.VolumeGenerations, func(g VolumeGeneration) bool { return g.Name == v.Name && g.Node == node && !g.Trashed })
 	})
 }
 

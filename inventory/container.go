@@ -58,6 +58,9 @@ type Container struct {
 	// Finished is set if the container has exited and must not be restarted. Health is then healthy.
 	Finished bool `json:"finished,omitempty"`
 
+	// Busy is set for an unhealthy database that may be recovering or importing data, which a restart would interrupt.
+	Busy bool `json:"busy,omitempty"`
+
 	// Judged is a copy of Health in decoded values. It is never encoded.
 	//
 	// Deprecated: Use Health.

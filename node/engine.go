@@ -153,6 +153,7 @@ func (n *Node) agentApps() agent.Apps {
 		apps.Images, apps.Containers, apps.Output, apps.PutBack = n.containers, n.containers, n.containers, n.volumes.Restore
 		apps.FindVolumes, apps.Traffic, apps.Jobs = n.containers.FindVolumes, n.proxy, n.containers
 		apps.PausedSince, apps.InspectProcess = n.snapshots.PausedSince, n.containers.InspectProcess
+		apps.Importing = func(workload string) bool { return n.exec.Importing(workload) }
 		apps.Postgres, apps.SealSecret = n.containers, n.secrets.SealSecret
 		apps.Snapshot = n.snapshots.BeforeDeployment
 	}

@@ -65,6 +65,8 @@ type Apps struct {
 	// PausedSince reports whether a pause on any node can explain a failed health check of the project that began at the given
 	// time. It may be nil.
 	PausedSince func(ctx context.Context, project string, since time.Time) bool
+	// Importing reports whether a dump is being imported into a workload's database on this node. It may be nil.
+	Importing func(workload string) bool
 	// InspectProcess describes a deployment's container; see engine.Engine. It may be nil.
 	InspectProcess func(ctx context.Context, d *fsm.Deployment) (engine.ContainerProcess, error)
 	// Mask returns a function that redacts the given secret values from a text. If Mask is nil, the whole text is

@@ -37,7 +37,7 @@ func (a *Agent) restart(ctx context.Context, r *fsm.Repair, log *stepLog, report
 	return err
 }
 
-// stopUnhealthy stops the deployment's container unless it is healthy.
+// stopUnhealthy stops the deployment's container unless it is healthy, or a database that is busy.
 func (a *Agent) stopUnhealthy(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	release, err := a.starts.Exclusive(ctx, startLock(d), nil)
 	if err != nil {
@@ -52,7 +52,7 @@ func (a *Agent) stopUnhealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 	if !known {
 		return errs.New(errs.Unavailable, "cannot inspect the container of deployment %s", d.ID)
 	}
-	if serves(c) || c.State == stateMissing {
+	if serves(c) || c.Busy || c.State == stateMissing {
 		return nil
 	}
 	if err := fault.Point("agent.restart.before"); err != nil {

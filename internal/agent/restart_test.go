@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,6 +31,33 @@ func TestRestart(t *testing.T) {
 			t.Errorf("it was stopped %d times", n)
 		}
 		s.wantRunning(1)
+	})
+}
+
+// A restart would begin a database's recovery again, so one that takes longer than the repairs' backoff would never end.
+func TestADatabaseIsNotRestartedWhileItMayBeRecovering(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		var importing atomic.Bool
+		s.agent.cfg.Apps.Importing = func(string) bool { return importing.Load() }
+		_, ref := s.version(1, false)
+		s.disk.set(func() { s.disk.registry["docker.io/library/redis:8"] = ref })
+		s.create(1, "shop", ofImage("docker.io/library/redis:8"), appSpec(withVolume))
+		s.want(1, fsm.StatusActive)
+		s.disk.set(func() { s.disk.check = func(c *appContainer) error { return sick(c, id(1)) } })
+		pass(time.Hour)
+		for _, want := range []bool{true, false} {
+			importing.Store(want)
+			if c := s.look(inventory.Query{Projects: []string{"shop"}}).Holdings[0].Container; c.Health != fsm.HealthUnhealthy || c.Busy != want {
+				t.Errorf("with importing = %t, the container is %+v", want, c)
+			}
+		}
+		for range 2 { // the second time, it has passed no check since its start
+			r := s.orderOf("n1", fsm.RepairOrder{Repair: fsm.RepairRestart, Project: "shop", Deployment: id(1)})
+			pass(time.Hour)
+			if s.wantDone(s.repair(r.ID)); s.disk.count("Containers.StopContainer") != 1 {
+				t.Errorf("it was stopped %d times", s.disk.count("Containers.StopContainer"))
+			}
+		}
 	})
 }
 

@@ -55,7 +55,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 			changes[i].Warning, changes[i].Message = true, c.Message+": users will not be able to sign in to the dashboard at this host"
 		}
 	}
-	changes = append(changes, taskLock(s, next)...)
+	changes = slices.Concat(changes, taskLock(s, next), unfinishedDatabases(s, project))
 	if live == nil {
 		return changes
 	}

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -63,6 +64,32 @@ func deletedVolumes(s *fsm.State, next *fsm.Deployment) (changes []api.PlanChang
 	for _, name := range deleted {
 		changes = append(changes, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVolume, Name: name, Warning: true,
 			Message: "volume " + name + " has been deleted, and starts empty; to restore it first, see kontiki volume trash list " + next.Project})
+	}
+	return changes
+}
+
+// unfinishedDatabases warns about the volumes that a database has written only in deployments in which it never became healthy. Its
+// image skips the initialization if there is any data. A supervised database repeats it, and an attached one requires --reuse-volume.
+func unfinishedDatabases(s *fsm.State, p *fsm.Project) (changes []api.PlanChange) {
+	for _, r := range p.Volumes {
+		var failed *fsm.Deployment
+		for w := range s.WorkloadsOf(p.Name) {
+			if !slices.ContainsFunc(w.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == r.Name }) || w.Status == fsm.StatusQueued {
+				continue
+			}
+			if step := w.Step(fsm.PhaseHealthCheck, r.Node); !w.Status.InVain() || step != nil && step.State == fsm.StepDone {
+				failed = nil
+				break
+			}
+			if w.DatabaseEngine() != "" && w.DatabaseEngine() != fsm.EngineRedis && !w.Supervised() && w.Attached == "" {
+				failed = w
+			}
+		}
+		if failed != nil && r.Missing == "" && r.Base == 0 {
+			changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVolume, Name: r.Name, Warning: true,
+				Message: fmt.Sprintf("volume %s may hold a partly initialized database from deployment #%d, whose init scripts do not run again; to start over, first run kontiki volume delete %s %[1]s",
+					r.Name, failed.Number, p.Name)})
+		}
 	}
 	return changes
 }

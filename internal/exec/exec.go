@@ -84,6 +84,12 @@ func New(cfg Config) *Service {
 	return s
 }
 
+// Importing reports whether a dump is being imported into a workload's database.
+func (s *Service) Importing(workload string) bool {
+	_, running := s.imports.Load(workload)
+	return running
+}
+
 // Close ends all sessions, and waits until their commands have ended.
 func (s *Service) Close() {
 	s.mu.Lock()

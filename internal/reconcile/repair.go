@@ -74,6 +74,8 @@ func assessContainer(c *inventory.Container, works bool) finding {
 		return finding{fsm.HealthUnhealthy, stopped, fsm.RepairPlace, fsm.ObjectContainer}
 	}
 	switch {
+	case c.Busy:
+		return finding{status: fsm.HealthUnhealthy, reason: said("the database is unhealthy, and is not restarted because it may be recovering or importing data")}
 	case c.Health == fsm.HealthUnhealthy || !works && c.Health != fsm.HealthStarting:
 		return finding{fsm.HealthUnhealthy, said("the container is unhealthy"), fsm.RepairRestart, fsm.ObjectContainer}
 	case !c.AsSpec:

@@ -104,6 +104,35 @@ func TestTraps(t *testing.T) {
 				t.Error("the standby with the last commits was not promoted without SQL")
 			}
 		}},
+		{"a former primary whose crash recovery is slow", func(c *cluster, epoch uint32, p, a, b *host) {
+			p.sql("checkpoint")
+			c.silence(p, true)
+			c.cut(p, a, b)
+			p.sql("set synchronous_commit = local; insert into pad select repeat('x', 500) from generate_series(1, 150000)")
+			c.kill(p)
+			c.awaitFailover(epoch)
+			c.reconnect()
+			name, earlier := c.group().MemberOn(p.name).Name, len(p.log())
+			c.start(p)
+			c.silence(p, false)
+			for deadline := time.Now().Add(time.Minute); !strings.Contains(fmt.Sprint(p.processes()), "startup recovering"); {
+				if time.Now().After(deadline) {
+					t.Fatal("the startup process does not name the segment that it replays")
+				}
+			}
+			p.signal(syscall.SIGSTOP, "startup recovering")
+			p.awaitReport("it has diverged", func(r failover.Report) bool { return r.Diverged })
+			c.requireEpoch(c.group().Epoch)
+			if log := p.log()[earlier:]; !strings.Contains(log, "without SQL") || strings.Contains(log, "rewinding member") {
+				t.Errorf("during crash recovery, the log has:\n%s", log)
+			}
+			p.signal(syscall.SIGCONT, "startup")
+			c.heal()
+			c.settle()
+			if c.group().Member(name) == nil {
+				t.Error("the member was replaced instead of rewound")
+			}
+		}},
 		{"ALTER SYSTEM", func(c *cluster, epoch uint32, p, a, b *host) {
 			p.sql("alter system set synchronous_standby_names = ''")
 			p.sql("alter system set synchronous_commit = off")

@@ -24,7 +24,7 @@ const (
 	promotionGrace = 10 * time.Second // without a report from a new primary, whose node is busy; longer after each attempt
 	waitForBetter  = 2 * time.Second  // for the report of a member that would be a better primary
 	handoverLimit  = 45 * time.Second
-	promotionLimit = 5 * time.Minute
+	promotionLimit = 5 * time.Minute // without progress in the replay of WAL
 	stableAfter    = 15 * time.Second
 )
 
@@ -55,7 +55,8 @@ type Monitor struct {
 
 type observation struct {
 	Report
-	at time.Time
+	at       time.Time
+	advanced time.Time // when Segment last grew
 }
 
 // Observe records a report that was received from a node. It ignores one that is not from that node's member.
@@ -66,7 +67,11 @@ func (m *Monitor) Observe(g *fsm.DatabaseGroup, node string, r Report, now time.
 	if m.seen == nil {
 		m.seen = map[string]observation{}
 	}
-	m.seen[node] = observation{r.Bounded(), now}
+	last := m.seen[node]
+	if r.Segment > last.Segment && last.Segment > 0 {
+		last.advanced = now
+	}
+	m.seen[node] = observation{r.Bounded(), now, last.advanced}
 }
 
 // Report returns a member's report, if it has responded recently.
@@ -97,6 +102,7 @@ type view struct {
 	standbys []peer
 	elapsed  time.Duration // in the current phase
 	unheard  time.Duration // the part of elapsed since the primary's last report
+	stalled  time.Duration // the part of elapsed since the primary began to replay another segment
 	wishes   Wishes
 }
 
@@ -113,6 +119,7 @@ func (m *Monitor) view(g *fsm.DatabaseGroup, w Wishes, now time.Time) view {
 		}
 		if member.Name == g.Primary {
 			v.primary, v.unheard = p, min(v.elapsed, now.Sub(m.seen[member.Node].at))
+			v.stalled = min(v.elapsed, now.Sub(m.seen[member.Node].advanced))
 		} else {
 			v.standbys = append(v.standbys, p)
 		}
@@ -181,7 +188,7 @@ func (v view) failure() string {
 	case v.Phase == fsm.GroupSwitching && v.elapsed > handoverLimit:
 		return "the primary did not stop in time"
 	case v.Phase == fsm.GroupPromoting && responds:
-		if v.elapsed > promotionLimit {
+		if v.stalled > promotionLimit {
 			return "the promotion did not finish in time"
 		}
 		return ""

@@ -96,6 +96,23 @@ func TestDecisions(t *testing.T) {
 	}
 }
 
+func TestAPromotionContinuesWhileItsReplayAdvances(t *testing.T) {
+	g := &fsm.DatabaseGroup{ID: "g", Epoch: 5, Phase: fsm.GroupPromoting, Attempts: 1, Synchronous: true, Primary: "m1"}
+	for _, node := range nodes {
+		g.Members = append(g.Members, fsm.DatabaseMember{Name: "m" + node[1:], Node: node, State: fsm.MemberEligible})
+	}
+	var m failover.Monitor
+	for minute := range 67 {
+		now := time.Unix(1e6+60*int64(minute), 0)
+		for i, member := range g.Members {
+			m.Observe(g, nodes[i], failover.Report{Group: g.ID, Member: member.Name, Epoch: g.Epoch, Role: failover.Standby, Segment: uint64(1 + min(minute, 60))}, now)
+		}
+		if _, fences := m.Decide(g, failover.Wishes{}, now).(fsm.DatabaseFence); fences != (minute > 65) {
+			t.Errorf("after %d minutes, fences is %t", minute, fences)
+		}
+	}
+}
+
 func TestASlowPromotionIsNotInterrupted(t *testing.T) {
 	for _, c := range []struct {
 		phase            fsm.GroupPhase

@@ -83,6 +83,8 @@ type Report struct {
 	Silence time.Duration `json:"silence,omitempty"`
 	// Lag is how many bytes of the primary's WAL a standby had not replayed when it last reached the primary.
 	Lag uint64 `json:"lag,omitempty"`
+	// Segment grows while a member that is being promoted replays its WAL.
+	Segment uint64 `json:"segment,omitempty"`
 	// Diverged is set if a standby has WAL that the epoch's primary does not.
 	Diverged bool `json:"diverged,omitempty"`
 

@@ -105,7 +105,7 @@ func (m *member) awaitStandby(ctx context.Context) error {
 func (m *member) lead(ctx context.Context) error {
 	server := m.server
 	if exists(m.inData("standby.signal")) { // PostgreSQL removes it during the promotion
-		m.r.Role = failover.Standby
+		m.r.Role, m.r.Segment = failover.Standby, server.replayedSegment()
 		if err := os.WriteFile(m.inData("promote"), nil, 0o600); err != nil {
 			return err
 		}

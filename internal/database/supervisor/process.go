@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -149,15 +150,9 @@ func killOrphans(dataDir string) {
 	data, err := os.Stat(dataDir)
 	for found := err == nil; found; {
 		found = false
-		stats, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
-		for _, name := range stats {
-			stat, _ := os.ReadFile(name) // empty if the process is gone
-			fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
-			if len(fields) < 2 || fields[1] != strconv.Itoa(os.Getpid()) {
-				continue
-			}
-			if cwd, err := os.Stat(filepath.Dir(name) + "/cwd"); err == nil && os.SameFile(cwd, data) {
-				pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(name))) // it matched the pattern
+		for _, dir := range childrenOf(os.Getpid()) {
+			if cwd, err := os.Stat(dir + "/cwd"); err == nil && os.SameFile(cwd, data) {
+				pid, _ := strconv.Atoi(filepath.Base(dir)) // it is a number
 				found = syscall.Kill(pid, syscall.SIGKILL) == nil || found
 			}
 		}
@@ -165,4 +160,36 @@ func killOrphans(dataDir string) {
 			time.Sleep(5 * time.Millisecond)
 		}
 	}
+}
+
+// childrenOf returns the directories in /proc of a process's children.
+func childrenOf(parent int) (dirs []string) {
+	stats, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
+	for _, name := range stats {
+		stat, _ := os.ReadFile(name) // empty if the process is gone
+		if fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:])); len(fields) >= 2 && fields[1] == strconv.Itoa(parent) {
+			dirs = append(dirs, filepath.Dir(name))
+		}
+	}
+	return dirs
+}
+
+// recoveringTitle matches the title of PostgreSQL's startup process, and the name of its WAL segment without the timeline.
+var recoveringTitle = regexp.MustCompile(`^postgres: .*startup +recovering [0-9A-F]{8}([0-9A-F]{16})\b`)
+
+// replayedSegment returns a number that grows with each WAL segment that the server begins to replay. Unlike SQL, it is available
+// before the data is consistent.
+func (s *server) replayedSegment() uint64 {
+	if time.Since(s.segmentAt) < time.Second {
+		return s.segment
+	}
+	for _, dir := range childrenOf(s.pid) {
+		title, _ := os.ReadFile(dir + "/cmdline") // empty if the process is gone
+		if found := recoveringTitle.FindSubmatch(title); found != nil {
+			segment, _ := strconv.ParseUint(string(found[1]), 16, 64) // it matched the pattern
+			s.segment = max(s.segment, segment)
+		}
+	}
+	s.segmentAt = time.Now()
+	return s.segment
 }

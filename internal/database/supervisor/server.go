@@ -42,6 +42,9 @@ type server struct {
 	barrier    atomic.Uint64 // its LSN, once a standby has it
 	slotsAt    time.Time
 
+	segment   uint64 // the last result of replayedSegment
+	segmentAt time.Time
+
 	// When the primary was last checked, since when it has been stuck or zero, and how far it had flushed then.
 	checkedAt, stuckAt time.Time
 	flushed            uint64

@@ -3,6 +3,7 @@
 package supervisor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,14 +141,14 @@ func (m *member) checkLimits(ctx context.Context) error {
 
 // progress tracks whether a standby that is behind a reachable primary is getting closer.
 type progress struct {
-	slot, replayed uint64
-	at             time.Time
+	slot, replayed, segment uint64
+	at                      time.Time
 }
 
 // A standby without progress for this long is replaced. Usually the primary has removed the WAL that it needs.
 const (
 	stallLimit           = 20 * time.Second
-	stallLimitWithoutSQL = 10 * time.Minute // it may be replaying its own WAL
+	stallLimitWithoutSQL = 10 * time.Minute // for one segment of its own WAL
 )
 
 // follow streams from the epoch's primary, after checking that the standby has no WAL that the primary lacks.
@@ -200,12 +201,16 @@ func (m *member) switchTimeline(h history) error {
 
 func (m *member) observeStandby(ctx context.Context, p probe) error {
 	v, err := m.query(ctx, "select pg_last_wal_replay_lsn(), (select received_tli from pg_stat_wal_receiver where status = 'streaming'), pg_get_wal_replay_pause_state()")
-	limit, replayed := stallLimitWithoutSQL, uint64(0)
+	limit, now := stallLimit, progress{slot: p.ownSlot, at: m.progress.at}
 	if err == nil {
-		limit, replayed = stallLimit, parseLSN(v[0])
+		now.replayed = parseLSN(v[0])
+	} else {
+		limit, now.segment = stallLimitWithoutSQL, m.server.replayedSegment()
 	}
-	if m.progress.at.IsZero() || p.ownSlot != m.progress.slot || replayed != m.progress.replayed || min(p.ownSlot, replayed) >= p.flushed || m.upstream.silence() > time.Second {
-		m.progress = progress{p.ownSlot, replayed, time.Now()}
+	replayed := now.replayed
+	if now.at.IsZero() || now != m.progress || min(p.ownSlot, replayed) >= p.flushed || m.upstream.silence() > time.Second {
+		now.at = time.Now()
+		m.progress = now
 	}
 	if time.Since(m.progress.at) > limit && (err != nil || v[1] == "") && !m.r.DiskFull {
 		return damaged("cannot stream from the primary, which may have removed the WAL that it needs")
@@ -285,6 +290,11 @@ func (m *member) checkRoom(ctx context.Context, address string) error {
 
 // rewind undoes the WAL that the primary does not have. The member is not eligible.
 func (m *member) rewind(ctx context.Context, address string) error {
+	// The position may have been read without SQL. Until crash recovery ends, the control file does not say how far the data has
+	// changed, so pg_rewind would miss the pages that were written after the last checkpoint.
+	if c, err := m.readControl(ctx); err != nil || c.state != "in archive recovery" {
+		return cmp.Or(err, errStarting)
+	}
 	logger.Printf("rewinding member %s from %s", m.Member, m.r.Position)
 	m.r.Fenced = false
 	m.announce(failover.Rewinding)
