@@ -30,6 +30,19 @@ func TestInvalidNamesAreRejectedWithAnExample(t *testing.T) {
 	}
 }
 
+// An unset shell variable must not widen a command that destroys data, or direct it at the live data.
+func TestEmptySelectorsAreRejected(t *testing.T) {
+	for _, line := range []string{
+		"volume restore shop --snapshot 1 --into=", "volume restore shop --snapshot 1 --volume=", "volume delete-stale shop --node=",
+		"volume accept-empty shop --volume=", "volume delete shop data --node=", "db import shop x.sql --deployment=",
+		"db import shop x.sql --database=", "db restore shop --switch --at=", "db shell shop --deployment=", "node failover n2 ",
+	} {
+		if code, _, problems := kontiki(t, strings.Split(line, " ")...); code != cli.ExitUsage || !strings.Contains(problems, " is empty") {
+			t.Errorf("%s: exit code %d\n%s", line, code, problems)
+		}
+	}
+}
+
 func TestNewNamesAreValidatedByTheAPI(t *testing.T) {
 	for _, args := range [][]string{{"deployments", ""}, {"projects", "create", ""}, {"certificate", "remove", "*.example.org"}, {"maintenance", "off", "Shop"}, {"settings", "get"}} {
 		c, rest, err := newRoot(&cli.App{}).Find(args)

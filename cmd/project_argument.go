@@ -29,6 +29,23 @@ func deletes(c *cobra.Command) bool {
 	return slices.Contains(synonymsOf(c), "delete") || slices.Contains(replacing, cli.CommandPath(c))
 }
 
+// selectors are the flags that narrow what a command replaces or deletes, or direct it at something other than the live data.
+var selectors = []string{"into", "deployment", "database", "volume", "node", "at"}
+
+// checkSelectors rejects an empty selector of a command that can destroy data. It is usually an unset shell variable, and the command
+// would then act on everything, or on the live data.
+func checkSelectors(c *cobra.Command) error {
+	if !deletes(c) && !slices.Contains([]string{"volume restore", "volume delete-stale", "db shell"}, cli.CommandPath(c)) {
+		return nil
+	}
+	for _, name := range selectors {
+		if f := c.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
+			return cli.Usage("specify a value, or omit the flag", "--%s is empty", name)
+		}
+	}
+	return nil
+}
+
 // acceptProject lets a command whose first argument is a project take it from --project instead. If the argument is required and
 // omitted, it defaults to the project in ./kontiki.yaml.
 func acceptProject(a *cli.App, c *cobra.Command) {

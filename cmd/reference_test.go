@@ -158,7 +158,8 @@ func (p *page) aliases() {
 	}
 	p.table([]string{"Form", "Meaning"}, append(rows, []string{"`--version`", "Prints the version of this program."}))
 	p.text(`A project that is given as the first argument can be given with ´--project´ instead. If a command requires a project
-and none is given, it uses the one in ´./kontiki.yaml´. Commands that delete or replace data never do.
+and none is given, it uses the one in ´./kontiki.yaml´. Commands that delete or replace data do not, except for ´volume restore´,
+´volume delete-stale´ and ´pr disable´.
 
 A service is written after its project, or as ´--service NAME´. A deployment is written as its ID, as ´shop#12´, as
 ´shop --deployment 12´, or as ´12´ in a folder with a ´kontiki.yaml´. A role on some projects is written as ´deployer:shop,blog´.`)

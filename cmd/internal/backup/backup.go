@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -140,8 +141,14 @@ func (b *backupCmd) checkDestination(file string) error {
 }
 
 // ReplaceWith writes a file atomically, readable only by its owner. An existing file is replaced only if write
-// succeeds.
+// succeeds. A link is followed, and a pipe or device is refused.
 func ReplaceWith(file string, write func(*os.File) (int64, error)) (int64, error) {
+	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
+		return 0, cli.Usage("specify a regular file, or - for standard output", "%s is not a regular file", file)
+	}
+	if target, err := filepath.EvalSymlinks(file); err == nil {
+		file = target
+	}
 	f, err := disk.CreateAtomic(file)
 	if err != nil {
 		return 0, cli.Usage("specify a file in a writable directory", "failed to write %s: %w", file, err)

@@ -37,6 +37,9 @@ func (a *App) SelectContext(c *cobra.Command) error {
 		}
 	}
 	a.ContextName, _ = a.Contexts().Selected() // the commands that read the context report errors
+	if c.Flags().Changed("server") && len(a.Access.Servers) == 0 && a.InNamedContext() && a.ContextFlag == "" {
+		return Usage("specify a URL, or omit the flag to use context "+a.ContextName, "--server is empty")
+	}
 	a.createsContext = CommandPath(c) == "context set" || CommandPath(c) == "cluster create" || CommandPath(c) == "login" && len(a.Access.Servers) > 0
 	return nil
 }

@@ -44,7 +44,9 @@ If you interrupt the command, the failovers that have started continue.`,
 		Example: "  kontiki node failover n2 --dry-run\n  kontiki node failover n2\n  kontiki node failover n2 db --to n3 --snapshot 12",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				f.query.Project = args[1]
+				if f.query.Project = args[1]; args[1] == "" {
+					return cli.Usage("specify a project, or omit the argument to fail over all projects of the node", "the project is empty")
+				}
 			} else if f.query != (api.FailoverQuery{}) {
 				return cli.Usage("add the project's name after the node", "--to and --snapshot require a project")
 			}

@@ -49,9 +49,13 @@ func (v *cloneCmd) run(ctx context.Context, c *client.Client, args []string) err
 	project, service, _ := strings.Cut(args[0], "/")
 	into := api.CloneTarget{Preview: v.preview}
 	into.Project, into.Service, _ = strings.Cut(args[1], "/")
-	question := fmt.Sprintf("Stop the database of %s, and replace its data with a copy of %s?", args[1], args[0])
+	source := args[0]
+	if at != 0 {
+		source += " as of " + zonedTime(at)
+	}
+	question := fmt.Sprintf("Stop the database of %s, and replace its data with a copy of %s?", args[1], source)
 	if v.preview != 0 {
-		question = fmt.Sprintf("Permanently replace the database in preview #%d of %s with a copy of %s?", v.preview, args[1], args[0])
+		question = fmt.Sprintf("Permanently replace the database in preview #%d of %s with a copy of %s?", v.preview, args[1], source)
 	}
 	if err := v.app.Confirm(v.yes, question); err != nil {
 		return err

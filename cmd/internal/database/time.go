@@ -25,7 +25,7 @@ func zonedTime(t fsm.Time) string {
 const atHelp = "such as \"14:02\", \"2006-01-02 14:02:30\", \"2006-01-02T14:02:30Z\", 10m for ten minutes ago, or latest"
 
 // parseAt parses --at. It returns 0 for the latest recoverable time. A time without a zone is in that of now, and one without a date
-// is today's.
+// is today's in its own zone.
 func parseAt(text string, now time.Time) (fsm.Time, error) {
 	if text == "latest" {
 		return 0, nil
@@ -34,8 +34,9 @@ func parseAt(text string, now time.Time) (fsm.Time, error) {
 	if ago, err := api.ParseSpan(text); err == nil && ago > 0 {
 		at, found = now.Add(-ago), true
 	}
-	full := text
-	if colon := strings.IndexByte(text, ':'); colon == 1 || colon == 2 {
+	full, colon := text, strings.IndexByte(text, ':')
+	undated := colon == 1 || colon == 2
+	if undated {
 		full = now.Format(time.DateOnly) + " " + text
 	} else if len(text) > 10 && text[10] == 'T' {
 		full = text[:10] + " " + text[11:]
@@ -49,6 +50,9 @@ func parseAt(text string, now time.Time) (fsm.Time, error) {
 			t, err := time.ParseInLocation(time.DateOnly+" "+clock+zone, full, location)
 			if err != nil || found {
 				continue
+			}
+			if year, month, day := now.In(t.Location()).Date(); undated && zone != "" {
+				t = time.Date(year, month, day, t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), t.Location())
 			}
 			if at, found = t, true; zone == "" && ambiguous(t, full, clock) {
 				return 0, cli.Usage("add the offset from UTC, such as \""+t.Format(time.DateTime+" -07:00")+"\"", "%q is ambiguous, because the clocks changed at that time", text)

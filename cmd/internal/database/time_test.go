@@ -44,3 +44,12 @@ func FuzzParseAt(f *testing.F) {
 		}
 	})
 }
+
+func TestATimeWithAZoneIsOnThatZonesDay(t *testing.T) {
+	now := time.Date(2026, 11, 3, 17, 30, 0, 0, time.FixedZone("PST", -8*3600))
+	for _, text := range []string{"01:15 UTC", "01:15Z", "02:15+01:00", "17:15", "17:15 -08:00"} {
+		if got, err := parseAt(text, now); err != nil || !got.Std().Equal(now.Add(-15*time.Minute)) {
+			t.Errorf("%s: got %s, %v", text, got.Std().UTC(), err)
+		}
+	}
+}

@@ -79,6 +79,9 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 	if err := applyFieldFlags(c.Flags(), "", &p); err != nil {
 		return in, upload.Content{}, err
 	}
+	if c.Flags().Changed("environment") && d.environment == "" {
+		d.app.Notice("warning: --environment is empty, so the base settings of kontiki.yaml apply")
+	}
 	emptyProject := c.Flags().Changed("project") && p.Name == ""    // usually an unset shell variable
 	named := c.Flags().Changed("git") || c.Flags().Changed("image") // if it is empty, only -f selects this folder
 	if len(args) == 0 && (!named || c.Flags().Changed("file") && p.Git.URL+p.Image.Reference == "") {
