@@ -255,6 +255,7 @@ func applyRestoreCancel(t *tx, cmd Command, b RestoreCancel) (any, error) {
 		return nil, errs.New(errs.Conflict, "project %q has no restore in progress", p.Name).WithHint("to see the last restore, run: kontiki volume snapshots %s", p.Name)
 	case p.Restore.Moving():
 		return nil, p.movingError()
+	case p.Restore.Preview != 0 && t.has(feature.Recovery): // a preview's data is disposable
 	case p.Restore.Incomplete && p.Restore.Owner == "": // an owner's data is unchanged until the restore completes
 		return nil, errs.New(errs.Conflict, "the restore cannot be canceled, because it is already replacing the data").
 			WithHint("wait for the restore to finish. To undo it, restore the snapshot of the previous data; see: kontiki volume snapshots %s", p.Name)
@@ -269,7 +270,7 @@ func (t *tx) cancelRestore(cmd Command, p *Project) {
 		erase(t, tableVolumeSnapshots, v)
 		r.Previous = 0
 	}
-	if r.Incomplete {
+	if r.Incomplete && r.Preview == 0 {
 		t.discardCopies(p.Name, r.Volumes, r.Node, "copy from a canceled restore")
 	}
 	r.Phase, r.Error, r.Incomplete = RestoreCanceled, "", false

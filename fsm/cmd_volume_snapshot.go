@@ -119,7 +119,7 @@ func (s *State) snapshotNodes(project string) (p *Project, nodes []string, err e
 			nodes = with(nodes, r.Node)
 		}
 	}
-	return p, nodes, s.checkRestoreBlocks(p)
+	return p, nodes, s.checkRestoreBlocksLive(p)
 }
 
 func (s *State) checkReady(node string) error {

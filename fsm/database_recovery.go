@@ -115,7 +115,7 @@ func applyDatabaseRecover(t *tx, _ Command, b DatabaseRecover) (any, error) {
 	}
 	p := s.Project(b.Project)
 	db, err := s.Database(p, b.Target.Service, EnginePostgres)
-	if err = cmp.Or(err, s.checkRestoreBlocks(p)); err != nil {
+	if err = cmp.Or(err, s.checkRestoreBlocksLive(p)); err != nil {
 		return nil, err
 	}
 	if base, found := s.Base(from, db.Workload); !found || b.Target.Time < base.Time {

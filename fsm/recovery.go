@@ -206,6 +206,18 @@ func (s *State) RestoreBlocks(p *Project) bool {
 	return r.Active() && (!r.Recovery || slices.ContainsFunc(r.Volumes, func(name string) bool { return s.VolumeInUse(p.Name, name) }))
 }
 
+// RestoreBlocksLive is like RestoreBlocks, for the operations that protect the live data. A restore into a preview does not involve it.
+func (s *State) RestoreBlocksLive(p *Project) bool {
+	return s.RestoreBlocks(p) && (p.Restore.Preview == 0 || !s.Has(feature.Recovery))
+}
+
+func (s *State) checkRestoreBlocksLive(p *Project) error {
+	if !s.RestoreBlocksLive(p) {
+		return nil
+	}
+	return p.checkNoRestore()
+}
+
 func (s *State) checkRestoreBlocks(p *Project) error {
 	if !s.RestoreBlocks(p) {
 		return nil

@@ -227,6 +227,16 @@ func TestRestoreIntoAPreviewLeavesTheProjectRunning(t *testing.T) {
 	if !placed || !slices.Equal(l.project().Volumes, p.Volumes) {
 		t.Errorf("placed is %t, and the volumes are %+v", placed, l.project().Volumes)
 	}
+
+	// If the preview's node goes down in the middle, the live data is still snapshotted, and the restore can be canceled.
+	start.ID = fsm.NewID()
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, start)
+	l.report("", fsm.RestoreStopping)
+	l.report("", fsm.RestoreWriting)
+	l.Must(t, fsm.SnapshotCreate{Project: "db"}, fsm.RestoreCancel{Project: "db"})
+	if now := l.project(); len(now.StaleVolumes) > 0 || !slices.Equal(now.Volumes, p.Volumes) {
+		t.Errorf("the volumes are %+v, and the stale ones %+v", now.Volumes, now.StaleVolumes)
+	}
 }
 
 func TestUndoingARestoreStartsTheServicesThatItLeftStopped(t *testing.T) {

@@ -79,10 +79,13 @@ func applySnapshotsDisown(t *tx, cmd Command, _ SnapshotsDisown) (any, error) {
 	return nil, nil
 }
 
+// GenerationTime is the layout of the time with which the name of a generation begins.
+const GenerationTime = "20060102T150405.000Z"
+
 // newGeneration returns a unique name that sorts by time.
 func (t *tx) newGeneration(cmd Command) string {
 	sum := sha256.Sum256([]byte(cmd.ID))
-	return fmt.Sprintf("%s-%x", t.now.Std().UTC().Format("20060102T150405.000Z"), sum[:4])
+	return fmt.Sprintf("%s-%x", t.now.Std().UTC().Format(GenerationTime), sum[:4])
 }
 
 // S3Endpoint returns the URL of the S3 service for backups and snapshots, or "" if none is configured.

@@ -159,7 +159,7 @@ func (s *State) chooseForFailover(f FailoverPlan, volumes []string, number uint6
 // failoverPart returns the volumes that must fail over without the others, or nil. That is the case if no snapshot has all of them,
 // or if they have arrived from another node since the last one that does, such as by a move. It never splits a service's volumes.
 func (s *State) failoverPart(p *Project, f FailoverPlan, number uint64) (part []string) {
-	if !s.Has(feature.Lineage) || len(f.Volumes) == 1 || s.RestoreBlocks(p) { // a failover ends the restore, which may involve any volume
+	if !s.Has(feature.Lineage) || len(f.Volumes) == 1 || s.RestoreBlocksLive(p) { // a failover ends the restore, which may involve any volume
 		return nil
 	}
 	all, newest := s.chooseForFailover(f, f.Volumes, number).Snapshot, uint64(0)
@@ -205,7 +205,7 @@ func (s *State) checkFailoverConflicts(p *Project, from string) *errs.Error {
 	case p.Restore.Active() && !p.Restore.Moving() && !p.Restore.Incomplete && p.Restore.Owner == from:
 		return errs.New(errs.Conflict, "cannot fail over: the volumes of project %q are being restored on node %s, and the restore requires node %s", p.Name, p.Restore.Node, from).
 			WithHint("cancel the restore first: kontiki volume restore %s --cancel", p.Name)
-	case s.RestoreBlocks(p) && p.Restore.Node != from:
+	case s.RestoreBlocksLive(p) && p.Restore.Node != from:
 		return errs.From(p.checkNoRestore())
 	case s.backupBlocks(p):
 		return errs.New(errs.Conflict, "the volumes of project %q are being restored from a backup", p.Name).WithHint("follow the progress with: kontiki volume list %s", p.Name)

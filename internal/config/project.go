@@ -75,6 +75,20 @@ func ProjectName(content []byte, r Reading) (string, error) {
 	return p.Name, err
 }
 
+// EnvironmentFor returns the first environment of a project file that names the project, or "".
+func EnvironmentFor(content []byte, file, project string) string {
+	root, err := parse(file, content, ProjectExample)
+	if err != nil || root.get(keyEnvironments) == nil {
+		return ""
+	}
+	for _, e := range root.get(keyEnvironments).entries {
+		if name, err := ProjectName(content, Reading{File: file, Environment: e.key}); err == nil && name == project {
+			return e.key
+		}
+	}
+	return ""
+}
+
 var environmentName = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
 
 // check rejects unknown keys, even in unused environments, and expands the short forms of values.

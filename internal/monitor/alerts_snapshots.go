@@ -16,15 +16,19 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 	for p := range o.State.Projects("") {
 		hint := "see kontiki volume snapshots " + p.Name
 		if r := p.Restore; r.Active() && r.Error != "" {
+			what := "project " + p.Name
+			if r.Preview != 0 {
+				what = fmt.Sprintf("preview #%d of %s", r.Preview, what)
+			}
 			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: hint,
-				Message: fmt.Sprintf("project %s is stopped because %s cannot be restored: %s", p.Name, r.Origin(), r.Error)})
+				Message: fmt.Sprintf("%s is stopped because %s cannot be restored: %s", what, r.Origin(), r.Error)})
 		}
 		if p.SnapshotUploadError != "" && o.State.Settings().SnapshotsTo != "" {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_upload_failing", Object: p.Name, Project: p.Name, Hint: hint,
 				Message: fmt.Sprintf("snapshots of project %s cannot be stored in S3: %s", p.Name, p.SnapshotUploadError)})
 		}
 		out = append(out, o.shrinkAlerts(p)...)
-		if !o.State.SnapshotPolicy(p).Enabled() || o.State.RestoreBlocks(p) {
+		if !o.State.SnapshotPolicy(p).Enabled() || o.State.RestoreBlocksLive(p) {
 			continue
 		}
 		for n := range o.State.Nodes() {

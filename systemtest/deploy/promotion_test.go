@@ -36,6 +36,7 @@ snapshots: off
 health: {path: /, interval: 1s}
 build: {args: {BUILT_FOR: everyone}}
 environments:
+  qa: {project: promo-qa}
   staging:
     project: promo-staging
     domains: [staging.promo.test]
@@ -62,6 +63,7 @@ environments:
 			limited.exits(6, "promote promo-staging promo "+flag)
 		}
 	}
+	d.exits(1, "promote promo-staging promo-qa --dry-run", "--environment qa")
 	d.exits(2, "token create two --role deployer:promo --role viewer:promo-staging", "only one role")
 	d.withToken(c, "watching --role viewer:promo,promo-staging").exits(5, "promote promo-staging promo -y")
 	d.withToken(c, "both --role deployer:promo,promo-staging").run("promote promo-staging promo -y", "without a build", "DEBUG_KEY")

@@ -119,6 +119,10 @@ func (s *Handlers) draftPromotion(c *rest.Call, state *fsm.State, r *request, fr
 			return p, errs.New(errs.Conflict, "the settings in %s are those of project %q, not of %q", source.ProjectFile, from.Project, r.cmd.Project).WithField("environment").
 				WithHint("add an environment for %s to the file and deploy %s again, then select it with --environment", r.cmd.Project, from.Project)
 		}
+		if other := config.EnvironmentFor(texts.Project, source.ProjectFile, r.cmd.Project); other != "" && own.Name != r.cmd.Project && !r.ReplaceEnvironment {
+			return p, errs.New(errs.Conflict, "%s has settings for project %q in environment %s, which is not selected", source.ProjectFile, r.cmd.Project, other).WithField("environment").
+				WithHint("select it: kontiki promote %s %s --environment %s", from.Project, r.cmd.Project, other)
+		}
 		// An error here only makes the plan list more settings that are not promoted.
 		theirs, _ := config.ReadProject(texts.Project, config.Reading{File: source.ProjectFile, Environment: from.Environment, SkipLocal: true})
 		file, p.FromFile, p.Overridden = &own.Spec, theirs.Spec, overridden(c, deploy.Upcoming(state, r.cmd.Project), own.Spec.Env)

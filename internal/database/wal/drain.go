@@ -122,7 +122,7 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 		// Another request would only repeat the dump or the pause. The schedule retries.
 		return errs.New(errs.Conflict, "the database's snapshots cannot be rolled forward: remove the snapshot hook from its service, or see the log of node %s", a.Node)
 	}
-	if seen && !grown || time.Since(last) < orderInterval || !s.SnapshotPolicy(p).Enabled() || creating(s, p) || s.RestoreBlocks(p) || len(s.SnapshotVolumes(p, a.Node)) == 0 {
+	if seen && !grown || time.Since(last) < orderInterval || !s.SnapshotPolicy(p).Enabled() || creating(s, p) || s.RestoreBlocksLive(p) || len(s.SnapshotVolumes(p, a.Node)) == 0 {
 		return nil
 	}
 	files, _, err := own.list()

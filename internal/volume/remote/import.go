@@ -304,7 +304,7 @@ func chooseGeneration(ctx context.Context, all directory, c *fsm.Cluster, wanted
 	}
 	var choices []string
 	var first time.Time
-	ambiguous := c.FormerGeneration != "" && names[0] != c.FormerGeneration
+	ambiguous := c.FormerGeneration != "" && names[0] != c.FormerGeneration || c.FormerGeneration == "" && c.Generation != "" && names[0] > c.Generation
 	for i, name := range names {
 		at, err := lastWrite(ctx, all.sub(name))
 		if err != nil {
@@ -314,11 +314,28 @@ func chooseGeneration(ctx context.Context, all directory, c *fsm.Cluster, wanted
 			first = at
 		}
 		ambiguous = ambiguous || i > 0 && !at.Before(first)
-		choices = append(choices, fmt.Sprintf("%s (last written %s)", name, at.UTC().Format("2006-01-02 15:04 UTC")))
+		choices = append(choices, describeGeneration(name, at))
+	}
+	// The backup may have been a drill's, which ran beside the generation that it was restored from.
+	for _, e := range entries {
+		if !e.Dir || e.Name >= c.FormerGeneration {
+			continue
+		}
+		at, err := lastWrite(ctx, all.sub(e.Name))
+		if err != nil {
+			return "", err
+		}
+		if at.UTC().Format(fsm.GenerationTime) > c.FormerGeneration && first.Sub(at) < 24*time.Hour {
+			ambiguous, choices = true, append(choices, describeGeneration(e.Name, at))
+		}
 	}
 	if ambiguous {
 		return "", errs.New(errs.Conflict, "cannot choose which snapshots to import: the bucket has several generations (sets of snapshots) from earlier cluster restores: %s", strings.Join(choices, ", ")).
 			WithField("generation").WithHint("use --generation to select the set that has the current data")
 	}
 	return names[0], nil
+}
+
+func describeGeneration(name string, written time.Time) string {
+	return fmt.Sprintf("%s (last written %s)", name, written.UTC().Format("2006-01-02 15:04 UTC"))
 }

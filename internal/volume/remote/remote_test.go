@@ -35,6 +35,7 @@ import (
 
 // service is an S3 server, and what all clusters of a test share.
 type service struct {
+	clock skewedClock
 	*s3mem.Backend
 	t      *testing.T
 	keys   *secret.Keyring
@@ -60,8 +61,15 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// skewedClock is the S3 service's clock.
+type skewedClock struct{ ahead atomic.Int64 }
+
+func (c *skewedClock) Now() time.Time                  { return time.Now().Add(time.Duration(c.ahead.Load())).UTC() }
+func (c *skewedClock) Since(t time.Time) time.Duration { return c.Now().Sub(t) }
+
 func newCluster(t *testing.T) *cluster {
-	s := &service{Backend: s3mem.New(), t: t, files: map[string][]byte{}}
+	s := &service{t: t, files: map[string][]byte{}}
+	s.Backend = s3mem.New(s3mem.WithTimeSource(&s.clock))
 	must(t, s.CreateBucket("bucket"))
 	s3 := gofakes3.New(s.Backend).Server()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -379,6 +387,24 @@ func TestAnImportNamesTheSnapshotThatAVolumeDoesNotUse(t *testing.T) {
 	for _, next := range []*cluster{current, c.restored(backup)} {
 		if imported, err := next.importSnapshots(""); err != nil || len(imported.Projects[0].Warnings) > 0 {
 			t.Errorf("imported %+v: %v", imported, err)
+		}
+	}
+}
+
+func TestADrillIsNotTakenForProduction(t *testing.T) {
+	c := newCluster(t)
+	c.snapshot("db", "first")
+	must(t, c.sync("db"))
+	drill := c.restored(c.Applied())
+	must(t, drill.sync("db"))
+	c.clock.ahead.Store(int64(time.Minute))
+	c.snapshot("db", "later")
+	must(t, c.sync("db"))
+	fromDrill := c.cluster(drill.Until(drill.Applied()))
+	fromDrill.Must(t, fsm.SnapshotsDisown{})
+	for name, importer := range map[string]*cluster{"production": c, "a cluster from the drill's backup": fromDrill} {
+		if _, err := importer.importSnapshots(""); err == nil || errs.From(err).Field != "generation" {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
