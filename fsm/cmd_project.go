@@ -201,7 +201,7 @@ func applyProjectDelete(t *tx, cmd Command, b ProjectDelete) (any, error) {
 	// The trash would get a mix of old and restored volumes, or one whose data is still in the restore's stage.
 	if r := p.Restore; t.has(feature.Trash) && r.Active() && r.Incomplete && r.Owner == "" && !r.Recovery && r.Preview == 0 {
 		return nil, errs.New(errs.Conflict, "project %q cannot be deleted while a restore is replacing its data", p.Name).
-			WithHint("wait for the restore to finish; see: kontiki volume snapshots %s", p.Name)
+			WithHint("wait for the restore to finish. If it keeps failing, fix the cause or restore another snapshot; see: kontiki volume snapshots %s", p.Name)
 	}
 	for _, name := range p.PreviewNames() {
 		t.deletePreview(name, "the project was deleted")

@@ -200,10 +200,23 @@ func (s *State) mayHaveUnrecorded(project, name string) bool {
 // followRestored makes the services that mount a restored volume start on the nodes that have it now.
 func (t *tx) followRestored(e *TrashEntry) {
 	p := t.state().Project(e.Project)
-	for _, w := range t.state().volumeUsers(p, []string{e.Name}) {
-		for _, node := range w.Targets {
-			if p.volume(e.Name, node) < 0 {
-				t.reassignWorkload(t.state().Deployment(w.ID), reassignment{From: node, To: e.Node, Reason: "a volume was restored from the trash"})
+	users := t.state().volumeUsers(p, []string{e.Name})
+	// A stopped service can have been assigned to a node on which it never created the volume.
+	former := t.state().historyNodes(&Deployment{Project: p.Name, Spec: Spec{Container: Container{Volumes: []Volume{{Name: e.Name}}}}})
+	for _, g := range p.VolumeGenerations {
+		if g.Name == e.Name && g.Trashed {
+			former = with(former, g.Node)
+		}
+	}
+	for _, node := range former {
+		if p.volume(e.Name, node) >= 0 {
+			continue
+		}
+		// For placement, the volume has moved away from this node.
+		t.putGeneration(p.Name, VolumeGeneration{Name: e.Name, Node: node, Generation: p.VolumeGeneration(e.Name, node)})
+		for _, w := range users {
+			if w = t.state().Deployment(w.ID); slices.Contains(w.Targets, node) {
+				t.reassignWorkload(w, reassignment{From: node, To: e.Node, Reason: "a volume was restored from the trash"})
 			}
 		}
 	}

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"strings"
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 	"kontiki/internal/secret/credential"
 )
 
@@ -49,13 +51,20 @@ func (st *step) expandedBuild(ctx context.Context, d *fsm.Deployment) (fsm.Build
 // reusePulled is like reuseBuilt for an image from a registry, whose tag may have moved.
 func (st *step) reusePulled(ctx context.Context, report *fsm.StepReport) (bool, error) {
 	s := st.a.cfg.Replica.State()
-	from := s.PinnedImage(st.d)
-	if from == nil && st.d.PromotedFrom == "" {
-		from = st.liveImage(ctx, s)
-	}
-	if from != nil {
+	if from := s.PinnedImage(st.d); from != nil {
 		report.Resolved = &fsm.Resolved{ImageDigest: from.Source.Image.Digest}
 		return true, st.reuse(ctx, from, report)
+	}
+	if from := st.liveImage(ctx, s); from != nil {
+		_, digest, _ := strings.Cut(from.Artifact.Image.Reference, "@")
+		report.Resolved = &fsm.Resolved{ImageDigest: digest}
+		err := st.reuse(ctx, from, report)
+		if errs.CodeOf(err) == errs.ImageMissing {
+			return true, errs.New(errs.ImageMissing, "cannot keep the live image: %w", err).WithHint("to use the tag's current image, deploy with --pull always")
+		} else if err == nil {
+			report.Metadata["image_digest"] = digest
+		}
+		return true, err
 	}
 	if promoted := s.Deployment(st.d.PromotedFrom); st.d.PromotedFrom != "" && (promoted == nil || promoted.Collected) {
 		return false, errs.New(errs.Conflict, "the promoted deployment has been deleted, so its image is no longer known").WithHint("promote the project again")
@@ -68,13 +77,13 @@ func (st *step) reusePulled(ctx context.Context, report *fsm.StepReport) (bool, 
 // a service with data, and to a service that shares its tag with one that keeps running, such as a migration.
 func (st *step) liveImage(ctx context.Context, s *fsm.State) *fsm.Deployment {
 	d, image := st.d, st.d.Source.Image
-	if image.Pull == fsm.PullAlways || image.Pull == fsm.PullNever || d.Preview {
+	if image.Pull == fsm.PullAlways || image.Pull == fsm.PullNever || d.Preview || d.PromotedFrom != "" {
 		return nil
 	}
 	var found *fsm.Deployment
 	for _, w := range s.ActiveWorkloads(s.Project(d.Project)) {
 		switch {
-		case !w.IsImage() || w.Source.Image == nil || w.Source.Image.Reference != image.Reference || w.Artifact.Image.Reference == "":
+		case !w.IsImage() || w.Source.Image == nil || w.Source.Image.Reference != image.Reference || w.Artifact.Image.Reference == "" || !grants(w, d):
 		case w.Service == d.Service && (w.HasVolumes() || w.Spec.Exclusive()),
 			found == nil && d.IsChild() && s.Deployment(d.Parent).Includes(w):
 			found = w
@@ -115,7 +124,7 @@ func (st *step) reuse(ctx context.Context, from *fsm.Deployment, report *fsm.Ste
 	image := *from.Artifact.Image
 	st.log.line("info", fmt.Sprintf("using image %s of deployment #%d of project %s", image.ID, from.Number, from.Project))
 	report.Artifact, report.Metadata = from.Artifact, map[string]string{"kind": "image", "image": image.ID}
-	if from.PhaseMetadata[metadataPrivate] != "" {
+	if from.PhaseMetadata[metadataPrivate] != "" || image.Reference != "" && usersOf(st.a.cfg.Replica.State(), st.d, engine.Image{ImageRef: image}).private {
 		report.Metadata[metadataPrivate] = "true"
 	}
 	return st.a.claim(ctx, st.d, image)

@@ -114,7 +114,7 @@ func (s *Service) Removed(node string) bool {
 
 // AuthorizeRaft rejects a node that is not known to have been a member since the last recovery. It may have joined the old cluster in
 // the log entries that the recovery lost, and would overwrite this node's log if it led that cluster. A node that has missed a join
-// learns of it from the record of another member.
+// learns of it from the record that the members push.
 func (s *Service) AuthorizeRaft(node string) error {
 	if r := s.record.Load(); r.Members[node] < r.recoveredAt() && s.cfg.State().Node(node) == nil {
 		return errs.New(errs.Forbidden, "node %q has not been a member of this cluster since kontiki recover", node)
@@ -213,7 +213,9 @@ type recordRequest struct {
 
 func (s *Service) receiveRecord(r *http.Request, in recordRequest) (peer.None, error) {
 	id := pki.NodeID(*r.TLS)
-	if sender := s.cfg.State().Node(id); sender == nil || sender.Incarnation != in.Incarnation {
+	// A node that was away may not know the sender yet. Only members of the recovered cluster are listed with the recovery's time.
+	at, sender := s.record.Load().recoveredAt(), s.cfg.State().Node(id)
+	if joined := sender == nil && at > 0 && in.Record.Members[id] == at; !joined && (sender == nil || sender.Incarnation != in.Incarnation) {
 		return peer.None{}, errs.New(errs.Forbidden, "node %q is not a member of this cluster", id)
 	}
 	return peer.None{}, s.update(in.Record)

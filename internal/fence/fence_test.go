@@ -236,13 +236,15 @@ func TestOnlyNodesThatJoinedTheRecoveredClusterMayReplicateToIt(t *testing.T) {
 	n1.join(t, n4.Node)
 	n4.log = fsmtest.New(t, fsm.DefaultSettings(), n1.Node, n4.Node)
 	n4.start()
+	n1.service.Load().push(t.Context())
 	n1.join(t, n5.Node)
 	n5.log = n1.log
 	n5.start()
 	if err := n1.service.Load().recordMembers(); err != nil {
 		t.Fatal(err)
 	}
-	n1.service.Load().push(t.Context())
+	n1.service.Load().pushTo(t.Context(), []*fsm.Node{&n5.Node})
+	n5.service.Load().push(t.Context())
 	if s := n4.start(); s.AuthorizeRaft("n5") != nil || s.AuthorizeRaft("n6") == nil {
 		t.Errorf("the record of n4 is %+v", s.record.Load())
 	}
