@@ -21,6 +21,7 @@ func (s *Handlers) CreateBackup(c *rest.Call) error {
 	if err := c.DecodeJSON(&in); err != nil {
 		return err
 	}
+	c.ClearDeadlines() // volumes can take hours to read
 	write, without, err := s.Backup(c.Request.Context(), in)
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/loop"
 )
@@ -14,6 +15,7 @@ const (
 	minPlanInterval = 200 * time.Millisecond // minimum interval between plans
 	planInterval    = 5 * time.Second        // maximum interval, for work that becomes due without a state change
 	stallTimeout    = 15 * time.Minute       // time without progress before a backup is reassigned to another node
+	maxStallTimeout = 8 * time.Hour
 )
 
 // Lead schedules the creation and removal of backups while this node is the leader in term.
@@ -56,5 +58,6 @@ func (w *watch) stalled(b *fsm.Backup) bool {
 	if w.id != b.ID || w.index != b.ModifyIndex {
 		w.id, w.index, w.since = b.ID, b.ModifyIndex, time.Now()
 	}
-	return time.Since(w.since) >= stallTimeout
+	// Reading unchanged data reports no progress, so later attempts get more time.
+	return time.Since(w.since) >= backoff.Exponential(stallTimeout, int(min(b.Attempt, 100)), maxStallTimeout)
 }

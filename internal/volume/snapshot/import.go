@@ -224,7 +224,7 @@ func (im *importer) checkMemory() error {
 	im.counted = im.memory
 	switch {
 	case im.memory > maxImportMemory:
-		return errs.New(errs.TooLarge, "the archive has too many files or too much data").WithHint("split the data into several volumes")
+		return errs.New(errs.TooLarge, "the archive has too many files or too much data").WithHint("an import holds about 100 GiB, or a million files; extract a larger archive in the container, with kontiki exec -i and tar")
 	case total > maxImportMemory:
 		return errs.New(errs.Conflict, "this node does not have enough memory for another volume import").WithHint("try again when the other imports have finished")
 	}

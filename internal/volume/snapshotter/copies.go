@@ -69,10 +69,27 @@ func (m *Snapshotter) maintain(ctx context.Context) {
 				w.next[v.Ref()] = time.Now().Add(copyRetry)
 			}
 		}
+		m.fetchNewRoots(ctx, &w)
 		if err := m.collect(ctx, &w); err != nil && ctx.Err() == nil {
 			m.Logger.Warn("cannot remove unused snapshot data", "error", err)
 		}
 		awaitChange(ctx, changed, retryDelay)
+	}
+}
+
+// fetchNewRoots downloads the root of each assigned snapshot that was completed during the pass, so that garbage collection keeps its
+// packs. A first copy can take so long that retention deletes its snapshot, and would otherwise begin again.
+func (m *Snapshotter) fetchNewRoots(ctx context.Context, w *maintenance) {
+	s := m.Replica.State()
+	for _, v := range s.VolumeSnapshots("") {
+		if v.Root == "" || !w.next[v.Ref()].IsZero() || slices.Contains(v.Copies, m.Node) || s.InTransit(v) || !assigned(s, v, m.Node) || m.hasRoot(v) {
+			continue
+		}
+		for _, id := range v.Copies {
+			if n := s.Node(id); n != nil && n.State == fsm.NodeReady && m.download(ctx, id, v.Root) == nil { // the next pass reports failures
+				break
+			}
+		}
 	}
 }
 

@@ -118,6 +118,22 @@ func TestAFrozenNodeDelaysAFetchOnlyOnce(t *testing.T) {
 	}
 }
 
+func TestAFirstCopyOutlivesItsSnapshot(t *testing.T) {
+	m, log := newHolder(t, "n3")
+	source := newStore(t)
+	m.Node, m.Peers = "n3", peer.Members{Client: peer.Client{HTTP: &http.Client{Transport: frozenPeers{source}}}, Addr: func(id string) (string, bool) { return id + ":1", true }}
+	first, pack := addSnapshot(t, log, source, "first", "pack")
+	must(t, m.fetch(t.Context(), first, map[string]bool{}))
+	addSnapshot(t, log, source, "second", "pack")
+	log.Must(t, fsm.SnapshotDelete{Project: "db", Number: first.Number})
+	var w maintenance
+	m.fetchNewRoots(t.Context(), &w)
+	must(t, m.collect(t.Context(), &w))
+	if _, err := m.Store.Blobs.Stat(pack.Digest); err != nil || m.hasRoot(first) {
+		t.Errorf("the shared pack: %v; the deleted snapshot's root is kept: %t", err, m.hasRoot(first))
+	}
+}
+
 func TestDamageWithdrawsEverySnapshotThatUsesThePack(t *testing.T) {
 	for name, damage := range map[string]func(path string) error{
 		"missing": os.Remove,

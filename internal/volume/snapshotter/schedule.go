@@ -17,6 +17,10 @@ const firstDefaultDelay = fsm.Time(5 * 60_000)
 // retryFailed is how long a failed snapshot delays the next scheduled one, unless the interval is shorter.
 const retryFailed = fsm.Millis(10 * 60_000)
 
+// A quarter of the interval, up to maxGap, passes between scheduled snapshots. Garbage collection and the node's other work for the
+// project wait while one is pending, and would never run if each took the whole interval.
+const maxGap = fsm.Millis(5 * 60_000)
+
 // retryAbandoned is how long a snapshot that kept killing its node delays the next scheduled one.
 const retryAbandoned = fsm.Time(60 * 60_000)
 
@@ -44,7 +48,8 @@ func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 		if v.Status == fsm.SnapshotFailed {
 			return now >= v.FinishedAt+fsm.Time(min(policy.Every, retryFailed))*pauseBackoff(s, v, policy.MaxPause)
 		}
-		return v.Status == fsm.SnapshotComplete && (!covered || now >= v.CreatedAt+fsm.Time(policy.Every))
+		next := max(v.CreatedAt+fsm.Time(policy.Every), v.FinishedAt+fsm.Time(min(policy.Every/4, maxGap)))
+		return v.Status == fsm.SnapshotComplete && (!covered || now >= next)
 	}
 	return !p.SnapshotsByDefault(s.ActiveOf(p).Spec) || now >= p.CreatedAt+firstDefaultDelay
 }
@@ -121,7 +126,7 @@ func (m *Snapshotter) abandon(ctx context.Context, project string, numbers []uin
 			}
 		}
 	}
-	return notCreated(tooSlow)
+	return notCreated(tooSlow).WithHint("create a snapshot first, so that the next one reads less, or raise the setting deadlines.copying_files")
 }
 
 func notCreated(reason string) *errs.Error {

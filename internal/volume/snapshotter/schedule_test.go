@@ -47,6 +47,17 @@ func TestDefaultSchedule(t *testing.T) {
 	want(10, true)
 }
 
+func TestASlowSnapshotIsNotFollowedAtOnce(t *testing.T) {
+	log := withDefaultSchedule(t)
+	log.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+	report := fsm.NewCommand(fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)}, "test")
+	report.Time += 70 * 60_000
+	log.Append(report)
+	if s := log.State(); due(s, s.Project("db"), "n1", report.Time+4*60_000) || !due(s, s.Project("db"), "n1", report.Time+5*60_000) {
+		t.Errorf("the next snapshot is not due five minutes after %+v", s.VolumeSnapshot("db", 1))
+	}
+}
+
 func TestScheduleCoversNewVolumesAtOnce(t *testing.T) {
 	log := withDefaultSchedule(t)
 	spec := log.State().ActiveOf(log.State().Project("db")).Spec
