@@ -61,7 +61,7 @@ var volumeRoutes = []Route{
 		Request: of[RestoreSnapshot](), Response: of[Snapshots](),
 		Summary: "Restores a snapshot: stops the services, saves their current data as a new snapshot, replaces the data and restarts the services. Set the confirm field to the name of the target project."},
 	{Name: "CancelRestore", Method: "POST", Path: "/api/projects/:project/volumes/cancel-restore", Role: fsm.Operator, Of: OfProject, Write: true,
-		Response: of[Snapshots](), Summary: "Cancels the project's restore or import, unless it is already replacing the data."},
+		Response: of[Snapshots](), Summary: "Cancels the project's restore or import, unless it is already replacing the project's data."},
 	{Name: "PlanFailover", Method: "GET", Path: "/api/cluster/peers/:id/failover", Role: fsm.Viewer,
 		Query: []string{"project", "to", "snapshot"}, Response: of[FailoverPlans](),
 		Summary: "Returns the failover plan for a node: where its stateful services would restart, and from which snapshots. Changes nothing."},

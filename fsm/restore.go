@@ -19,7 +19,7 @@ const (
 	RestoreWriting      RestorePhase = "writing"      // the volumes switch to the staged data; retried until it succeeds
 	RestoreComplete     RestorePhase = "complete"
 	RestoreFailed       RestorePhase = "failed"   // the data is unchanged
-	RestoreCanceled     RestorePhase = "canceled" // the data is unchanged
+	RestoreCanceled     RestorePhase = "canceled" // the data is unchanged, except perhaps a preview's
 )
 
 // Restore replaces the data of a project's volumes with a snapshot, backup data or an imported archive.

@@ -141,13 +141,10 @@ func (b *backupCmd) checkDestination(file string) error {
 }
 
 // ReplaceWith writes a file atomically, readable only by its owner. An existing file is replaced only if write
-// succeeds. A link is followed, and a pipe or device is refused.
+// succeeds. A pipe or device is refused, also as a link such as /dev/stdout.
 func ReplaceWith(file string, write func(*os.File) (int64, error)) (int64, error) {
-	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
+	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() || filepath.Dir(file) == "/dev" {
 		return 0, cli.Usage("specify a regular file, or - for standard output", "%s is not a regular file", file)
-	}
-	if target, err := filepath.EvalSymlinks(file); err == nil {
-		file = target
 	}
 	f, err := disk.CreateAtomic(file)
 	if err != nil {

@@ -2,26 +2,21 @@ package backup
 
 import (
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 )
 
-func TestReplaceWithKeepsLinksAndPipes(t *testing.T) {
+func TestReplaceWithRefusesAPipe(t *testing.T) {
 	dir := t.TempDir()
-	file, link, pipe := filepath.Join(dir, "file"), filepath.Join(dir, "link"), filepath.Join(dir, "pipe")
-	if err := errors.Join(os.WriteFile(file, []byte("old"), 0o600), os.Symlink(file, link), syscall.Mkfifo(pipe, 0o600)); err != nil {
+	pipe, link := filepath.Join(dir, "pipe"), filepath.Join(dir, "link")
+	if err := errors.Join(syscall.Mkfifo(pipe, 0o600), os.Symlink(pipe, link)); err != nil {
 		t.Fatal(err)
 	}
-	write := func(f *os.File) (int64, error) { return io.Copy(f, strings.NewReader("new")) }
-	if _, err := ReplaceWith(pipe, write); err == nil {
-		t.Error("a pipe was replaced")
-	}
-	_, err := ReplaceWith(link, write)
-	if got, _ := os.ReadFile(file); err != nil || string(got) != "new" {
-		t.Errorf("the link's target has %q, %v", got, err)
+	for _, file := range []string{pipe, link} {
+		if _, err := ReplaceWith(file, func(*os.File) (int64, error) { return 0, nil }); err == nil {
+			t.Errorf("%s was replaced", file)
+		}
 	}
 }

@@ -39,7 +39,7 @@ func newVolumeRestore(a *cli.App) *cobra.Command {
 		Long: `With --snapshot, this command verifies the snapshot and stages it next to the current data. It then stops the services that use the volumes,
 snapshots their current data, replaces it with the staged data, and starts the services again. Use --to to restore on another node,
 --into to restore into another project (created if necessary), or --preview to restore into a preview. The restore continues if you
-interrupt this command. You can cancel it with --cancel until it starts replacing the data.
+interrupt this command. You can cancel it with --cancel until it starts replacing the project's data.
 
 With --stale, it snapshots the data that a move, restore or failover left on a node, and restores that snapshot in the same way.
 

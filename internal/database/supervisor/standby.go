@@ -205,7 +205,7 @@ func (m *member) observeStandby(ctx context.Context, p probe) error {
 	if err == nil {
 		now.replayed = parseLSN(v[0])
 	} else {
-		limit, now.segment = stallLimitWithoutSQL, m.server.replayedSegment()
+		limit, now.segment = stallLimitWithoutSQL, max(m.progress.segment, m.server.replayedSegment()) // a restart replays the same segments
 	}
 	replayed := now.replayed
 	if now.at.IsZero() || now != m.progress || min(p.ownSlot, replayed) >= p.flushed || m.upstream.silence() > time.Second {

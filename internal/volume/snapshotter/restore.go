@@ -21,7 +21,8 @@ func (m *Snapshotter) restore(ctx context.Context, s *fsm.State, p *fsm.Project)
 	r := p.Restore
 	ctx, cancel := m.while(ctx, func(s *fsm.State) bool {
 		now := s.Project(p.Name)
-		return now != nil && now.Restore.Active() && now.Restore.ID == r.ID
+		return now != nil && now.Restore.Active() && now.Restore.ID == r.ID &&
+			(r.Preview == 0 || !now.Failover.Active() || now.Failover.To != m.Node) // the live data comes first
 	})
 	defer cancel()
 	report := fsm.RestoreReport{Project: p.Name, ID: r.ID, Phase: r.Phase}

@@ -189,10 +189,10 @@ func (m *Snapshotter) nextJob(s *fsm.State, p *fsm.Project, slots slots) func(co
 	case p.Restore.Moving() && p.Restore.Node == m.Node:
 		return func(ctx context.Context) error { return m.receive(ctx, s, p) }
 	case p.Restore.Moving():
-	case p.Restore.Active() && p.Restore.Worker() == m.Node && !due(s, p, m.Node, fsm.Now()): // see fsm.State.RestoreBlocks
-		return func(ctx context.Context) error { return m.restore(ctx, s, p) }
 	case p.Failover.Active() && p.Failover.To == m.Node:
 		return func(ctx context.Context) error { return m.failOver(ctx, s, p) }
+	case p.Restore.Active() && p.Restore.Worker() == m.Node && !due(s, p, m.Node, fsm.Now()): // see fsm.State.RestoreBlocks
+		return func(ctx context.Context) error { return m.restore(ctx, s, p) }
 	case due(s, p, m.Node, fsm.Now()):
 		return func(ctx context.Context) error {
 			_, err := m.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: m.Node})
