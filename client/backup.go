@@ -16,7 +16,7 @@ import (
 // prepareBackup is the extra time allowed before a backup's first byte, because the node verifies all blobs first.
 const prepareBackup = 10 * time.Minute
 
-// prepareVolumes is the same for a transfer of volume data, all of which the node may first have to fetch and verify.
+// prepareVolumes is added for a transfer of volume data, all of which the node may first have to fetch and verify.
 const prepareVolumes = 48 * time.Hour
 
 // Backup has a node create a backup and writes it to w. After an error, discard what was written. If requested content cannot be read,
@@ -49,11 +49,11 @@ func (c *Client) Backup(ctx context.Context, in api.Backup, w io.Writer) (size i
 }
 
 func (c *Client) requestBackup(ctx context.Context, in api.Backup) (*response, error) {
-	longer := prepareBackup
+	k := call{method: http.MethodPost, path: "/api/backup", json: in, longer: prepareBackup}
 	if in.Volumes {
-		longer = prepareVolumes
+		k.prepare = prepareVolumes
 	}
-	return c.roundTrip(ctx, call{method: http.MethodPost, path: "/api/backup", json: in, longer: longer})
+	return c.roundTrip(ctx, k)
 }
 
 // sink records a write error, so that a local write failure is not reported as a failure of the node.

@@ -201,6 +201,23 @@ func TestUnresponsiveNodeIsSkipped(t *testing.T) {
 	}
 }
 
+func TestPreparationDoesNotExtendTheTimeoutOfTheBody(t *testing.T) {
+	const idle = 20 * time.Millisecond
+	url := start(t, func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(3 * idle) // the preparation
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	})
+	res, err := newClient(t, Config{Idle: idle}, url).roundTrip(t.Context(), call{method: http.MethodGet, path: "/", prepare: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.close()
+	if _, err := io.ReadAll(res.body); err == nil {
+		t.Error("a stalled body did not time out")
+	}
+}
+
 func TestMinIndexIsSentBack(t *testing.T) {
 	var seen atomic.Value
 	url := start(t, func(w http.ResponseWriter, r *http.Request) {

@@ -27,15 +27,16 @@ const maxResponseSize = 64 << 20
 
 // call is a request that can be sent to any node.
 type call struct {
-	method string
-	path   string // escaped, relative to the node's URL
-	query  url.Values
-	header http.Header
-	json   any           // if not nil, it is encoded and sent as the body
-	body   io.ReadSeeker // nil for none; rewound for each attempt
-	size   int64         // size of the body in bytes, or -1 if unknown
-	sent   func(int64)   // optional; called with the number of bytes sent
-	longer time.Duration // extra time allowed for the response
+	method  string
+	path    string // escaped, relative to the node's URL
+	query   url.Values
+	header  http.Header
+	json    any           // if not nil, it is encoded and sent as the body
+	body    io.ReadSeeker // nil for none; rewound for each attempt
+	size    int64         // size of the body in bytes, or -1 if unknown
+	sent    func(int64)   // optional; called with the number of bytes sent
+	longer  time.Duration // extra time allowed for the response
+	prepare time.Duration // further time allowed until the response begins
 }
 
 // receive sends the call and returns the decoded response.
@@ -165,12 +166,12 @@ type response struct {
 func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	idle := c.idle + time.Duration(k.size/slowest)*time.Second + k.longer
-	alive := time.AfterFunc(idle, func() {
+	alive := time.AfterFunc(idle+k.prepare, func() {
 		cancel(fmt.Errorf("no response from %s for %s", node.Host, idle))
 	})
 	touch := func() { alive.Reset(idle) }
 	stop := func() { alive.Stop(); cancel(nil) }
-	req, upload, err := c.request(ctx, k, node, touch)
+	req, upload, err := c.request(ctx, k, node, func() { alive.Reset(idle + k.prepare) })
 	if err != nil {
 		stop()
 		return nil, err

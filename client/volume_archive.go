@@ -41,7 +41,7 @@ func (c *Client) ImportVolume(ctx context.Context, project, volume string, in ap
 // ExportVolume writes one volume of a snapshot to w as a tar archive, and returns its size. After an error, discard what was
 // written.
 func (c *Client) ExportVolume(ctx context.Context, project string, snapshot uint64, in api.ExportVolume, w io.Writer) (int64, error) {
-	return c.export(ctx, call{method: http.MethodPost, path: snapshotPath(project, snapshot) + "/export", header: keyHeader(ctx), json: in, longer: prepareVolumes}, w)
+	return c.export(ctx, call{method: http.MethodPost, path: snapshotPath(project, snapshot) + "/export", header: keyHeader(ctx), json: in, longer: prepareBackup, prepare: prepareVolumes}, w)
 }
 
 // export copies the archive in a response to w, and returns its size.

@@ -85,7 +85,7 @@ func (st *step) liveImage(ctx context.Context, s *fsm.State) *fsm.Deployment {
 		switch {
 		case !w.IsImage() || w.Source.Image == nil || w.Source.Image.Reference != image.Reference || w.Artifact.Image.Reference == "" || !grants(w, d):
 		case w.Service == d.Service && (w.HasVolumes() || w.Spec.Exclusive()),
-			found == nil && d.IsChild() && s.Deployment(d.Parent).Includes(w):
+			found == nil && s.Owner(d).Includes(w):
 			found = w
 		}
 	}
