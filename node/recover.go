@@ -230,7 +230,10 @@ func copyLog(cfg Config) (dir string, err error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return "", disk.Error(err, "copy the Raft log")
 	}
-	if err := os.CopyFS(filepath.Join(dir, "raft"), os.DirFS(cfg.path("raft"))); err != nil {
+	if err = os.CopyFS(filepath.Join(dir, "raft"), os.DirFS(cfg.path("raft"))); err == nil {
+		err = disk.SyncFileSystem(dir)
+	}
+	if err != nil {
 		return "", errors.Join(disk.Error(err, "copy the Raft log"), os.RemoveAll(dir))
 	}
 	return dir, nil

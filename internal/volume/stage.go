@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"kontiki/internal/base/disk"
 )
 
 // A staging directory holds new data for volumes until Switch renames it into place. It has these entries.
@@ -89,8 +91,8 @@ func Stage(dir, version string, open func(staged string) (archive io.Reader, inc
 	if err := os.WriteFile(temp, []byte(version), 0o600); err != nil {
 		return err
 	}
-	if err := syncFileSystem(lock); err != nil {
-		return fmt.Errorf("failed to sync the staged data: %w", err)
+	if err := disk.SyncFileSystem(dir); err != nil {
+		return err
 	}
 	return errors.Join(os.Rename(temp, filepath.Join(dir, stageVersion)), lock.Sync())
 }

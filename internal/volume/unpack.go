@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"kontiki/internal/base/disk"
 )
 
 // Unpack applies an archive to root, which must be empty unless the archive is incremental. A truncated archive is an error.
@@ -51,11 +53,7 @@ func Replace(root string, r io.Reader) error {
 		return err
 	}
 	for _, name := range append(volumes, root) {
-		dir, err := os.Open(name)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(syncFileSystem(dir), dir.Close()); err != nil {
+		if err := disk.SyncFileSystem(name); err != nil {
 			return err
 		}
 	}

@@ -42,7 +42,11 @@ func newVolumeData(a *cli.App) *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error { return volume.Claim(args[0], args[1], uid, gid) }}
 	claim.Flags().IntVar(&uid, "uid", 0, "user ID of the new owner")
 	claim.Flags().IntVar(&gid, "gid", 0, "group ID of the new owner")
-	c := cli.Group("volume-data", "Pack and unpack volume data (runs in containers)", nil, pack, hold, freeze, claim,
+	var complete bool
+	mark := &cobra.Command{Use: "mark <folder>", Short: "Record whether a folder has all of its files (run by a node)", Args: cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error { return volume.SetComplete(args[0], complete) }}
+	mark.Flags().BoolVar(&complete, "complete", false, "sync the files and create the marker, instead of removing it")
+	c := cli.Group("volume-data", "Pack and unpack volume data (runs in containers)", nil, pack, hold, freeze, claim, mark,
 		&cobra.Command{Use: "install <folder> <state folder>", Short: "Copy this program for a PostgreSQL container (run by a node)", Args: cobra.ExactArgs(2),
 			RunE: func(_ *cobra.Command, args []string) error { return volume.Install(args[0], args[1]) }},
 		&cobra.Command{Use: "unpack <folder>", Short: "Replace a folder's content with the output of pack", Args: cobra.ExactArgs(1),

@@ -184,6 +184,9 @@ func (s *supervisor) initialize(ctx context.Context) error {
 	if err := s.runEntrypoint(ctx); err != nil {
 		return err
 	}
+	if err := disk.SyncFileSystem(s.data); err != nil { // the entrypoint does not sync its changes to pg_hba.conf
+		return err
+	}
 	if err := fault.Point("postgres.initialize.after"); err != nil {
 		return err
 	}

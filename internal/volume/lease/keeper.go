@@ -66,7 +66,8 @@ func NewKeeper(cfg Config) *Keeper {
 	}
 	stored, err := readGrants(cfg.Dir)
 	if err != nil {
-		cfg.Logger.Warn("treating this node's failover leases as expired", "error", err)
+		// A power failure can leave the file empty. The watchdog refuses all renewals until it is replaced.
+		cfg.Logger.Warn("treating this node's failover leases as expired", "error", errors.Join(err, writeGrants(cfg.Dir, grants{})))
 	}
 	all := grants{}
 	maps.Copy(all, stored)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -82,7 +84,7 @@ func (m *machine) start() {
 	k := NewKeeper(Config{Node: "n1", Dir: m.dir, Replica: m.log, CatchUp: reach, Propose: m.log.Propose, Engine: m, Logger: slog.New(slog.DiscardHandler)})
 	k.sync = func(context.Context, string) (Instant, error) {
 		if w := m.currentWatchdog(); w != nil {
-			return w.status().Now, nil
+			return w.Sync()
 		}
 		return Instant{}, errors.New("the watchdog is not running")
 	}
@@ -243,6 +245,21 @@ func TestNothingStartsAfterARebootWithoutARenewal(t *testing.T) {
 			m.t.Fatalf("a start without a lease returned %v", err)
 		}
 		m.set(func() { m.partitioned = false })
+		if err := m.run("a"); err != nil {
+			m.t.Fatal(err)
+		}
+		m.after(2*testLease, "a")
+	})
+}
+
+func TestLeasesAreRenewedAfterAPowerFailureEmptiedTheirFile(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		m.stop()
+		m.set(func() { m.boot, m.booted, m.running["a"], m.watchdog = "second", time.Now(), false, nil })
+		if err := os.Truncate(filepath.Join(m.dir, fileName), 0); err != nil {
+			m.t.Fatal(err)
+		}
+		m.start()
 		if err := m.run("a"); err != nil {
 			m.t.Fatal(err)
 		}

@@ -32,6 +32,7 @@ var copyCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SE
 // The commands of `kontiki volume-data` that run in a helper container.
 const (
 	helperClaim = "claim"
+	helperMark  = "mark"
 	helperPack  = "pack"
 	helperScan  = "scan"
 	helperWrite = "write" // runs volume.Serve

@@ -20,6 +20,7 @@ import (
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/source/treemount"
+	data "kontiki/internal/volume"
 )
 
 // A files volume with writable source folders outlives its container: the next container of the same fsm.Deployment.FilesOwner
@@ -29,7 +30,6 @@ const (
 	labelTemporary = "kontiki.temporary" // set if the volume is removed with its container
 	labelModified  = "kontiki.modified"  // modification time of all entries as they were written, in Unix seconds
 	labelFolders   = "kontiki.folders"   // engine.FilesCopy.Folders as JSON
-	completeEntry  = "complete"          // the entry that is written last
 )
 
 // filesVolumes lists the files volumes of a project or deployment, oldest first.
@@ -75,7 +75,7 @@ func (vm *Manager) filesComplete(ctx context.Context, v *volume.Volume) (complet
 	if v.Labels[labelModified] == "" {
 		return true, nil
 	}
-	entry, err := vm.statFiles(ctx, v, completeEntry)
+	entry, err := vm.statFiles(ctx, v, data.CompleteMarker)
 	return entry != nil, err
 }
 
@@ -171,7 +171,15 @@ func modifiedSince(r io.Reader, folder string, written int64) (bool, error) {
 	}
 }
 
-// RemoveFilesCopy implements engine.Containers.
+// RemoveFilesCopy implements engine.Containers. It removes the marker first, so that what an interrupted removal leaves is neither
+// mounted again nor saved over the complete copy in the trash.
 func (vm *Manager) RemoveFilesCopy(ctx context.Context, c engine.FilesCopy) error {
+	v, err := vm.lookUpVolume(ctx, c.ID) // mounting a missing volume would create it
+	if err != nil || v == nil {
+		return err
+	}
+	if err := vm.toolbox.RunHelper(ctx, filesWriter(c.Project, helperMark, c.ID), strings.NewReader(""), io.Discard); err != nil {
+		return err
+	}
 	return vm.dropVolume(ctx, c.Project, c.ID)
 }

@@ -129,8 +129,7 @@ func (vm *Manager) claimShared(ctx context.Context, want daemon.Blueprint, v *vo
 	if err != nil || o.uid == 0 {
 		return err
 	}
-	h := Copier(want.Part.Project, helperClaim, mount.Mount{Type: mount.TypeVolume, Source: v.Name, Target: volumesMount, VolumeOptions: &mount.VolumeOptions{NoCopy: true}})
-	h.Args = append(h.Args, entry, "--uid="+strconv.Itoa(o.uid), "--gid="+strconv.Itoa(o.gid))
+	h := filesWriter(want.Part.Project, helperClaim, v.Name, entry, "--uid="+strconv.Itoa(o.uid), "--gid="+strconv.Itoa(o.gid))
 	return vm.toolbox.RunHelper(ctx, h, strings.NewReader(""), io.Discard)
 }
 
@@ -167,9 +166,7 @@ func (vm *Manager) ensureCopy(ctx context.Context, d *fsm.Deployment, want daemo
 	if err != nil {
 		return nil, false, err
 	}
-	writable := wholeFiles(&v)
-	writable.ReadOnly = false
-	return &v, true, vm.fillFiles(ctx, d, c, want.Config.Image, writable)
+	return &v, true, vm.fillFiles(ctx, d, c, v.Name)
 }
 
 // filesModified returns the modification time of the deployment's files, which is its creation time: that is the same on every
@@ -178,9 +175,17 @@ func filesModified(d *fsm.Deployment) time.Time {
 	return time.UnixMilli(int64(d.CreatedAt)).Round(time.Second)
 }
 
-// fillFiles copies the deployment's files to a volume, through a helper container that is never started.
-func (vm *Manager) fillFiles(ctx context.Context, d *fsm.Deployment, files filesCopy, image string, to mount.Mount) error {
-	h := toolbox.Helper{Purpose: "copy files", Project: d.Project, Image: image, Host: container.HostConfig{Mounts: []mount.Mount{to}}}
+// filesWriter describes a helper container that runs a command on a whole files volume.
+func filesWriter(project, command, name string, args ...string) toolbox.Helper {
+	h := Copier(project, command, mount.Mount{Type: mount.TypeVolume, Source: name, Target: volumesMount, VolumeOptions: &mount.VolumeOptions{NoCopy: true}})
+	h.Args = append(h.Args, args...)
+	return h
+}
+
+// fillFiles copies the deployment's files to a volume and makes them durable. The engine does not sync them, but it would restart
+// their container after a power failure.
+func (vm *Manager) fillFiles(ctx context.Context, d *fsm.Deployment, files filesCopy, name string) error {
+	h := filesWriter(d.Project, helperMark, name, "--complete")
 	return vm.toolbox.WithHelper(ctx, h, func(id string) error {
 		r, w := io.Pipe()
 		written := make(chan error, 1)
@@ -189,12 +194,15 @@ func (vm *Manager) fillFiles(ctx context.Context, d *fsm.Deployment, files files
 			w.CloseWithError(err)
 			written <- err
 		}()
-		err := vm.API.CopyToContainer(ctx, id, filesMount, r, container.CopyToContainerOptions{})
+		err := vm.API.CopyToContainer(ctx, id, volumesMount, r, container.CopyToContainerOptions{})
 		r.Close()
 		if failed := <-written; failed != nil && !errors.Is(failed, io.ErrClosedPipe) {
 			return failed
 		}
-		return daemon.WrapError("copy the mounted files", err)
+		if err != nil {
+			return daemon.WrapError("copy the mounted files", err)
+		}
+		return vm.toolbox.Stream(ctx, id, strings.NewReader(""), io.Discard)
 	})
 }
 
@@ -225,7 +233,7 @@ func (vm *Manager) writeFiles(w io.Writer, d *fsm.Deployment, files filesCopy) e
 			return err
 		}
 	}
-	return errors.Join(archive.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: completeEntry, Mode: 0o444, ModTime: modified}), archive.Close())
+	return archive.Close()
 }
 
 // RemoveFiles removes the temporary files volumes of an application that no container uses. The caller holds the part's lock.
