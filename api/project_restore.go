@@ -47,7 +47,7 @@ type VolumeSource struct {
 
 // recoveryWarnings describes what the recovery of a missing volume from snapshots leaves out.
 func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source VolumeSource) (out []string) {
-	q := fsm.SnapshotQuery{Project: p.Name, Volumes: []string{r.Name}, Number: source.Snapshot}
+	q := fsm.SnapshotQuery{Project: p.Name, Volumes: []string{r.Name}, Number: source.Snapshot, Now: fsm.Now()}
 	if slices.ContainsFunc(p.Volumes, func(o fsm.VolumeRecord) bool { return o.Name == r.Name && o.Node != r.Node }) {
 		q.Node = r.Node // each replica has its own snapshots
 	}

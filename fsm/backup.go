@@ -110,9 +110,6 @@ func (s *State) lastBackup(incomplete bool) *Backup {
 	return last
 }
 
-// skewed is the tolerated clock skew between nodes. A timestamp further in the future is treated as wrong.
-const skewed = Time(5 * 60 * 1000)
-
 // sunday is the first Sunday of 1970. With backup_at, backups start at that time of day on this date plus a multiple of
 // the backup interval.
 const sunday = Time(3 * 24 * 60 * 60 * 1000)
@@ -126,12 +123,12 @@ func (s *State) NextBackup(now Time) Time {
 		return 0
 	}
 	every, last := Time(settings.BackupEvery), s.LastBackup()
-	if last != nil && last.At > now+skewed {
-		return now
-	}
 	at := c.Backups.Since
 	if last != nil {
 		at = last.At
+	}
+	if at.Ahead(now) {
+		return now
 	}
 	if settings.BackupAt == "" {
 		if last != nil {

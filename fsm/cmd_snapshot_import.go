@@ -188,7 +188,7 @@ func (t *tx) planRecoveries(p *Project, b SnapshotsImport) {
 		latest := nodesOf(b.Volumes, name)
 		single := len(nodesOf(p.Volumes, name)) == 1 && len(latest) <= 1
 		if t.has(feature.Lineage) && (single || slices.Contains(latest, node)) {
-			q := SnapshotQuery{Project: p.Name, Volumes: []string{name}, Node: node}
+			q := SnapshotQuery{Project: p.Name, Volumes: []string{name}, Node: node, Now: t.now}
 			if single {
 				q.Node = ""
 			}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"kontiki/internal/base/feature"
@@ -27,6 +28,8 @@ type SnapshotQuery struct {
 	Number uint64
 	// Available reports whether the recovery can read a snapshot. nil accepts any snapshot that has a copy.
 	Available func(*VolumeSnapshot) bool
+	// Now is the current time, or 0. It exposes the snapshots that a wrong clock has dated ahead.
+	Now Time
 }
 
 // SnapshotChoice is the snapshot that a recovery uses, and what its user must be told.
@@ -53,7 +56,7 @@ const (
 func (s *State) ChooseSnapshot(q SnapshotQuery) (c SnapshotChoice) {
 	p, snapshots := s.Project(q.Project), s.VolumeSnapshots(q.Project)
 	if q.Node == "" { // an import renumbers snapshots whose numbers were used again
-		slices.SortStableFunc(snapshots, func(a, b *VolumeSnapshot) int { return cmp.Compare(a.Instant(), b.Instant()) })
+		sortByInstant(snapshots, q.Now)
 	}
 	for _, v := range slices.Backward(snapshots) {
 		if v.Status != SnapshotComplete || q.Node != "" && v.Node != q.Node && !p.restoredFrom(v, q.Node, q.Volumes...) || !containsAny(v.Volumes, q.Volumes) {
@@ -69,6 +72,18 @@ func (s *State) ChooseSnapshot(q SnapshotQuery) (c SnapshotChoice) {
 		}
 	}
 	return c
+}
+
+// sortByInstant sorts snapshots that are in the order of their numbers. One that is dated ahead of now stays before the next.
+func sortByInstant(snapshots []*VolumeSnapshot, now Time) {
+	instants, next := map[uint64]Time{}, Time(math.MaxInt64)
+	for _, v := range slices.Backward(snapshots) {
+		if at := v.Instant(); now == 0 || !at.Ahead(now) || at < next {
+			next = at
+		}
+		instants[v.Number] = next
+	}
+	slices.SortStableFunc(snapshots, func(a, b *VolumeSnapshot) int { return cmp.Compare(instants[a.Number], instants[b.Number]) })
 }
 
 // restoredFrom reports whether a node's data of all the volumes was last restored from v.

@@ -147,6 +147,30 @@ func TestAnImportKeepsTheOrderOfRenumberedSnapshots(t *testing.T) {
 	}
 }
 
+func TestRecoveryDoesNotPreferASnapshotThatIsDatedAhead(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	l.lose("data", "n1")
+	now := fsm.Now()
+	catalog := catalogOf(now-3000, now+365*24*3_600_000, now-1000)
+	l.Must(t, catalog)
+	if got := l.project().Recoveries; len(got) != 1 || l.State().VolumeSnapshot("db", got[0].Snapshot).Root != catalog.Snapshots[2].Root {
+		t.Errorf("the recoveries are %+v", got)
+	}
+}
+
+func TestAutomaticFailoverRefusesASnapshotThatIsDatedAhead(t *testing.T) {
+	l := newFailoverLog(t, false, true)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	renewal := fsm.NewCommand(fsm.LeaseRenew{Node: "n1", Projects: l.State().WantedLeases("n1"), Seen: l.State().Lease("n1").ModifyIndex}, "test")
+	renewal.Time -= 3_600_000
+	if r := l.Append(renewal)[0]; r.Err != nil {
+		t.Fatal(r.Err)
+	}
+	if err := l.State().PlanFailovers("n1")[0].CheckAutomatic(renewal.Time); err == nil || !strings.Contains(err.Message, "was set back") {
+		t.Errorf("got %v", err)
+	}
+}
+
 // deployMigration enables automatic failover with a deployment that runs a migration. The snapshot before it is copied to n3.
 func (l snapshotLog) deployMigration() {
 	t := l.t

@@ -26,6 +26,12 @@ func TimeOf(t time.Time) Time {
 // Std returns t as a time.Time in UTC.
 func (t Time) Std() time.Time { return time.UnixMilli(int64(t)).UTC() }
 
+// skewed is the tolerated clock skew between nodes.
+const skewed = Time(5 * 60 * 1000)
+
+// Ahead reports whether t, which should be in the past, is so far after now that one of the two clocks was wrong.
+func (t Time) Ahead(now Time) bool { return t > now+skewed }
+
 // MarshalJSON writes RFC 3339 with milliseconds.
 func (t Time) MarshalJSON() ([]byte, error) {
 	if t == 0 {

@@ -32,6 +32,8 @@ type FailoverPlan struct {
 	LeaseExpiry Time `json:"lease_expiry,omitzero"`
 	// Refused is why the project cannot fail over, even manually.
 	Refused *errs.Error `json:"refused,omitempty"`
+
+	misdated bool // whether Snapshot is dated after the last renewal, although it was created before
 }
 
 // PlanFailovers returns what would happen to each project that has volumes in use on a node, if that node were lost.
@@ -68,6 +70,7 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 	if f.Snapshot, f.Skipped, f.Migration, f.Refused = choice.Snapshot, choice.Skipped, choice.Migration, err; err != nil {
 		return f
 	}
+	f.misdated = s.Has(feature.Uptime) && f.Snapshot.CreateIndex < lease.RenewIndex && f.Snapshot.Instant().Ahead(lease.RenewedAt)
 	if f.To, f.Refused = s.failoverTarget(p, f, to); f.Refused == nil {
 		f.Refused = s.checkFailoverConflicts(p, from)
 	}
@@ -103,6 +106,8 @@ func (f FailoverPlan) CheckAutomatic(lastRenewal Time) *errs.Error {
 		err = errs.New(errs.Conflict, "the data at %s is in a host path or driver volume, which is not part of a snapshot", join(f.Unmanaged))
 	case len(f.Services) == 0:
 		err = errs.New(errs.Conflict, "there is nothing to fail over: no running service uses the project's volumes")
+	case f.misdated:
+		err = errs.New(errs.Conflict, "the age of snapshot %d is unknown, because the clock of node %s was set back after it", f.Snapshot.Number, f.From)
 	case f.Loss(lastRenewal) > f.MaxLoss:
 		err = errs.New(errs.Conflict, "a failover to snapshot %d would lose up to %s of writes, which exceeds max_loss (%s)", f.Snapshot.Number, f.Loss(lastRenewal).Std().Round(time.Second), f.MaxLoss.Std())
 	case f.Migration != 0:

@@ -100,7 +100,9 @@ func (b *Bundle) Renewed(w Wish) (*Bundle, error) {
 		return b.reissue(signer, all, w.Hosts)
 	}
 	kept := slices.DeleteFunc(slices.Clone(all), func(ca *CA) bool {
-		return !ca.is(signer) && (!slices.ContainsFunc(wanted, ca.is) || !time.Now().Before(ca.cert.NotAfter))
+		// A clock that jumps past a CA's expiry must not delete it: the other nodes still use it. Its successor then starts too late.
+		expired := !time.Now().Before(ca.cert.NotAfter) && signer.cert.NotBefore.Before(ca.cert.NotAfter)
+		return !ca.is(signer) && (!slices.ContainsFunc(wanted, ca.is) || expired)
 	})
 	if slices.EqualFunc(kept, b.Authorities(), (*CA).is) {
 		return b, nil

@@ -67,3 +67,41 @@ func TestWrongClockIsReported(t *testing.T) {
 		}
 	})
 }
+
+func TestAClockThatJumpsPastTheExpiryKeepsTheCA(t *testing.T) {
+	settle := func(t *testing.T, b *Bundle, w Wish) *Bundle {
+		for {
+			next, err := b.Renewed(w)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if next == b {
+				return b
+			}
+			b = next
+		}
+	}
+	var first, successor *CA
+	var b *Bundle
+	synctest.Test(t, func(t *testing.T) {
+		var err error
+		if first, err = NewCA("cluster"); err == nil {
+			b, err = first.Issue("n1", nil)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(70 * 365 * 24 * time.Hour)
+		if successor, err = first.Successor(); err != nil {
+			t.Fatal(err)
+		}
+		if b = settle(t, b, Wish{Authorities: []*CA{successor}}); !b.CA.is(successor) {
+			t.Fatal("the expired CA still signs")
+		}
+	})
+	synctest.Test(t, func(t *testing.T) { // the clock is correct again
+		if !settle(t, b, Wish{Authorities: []*CA{successor}}).CA.is(first) {
+			t.Error("the node did not return to the cluster's CA")
+		}
+	})
+}

@@ -56,7 +56,7 @@ func (o View) failoverProblem(p *fsm.Project, n *fsm.Node) (api.Alert, bool) {
 	if last != nil {
 		since = max(since, last.FinishedAt)
 	}
-	if n.State != fsm.NodeReady || o.now() < since+fsm.Time(min(plan.MaxLoss.Std(), 10*time.Minute).Milliseconds()) {
+	if n.State != fsm.NodeReady || !since.Ahead(o.now()) && o.now() < since+fsm.Time(min(plan.MaxLoss.Std(), 10*time.Minute).Milliseconds()) {
 		return api.Alert{}, false
 	}
 	why := o.State.CheckFailoverNodes()

@@ -50,6 +50,7 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 func (o View) snapshotProblem(p *fsm.Project, node string) (api.Alert, bool) {
 	alone := len(slices.Collect(o.State.Nodes())) == 1
 	since, newest := o.State.ActiveOf(p).CreatedAt, true
+	var age fsm.Millis // does not depend on any clock
 	for _, v := range slices.Backward(o.State.VolumeSnapshots(p.Name)) {
 		if v.Node != node || v.Status == fsm.SnapshotPending || v.Recovered != nil {
 			continue
@@ -59,7 +60,7 @@ func (o View) snapshotProblem(p *fsm.Project, node string) (api.Alert, bool) {
 		}
 		newest = newest && v.Status == fsm.SnapshotFailed
 		if v.Replicated() || alone && len(v.Copies) > 0 {
-			since = v.CreatedAt
+			since, age = v.CreatedAt, o.State.UptimeSince(v.Uptime)
 			break
 		}
 		since = min(since, v.CreatedAt)
@@ -69,5 +70,5 @@ func (o View) snapshotProblem(p *fsm.Project, node string) (api.Alert, bool) {
 		what = "has not created a snapshot"
 	}
 	return api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_overdue", Message: fmt.Sprintf("project %s on node %s %s since %s", p.Name, node, what, since.Std().Format("2006-01-02 15:04 UTC"))},
-		o.now() > since+fsm.Time(o.State.SnapshotPolicy(p).Every)+snapshotGrace
+		max(o.now()-since, fsm.Time(age)) > fsm.Time(o.State.SnapshotPolicy(p).Every)+snapshotGrace
 }

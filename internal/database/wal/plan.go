@@ -175,7 +175,7 @@ func reaches(bases []Base, files []spool.File) (out []reach) {
 			for at := base.Position; next < len(b.segments) && b.segments[next].Start <= at; next++ {
 				at = b.segments[next].End
 			}
-			r.segments = untilClockChange(b.segments[first:next])
+			r.segments = untilClockChange(b.segments[first:next], base.Time)
 			r.broken = first+len(r.segments) < len(b.segments)
 			for _, f := range r.segments {
 				r.until = max(r.until, fsm.Time(f.LastCommit))
@@ -201,8 +201,17 @@ func newestChains(bases []Base, files []spool.File) (chains [][]spool.File) {
 const maxClockSkew = 5000
 
 // untilClockChange returns the segments before the first one that is dated ahead of a later one. A replay stops at the first
-// commit after its target, so from there on it would omit commits.
-func untilClockChange(segments []spool.File) []spool.File {
+// commit after its target, so from there on it would omit commits. If the clock went back to before the base's time, the later
+// segment is taken to be the one with the wrong date.
+func untilClockChange(segments []spool.File, base fsm.Time) []spool.File {
+	var latest int64
+	for i, f := range segments {
+		if f.LastCommit != 0 && f.LastCommit+maxClockSkew < min(latest, int64(base)) {
+			segments = segments[:i]
+			break
+		}
+		latest = max(latest, f.LastCommit)
+	}
 	end, earliest := len(segments), int64(math.MaxInt64)
 	for i, f := range slices.Backward(segments) {
 		if f.LastCommit-maxClockSkew > earliest {

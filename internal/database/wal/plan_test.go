@@ -47,6 +47,8 @@ func sorted(files ...[]spool.File) []spool.File {
 func TestRecoverableRanges(t *testing.T) {
 	ahead := segments(first, 1, 1, 2, 3, 4, 5)
 	ahead[2].LastCommit += 3_600_000
+	behind := segments(first, 1, 100, 101, 102, 103)
+	behind[2].LastCommit = 1
 	promoted := segments(first, 2, 2, 3)
 	promoted[0].LastCommit, promoted[1].LastCommit = 900, 1000
 	rewritten := segments(first, 1, 3, 4)
@@ -62,6 +64,7 @@ func TestRecoverableRanges(t *testing.T) {
 		"a gap ends a range":      {[]Base{base(first, 1, 1), base(first, 1, 5)}, segments(first, 1, 1, 2, 4, 5, 6), "[{100 201} {500 601}]", []bool{true, false}},
 		"the start has expired":   {[]Base{base(first, 1, 1)}, segments(first, 1, 2, 3), "[]", []bool{true}},
 		"a commit is dated ahead": {[]Base{base(first, 1, 1), base(first, 1, 5)}, ahead, "[{100 201} {500 501}]", []bool{true, false}},
+		"a commit is dated back":  {[]Base{base(first, 1, 100), base(first, 1, 103)}, behind, "[{10000 10101} {10300 10301}]", []bool{true, false}},
 		"a promotion accepts loss": {[]Base{base(first, 1, 1)}, sorted(segments(first, 1, 1, 2, 3, 4), history(2, 1, 2*size+50), promoted),
 			"[{100 201} {402 1000}]", []bool{false}},
 		"a failover": {[]Base{base(first, 1, 1)}, sorted(segments(first, 1, 1, 2), history(3, 1, 3*size+50), segments(first, 3, 3, 4)),

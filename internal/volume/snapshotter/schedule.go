@@ -42,6 +42,9 @@ func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 		if v.Node != node || v.Trigger != fsm.SnapshotSchedule && !retry {
 			continue
 		}
+		if v.Status != fsm.SnapshotPending && max(v.CreatedAt, v.FinishedAt).Ahead(now) {
+			return true // otherwise there would be no snapshot until that date
+		}
 		if v.Abandoned() {
 			return now >= v.FinishedAt+retryAbandoned
 		}
@@ -51,7 +54,7 @@ func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 		next := max(v.CreatedAt+fsm.Time(policy.Every), v.FinishedAt+fsm.Time(min(policy.Every/4, maxGap)))
 		return v.Status == fsm.SnapshotComplete && (!covered || now >= next)
 	}
-	return !p.SnapshotsByDefault(s.ActiveOf(p).Spec) || now >= p.CreatedAt+firstDefaultDelay
+	return !p.SnapshotsByDefault(s.ActiveOf(p).Spec) || now >= p.CreatedAt+firstDefaultDelay || p.CreatedAt.Ahead(now)
 }
 
 // pauseBackoff returns the factor for the delay after a failed snapshot. One that exceeds the pause limit freezes the application

@@ -58,6 +58,19 @@ func TestASlowSnapshotIsNotFollowedAtOnce(t *testing.T) {
 	}
 }
 
+func TestASnapshotWithAFutureDateDoesNotSuspendTheSchedule(t *testing.T) {
+	log := withDefaultSchedule(t)
+	log.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+	corrected := log.State().LogTime - 24*3_600_000
+	if s := log.State(); due(s, s.Project("db"), "n1", corrected) {
+		t.Error("a snapshot is due while another is pending")
+	}
+	log.Must(t, fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+	if s := log.State(); !due(s, s.Project("db"), "n1", corrected) || due(s, s.Project("db"), "n1", s.LogTime-60_000) {
+		t.Error("a snapshot must be due if the clock is set back by a day, but not by a minute")
+	}
+}
+
 func TestScheduleCoversNewVolumesAtOnce(t *testing.T) {
 	log := withDefaultSchedule(t)
 	spec := log.State().ActiveOf(log.State().Project("db")).Spec
