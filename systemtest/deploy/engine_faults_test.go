@@ -3,6 +3,7 @@
 package deploy
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -119,6 +120,16 @@ func (d disturbance) shows(t *testing.T, all *client.Client, id string, victim *
 	})
 }
 
+// retrying reports whether the deployment's first attempt on the node has failed. id is nil until the deployment exists.
+func retrying(ctx context.Context, all *client.Client, id *string, victim *harness.Node) bool {
+	if id == nil {
+		return false
+	}
+	now, err := all.Deployment(ctx, *id)
+	s := now.Step(fsm.PhaseCopyingFiles, victim.Name)
+	return err == nil && s != nil && s.Attempt > 1
+}
+
 // check returns an error unless the deployment's step on the node had the expected outcome.
 func (d disturbance) check(end fsm.Deployment, victim *harness.Node, fired int32) error {
 	s := end.Step(fsm.PhaseCopyingFiles, victim.Name)
@@ -160,17 +171,28 @@ func TestEngineWithInjectedErrors(t *testing.T) {
 	for _, d := range disturbances {
 		if !t.Run(d.name, func(t *testing.T) {
 			var fired atomic.Int32
+			var deployment atomic.Pointer[string]
 			over := make(chan struct{})
 			image := ownImage(c, d.name)
 			id := dockertest.Load(t, "", image)
 			users.AlsoAllow(d.name)
 			others.AlsoAllow(d.name)
 			recorder := recorders[victim.Name]
-			recorder.Intercept(onlyOf(recorder, "shop", id, maps.Clone(known), d.how(&fired, over)))
+			shown, show := context.WithCancel(t.Context())
+			defer show()
+			disturb := d.how(&fired, over)
+			recorder.Intercept(onlyOf(recorder, "shop", id, maps.Clone(known), func(w http.ResponseWriter, req *http.Request, pass http.Handler) bool {
+				if d.code != "" && retrying(req.Context(), all, deployment.Load(), victim) { // a retry that succeeds clears the failure that shows waits for
+					<-shown.Done()
+				}
+				return disturb(w, req, pass)
+			}))
 			next := c.DeployImage(t, "shop", image.Tag, api.Spec{Replicas: harness.AllReplicas(), Health: harness.QuickHealthCheck()})
 			known[next.ID] = true
 			beside := c.DeployImage(t, "other", plain, spec(d.name, 1))
+			deployment.Store(new(next.ID))
 			d.shows(t, all, next.ID, victim)
+			show()
 			c.AwaitStatus(t, beside, fsm.StatusActive)
 			close(over)
 			next = c.AwaitStatus(t, next, fsm.StatusActive)

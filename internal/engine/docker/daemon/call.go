@@ -81,6 +81,14 @@ func (cli *Client) ListVolumes(ctx context.Context, what string, args filters.Ar
 	return listed.Volumes, err
 }
 
+// ShuttingDown reports whether the engine does not respond on a new connection. It stops listening before it stops its containers,
+// but keeps responding on the existing connections.
+func (cli *Client) ShuttingDown(ctx context.Context) bool {
+	_ = cli.API.Close() // closes only the idle connections
+	_, err := Query(ctx, cli, "ping the engine", cli.API.Ping)
+	return err != nil
+}
+
 // EngineTime returns the time of the engine's clock, in RFC 3339 format.
 func (cli *Client) EngineTime(ctx context.Context) (string, error) {
 	info, err := Query(ctx, cli, "read the engine's time", cli.API.Info)
