@@ -200,6 +200,9 @@ func (s *State) checkDatabaseImage(project string, engine DatabaseEngine, image 
 	if err := CheckPostgresVersion(PostgresMajorOfTag(image.Reference)); engine == EnginePostgres && err != nil {
 		return errs.From(err).WithHint("use a newer image, and load older data with kontiki db import")
 	}
+	if _, tag := splitImage(image.Reference); engine == EngineMariaDB && floatingSeries.MatchString(tag) && !strings.Contains(image.Reference, "@") {
+		return invalid("image", "the tag of %s moves between release series, which cannot open each other's data", clip(image.Reference)).WithHint("use a tag that names the series, such as 11.4")
+	}
 	return s.CheckSource(project, Source{Type: SourceImage, Image: image})
 }
 

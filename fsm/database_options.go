@@ -17,6 +17,17 @@ var (
 	dataOptions = map[string]dataOption{"mysql": mysqlData, "mariadb": mysqlData, "percona": mysqlData, "mongo": {"--dbpath", "/data/db"}, "redis": redisData, "valkey": redisData}
 )
 
+// RunsDatabase reports whether the workload runs a database server. Unlike DatabaseEngine, it includes the servers that kontiki db
+// does not support.
+func (d *Deployment) RunsDatabase() bool {
+	if d.DatabaseEngine() != "" || d.Source.Image == nil {
+		return d.DatabaseEngine() != ""
+	}
+	name, _ := splitImage(d.Source.Image.Reference)
+	_, known := dataOptions[name]
+	return known && engineOfImage[name] == "" && !d.OneShot && d.HasVolumes()
+}
+
 // databaseOptionChange is like VolumeChange for a command line that makes a database ignore the data in its unchanged volumes.
 func databaseOptionChange(live, next *Deployment) string {
 	if live.Source.Image == nil || !live.HasVolumes() || !slices.Equal(live.Spec.Container.Volumes, next.Spec.Container.Volumes) {

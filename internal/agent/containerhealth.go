@@ -154,7 +154,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	up := time.Since(found.Started)
 	if isStillStarting(failed) || !found.Unhealthy && !hasEnded(failed) && up < period && !a.passed.within(d.ID, up) {
 		c.Health = fsm.HealthStarting
-	} else if d.DatabaseEngine() != "" && !d.Replicated() && !hasEnded(failed) { // a member's supervisor reports its recovery as starting
+	} else if d.RunsDatabase() && !d.Replicated() && !hasEnded(failed) { // a member's supervisor reports its recovery as starting
 		c.Busy = c.AsSpec && !a.passed.within(d.ID, up) || a.cfg.Apps.Importing != nil && a.cfg.Apps.Importing(d.ID)
 	}
 	return c, true

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,9 +23,12 @@ func (st *step) declare(ctx context.Context, art *fsm.Artifact, spec fsm.Spec) e
 	if err != nil {
 		return fmt.Errorf("failed to inspect image %s: %w", art.Image.ID, err)
 	}
-	art.Image.Declares = fsm.Declared(volumes)
 	d := *st.d
 	d.Spec, d.Artifact = spec, art
+	if d.DatabaseEngine() == fsm.EngineRedis { // the images of Redis 8 and Valkey no longer declare their data directory
+		volumes = append(slices.Clip(volumes), "/data")
+	}
+	art.Image.Declares = fsm.Declared(volumes)
 	for _, said := range describeVolumes(&d) {
 		st.log.line("info", said)
 	}

@@ -154,3 +154,16 @@ func TestStoppingKeepsImageVolumes(t *testing.T) {
 		}
 	}
 }
+
+func TestRedisKeepsItsDataIfItsImageDeclaresNoVolume(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		_, ref := s.version(1, false)
+		s.disk.set(func() { s.disk.registry["docker.io/valkey/valkey:8"] = ref })
+		s.create(1, "shop", ofImage("docker.io/valkey/valkey:8"), appSpec())
+		s.want(1, fsm.StatusActive)
+		if got := s.get(1).Spec.Container.ImageData(); len(got) != 1 || got[0].Path != "/data" {
+			t.Errorf("the volumes are %+v", got)
+		}
+	})
+}

@@ -36,12 +36,18 @@ func TestRestart(t *testing.T) {
 
 // A restart would begin a database's recovery again, so one that takes longer than the repairs' backoff would never end.
 func TestADatabaseIsNotRestartedWhileItMayBeRecovering(t *testing.T) {
+	for _, image := range []string{"redis:8", "mysql:8.4", "mongo:8"} {
+		checkRecovery(t, "docker.io/library/"+image)
+	}
+}
+
+func checkRecovery(t *testing.T, image string) {
 	onStage(t, nil, func(s *stage) {
 		var importing atomic.Bool
 		s.agent.cfg.Apps.Importing = func(string) bool { return importing.Load() }
 		_, ref := s.version(1, false)
-		s.disk.set(func() { s.disk.registry["docker.io/library/redis:8"] = ref })
-		s.create(1, "shop", ofImage("docker.io/library/redis:8"), appSpec(withVolume))
+		s.disk.set(func() { s.disk.registry[image] = ref })
+		s.create(1, "shop", ofImage(image), appSpec(withVolume))
 		s.want(1, fsm.StatusActive)
 		s.disk.set(func() { s.disk.check = func(c *appContainer) error { return sick(c, id(1)) } })
 		pass(time.Hour)

@@ -13,8 +13,8 @@ import (
 const maxOptionalWait = 10 * time.Minute
 
 // snapshotFirst snapshots the project's volumes and waits for the result. With a configured schedule, it does so before a
-// deployment runs a migration or replaces a container that has volumes; by default, only before a migration. Restarts, starts
-// and scaling need no snapshot, because they run no new code.
+// deployment runs a migration or replaces a container that has volumes; by default, only before a migration or a database's new
+// image. Restarts, starts and scaling need no snapshot, because they run no new code.
 func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	s := a.cfg.Replica.State()
 	p, owner := s.Project(d.Project), s.Owner(d)
@@ -22,7 +22,7 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 		return nil
 	}
 	switch {
-	case p.SnapshotsByDefault(owner.Spec) && d.Tasks.Done < s.TaskCount(d) && len(s.ExpectedVolumes(p)) > 0:
+	case p.SnapshotsByDefault(owner.Spec) && (d.Tasks.Done < s.TaskCount(d) || changesDatabaseImage(s, d)) && len(s.ExpectedVolumes(p)) > 0:
 		return a.trySnapshot(ctx, p, owner, log)
 	case !owner.Spec.Snapshots.Enabled() || !d.HasVolumes() && s.TaskCount(d) == 0:
 		return nil
@@ -30,6 +30,12 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 		return a.trySnapshot(ctx, p, owner, log)
 	}
 	return a.snapshot(ctx, owner, log)
+}
+
+// changesDatabaseImage reports whether d opens a database's files with another image, after which the old one may not open them.
+func changesDatabaseImage(s *fsm.State, d *fsm.Deployment) bool {
+	live := s.Predecessor(d)
+	return live != nil && live.RunsDatabase() && live.Spec.SharesVolume(d.Spec) && live.IsImage() && d.IsImage() && live.Artifact.Image.ID != d.Artifact.Image.ID
 }
 
 func (a *Agent) snapshot(ctx context.Context, owner *fsm.Deployment, log *stepLog) error {

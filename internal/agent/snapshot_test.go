@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -64,6 +65,22 @@ func TestDefaultSnapshotPrecedesMigrationsAndOnlyWarns(t *testing.T) {
 			s.wantSnapshotWarning(4, warning)
 		})
 	}
+}
+
+func TestDefaultSnapshotPrecedesANewDatabaseImage(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		attempts := s.failSnapshots(func(context.Context) error { return nil })
+		for i, version := range []int{1, 1, 2} {
+			_, ref := s.version(version, false)
+			image := fmt.Sprint("docker.io/library/mysql:8.", version)
+			s.disk.set(func() { s.disk.registry[image] = ref })
+			s.create(i+1, "shop", ofImage(image), appSpec(withVolume))
+			pass(time.Minute)
+			if s.want(i+1, fsm.StatusActive); int(attempts.Load()) != version-1 {
+				t.Errorf("after deployment %d, there are %d snapshots", i+1, attempts.Load())
+			}
+		}
+	})
 }
 
 func TestFailedSnapshotStopsADeploymentButNotARollback(t *testing.T) {

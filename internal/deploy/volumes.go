@@ -81,7 +81,7 @@ func unfinishedDatabases(s *fsm.State, p *fsm.Project) (changes []api.PlanChange
 				failed = nil
 				break
 			}
-			if w.DatabaseEngine() != "" && w.DatabaseEngine() != fsm.EngineRedis && !w.Supervised() && w.Attached == "" {
+			if w.RunsDatabase() && w.DatabaseEngine() != fsm.EngineRedis && !w.Supervised() && w.Attached == "" {
 				failed = w
 			}
 		}

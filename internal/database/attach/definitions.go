@@ -138,7 +138,8 @@ ALTER USER '%[1]s'@'%%' IDENTIFIED BY '%[2]s';
 GRANT ALL ON %[1]s.* TO '%[1]s'@'%%';
 `, owner, password, root))
 	d.Spec.Container.Command = []string{"sh", "-c", `[ -d /var/lib/mysql/mysql ] && set -- --init-file=` + file + `; exec docker-entrypoint.sh mariadbd "$@"`}
-	d.Spec.Health.Command = []string{"healthcheck.sh", "--connect", "--innodb_initialized"}
+	// The image's check needs an account that an interrupted initialization, or imported data, lacks.
+	d.Spec.Health.Command = []string{"sh", "-c", `healthcheck.sh --connect --innodb_initialized || MYSQL_PWD=$MARIADB_PASSWORD mariadb --skip-ssl -h127.0.0.1 -u` + owner + ` -e 'DO 0'`}
 	return fmt.Sprintf("mysql://%s:%s@%s/%[1]s", owner, password, d.address())
 }
 

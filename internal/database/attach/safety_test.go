@@ -35,9 +35,17 @@ func TestVolumeIsReusedOnlyByADatabaseThatFindsItsData(t *testing.T) {
 	s.requireRefused(s.reuse(attach.Options{}), errs.Exists, "--name db2")
 }
 
+func TestMariaDBRequiresATagThatStaysOnOneSeries(t *testing.T) {
+	s := newShop(t)
+	s.add(attach.Options{Engine: fsm.EngineMariaDB})
+	for _, tag := range []string{"", ":latest", ":lts", ":lts-noble", ":11", ":11-ubi9"} {
+		s.requireRefused(fsm.DatabaseUpdate{ID: fsm.NewID(), Project: "shop", Image: &fsm.Image{Reference: "docker.io/library/mariadb" + tag}}, errs.Invalid, "names the series")
+	}
+}
+
 func TestUpdateRefusesAnImageThatCannotOpenTheData(t *testing.T) {
 	for engine, images := range map[fsm.DatabaseEngine]map[string]bool{
-		fsm.EngineMariaDB: {"mariadb:10.11": false, "mariadb:11.8": false, "mariadb:11": false, "mariadb:latest": false, "mariadb:11.4.9-noble": true},
+		fsm.EngineMariaDB: {"mariadb:10.11": false, "mariadb:11.8": false, "mariadb:other": false, "mariadb:11.4.9-noble": true},
 		fsm.EngineRedis:   {"redis:6": false, "redis:7.2-alpine": false, "valkey:8": false, "redis:7": true, "redis:8.0": true, "redis:10": true},
 	} {
 		s := newShop(t)

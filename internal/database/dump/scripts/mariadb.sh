@@ -1,5 +1,6 @@
 live=$(setting KONTIKI_SELECTED_DATABASE MARIADB_DATABASE MYSQL_DATABASE)
 application=$(setting MARIADB_USER MYSQL_USER)
+unset MYSQL_HOST MARIADB_HOST # from an env file that the application shares; the clients must use the local socket
 
 as_root() {
 	user=root MYSQL_PWD=$(setting MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)

@@ -69,6 +69,15 @@ func (rn *Runner) applyOptions(b daemon.Blueprint, d *fsm.Deployment) {
 	}
 }
 
+// letRedisDropCapabilities adds SETPCAP, without which the entrypoint of Redis 8 fails to leave root. It is not part of the
+// configuration digest, so no existing container is replaced.
+func letRedisDropCapabilities(d *fsm.Deployment, host *container.HostConfig) {
+	dropped := d.Spec.Container.Options().CapDrop
+	if d.DatabaseEngine() == fsm.EngineRedis && len(dropped) == 0 && !slices.Contains(host.CapAdd, "SETPCAP") && !slices.Contains(host.CapAdd, "ALL") {
+		host.CapAdd = append(host.CapAdd, "SETPCAP")
+	}
+}
+
 // capabilities returns the capabilities to add and to drop.
 func capabilities(c fsm.ContainerOptions) (add, drop []string) {
 	if slices.Contains(c.CapAdd, "ALL") {

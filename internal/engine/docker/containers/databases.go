@@ -147,7 +147,7 @@ func databaseCandidates(written []string) (servers, suspects []string) {
 	for _, name := range written {
 		base, ext := path.Base(name), strings.ToLower(path.Ext(name))
 		switch {
-		case base == "pg_control", base == "ibdata1", base == "WiredTiger.wt", strings.HasSuffix(base, ".mv.db"):
+		case base == "pg_control", base == "ibdata1", base == "WiredTiger.wt", base == "dump.rdb", base == "appendonly.aof.manifest", strings.HasSuffix(base, ".mv.db"):
 			servers = append(servers, name)
 		case strings.HasSuffix(name, "-wal"), strings.HasSuffix(name, "-journal"): // a database of any name, which may be unchanged itself
 			suspects = append(suspects, name[:strings.LastIndex(name, "-")])
