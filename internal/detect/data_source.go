@@ -62,6 +62,7 @@ func (p *project) searchSources() {
 	p.noteDefaultSecrets(sources)
 	p.reportMissingSettings(sources, names)
 	p.reportIgnoredSettings(sources)
+	p.reportProxyDownloads(sources)
 	p.reportLocalURLs(sources)
 	p.reportListener(sources)
 	if p.reportLocalDatabase(sources); is("Django") {
@@ -99,7 +100,7 @@ func (p *project) readSources(names []string) (sources []sourceFile) {
 	var first, last []string
 	for _, name := range names {
 		switch ext := extension(name); {
-		case !slices.Contains(searchedExtensions, ext), strings.HasSuffix(name, ".min.js"):
+		case !slices.Contains(searchedExtensions, ext), strings.HasSuffix(name, ".min.js"), within(name, "src/main/webapp"):
 		case slices.Contains(componentExtensions, ext), serverCode[ext].language == "Node.js" && !strings.HasPrefix(p.runtimeImage, "node:"):
 			last = append(last, name)
 		default:
@@ -163,7 +164,8 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 	var found []string
 	for _, s := range sources {
 		if _, elsewhere := p.spec.Env["SPRING_DATASOURCE_URL"]; !elsewhere && strings.Contains(s.text, "jdbc:") {
-			if m := regexp.MustCompile(jdbcFile).FindStringSubmatch(s.text); m != nil && !p.mayBeKept(m[1]+m[2], "") {
+			text := regexp.MustCompile(`(jdbc:\w+:file:)\$\{[\w.-]+:`).ReplaceAllString(s.text, "$1") // use a placeholder's default
+			if m := regexp.MustCompile(jdbcFile).FindStringSubmatch(strings.ReplaceAll(text, "${user.dir}", ".")); m != nil && !p.mayBeKept(m[1]+m[2], "") {
 				found = append(found, m[1]+m[2]+" ("+s.name+")")
 			}
 		}
@@ -197,13 +199,24 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 
 // findIgnoredData records a directory that Git ignores and the code uses as a path, which suggests that the application writes to it.
 func (p *project) findIgnoredData(sources []sourceFile) {
-	if len(p.stores) > 0 || len(mountedPaths(p.spec)) > 0 {
+	if len(mountedPaths(p.spec)) > 0 {
 		return
 	}
-	for _, dir := range findAll(`^/?(data|files|attachments)(?:/\*?)?[ \t]*$`, p.read(".gitignore")) {
+	ignored := p.read(".gitignore")
+	if p.workspace != "" {
+		ignored += "\n" + (&project{tree: p.tree, dir: p.workspace}).read(".gitignore")
+	}
+	for _, dir := range findAll(`^/?(data|files|attachments)(?:/\*?)?[ \t]*$`, ignored) {
+		// The directory replaces the stores below it, because it may hold more than they do.
+		if slices.ContainsFunc(p.stores, func(s store) bool {
+			return !s.guessed || s.hasCode || !strings.HasPrefix(s.dir, path.Join(appDir, dir)+"/")
+		}) {
+			continue
+		}
 		if i := slices.IndexFunc(sources, func(s sourceFile) bool {
-			return find(`((?i:dir|path|root|folder).{0,60}["'](?:\.{0,2}/)*`+dir+`/?["'])`, s.text) != ""
+			return find(`((?i:dir|path|root|folder|file|\bdb\b).{0,60}["'](?:(?:\.{0,2}/)*`+dir+`/?|(?:\./)?`+dir+`/[\w./-]+)["'])`, s.text) != ""
 		}); i >= 0 {
+			p.stores = nil
 			p.addStore(store{what: "the application's files", dir: dir, setting: "the directory in " + sources[i].name, guessed: true})
 			return
 		}
@@ -226,7 +239,7 @@ func (p *project) reportHiddenData(sources []sourceFile) {
 		p.mentions(`<artifactId>(?:h2|hsqldb|derby)</artifactId>\s*(?:<version>.*\s*)?(?:<scope>(?:runtime|compile)|</dependency>)`, "pom.xml", "*/pom.xml") {
 		p.warn("the application depends on an embedded database, whose data is lost when the container is replaced. "+
 			"Set SPRING_DATASOURCE_URL to a database server, or add the application's data directory to volumes in kontiki.yaml. %s", save)
-	} else if name := find(`^(?:\s*(?:require )?[\w./-]+/|)(sled|redb|native_db|rocksdb|b?bolt|badger|goleveldb)(?: *=|(?:/v\d+)? v\S+$)`, p.read("Cargo.toml")+"\n"+p.read("go.mod")); name != "" {
+	} else if name := find(`^(?:\s*(?:require )?[\w./-]+/|)(sled|fjall|redb|native_db|rocksdb|b?bolt|badger|goleveldb)(?: *=|(?:/v\d+)? v\S+$)`, p.read("Cargo.toml")+"\n"+p.read("go.mod")); name != "" {
 		p.warn("the application depends on the embedded database %s, whose data is lost when the container is replaced. "+
 			"Add volumes: [\"data:/data\"] to kontiki.yaml, and configure the application to store its data there. %s", name, save)
 	}

@@ -11,8 +11,9 @@ import (
 
 // Each pattern matches the expression that names a directory of uploads.
 const (
-	uploadSetting = `(?i)upload(?:s|ed)?[\w.-]{0,12}(?:folder|dir|directory|dest|location)["'\]]*[ \t]*(?::=|=>|[=:])[ \t]*(.+)`
-	multerOption  = `\bdest(?:ination)?\s*(?::\s*|[:(][^;]{0,200}?\(\s*null\s*,\s*)((?:["'\x60]|path\.|__dirname|process\.).*)`
+	uploadSetting  = `(?i)upload(?:s|ed)?[\w.-]{0,12}(?:folder|dir|directory|dest|location)["'\]]*[ \t]*(?::=|=>|[=:])[ \t]*(.+)`
+	storageSetting = `STORAGE_(?:PATH|DIR|ROOT|FOLDER)["'\]]*[ \t]*(?::=|=>|[=:])[ \t]*(.+)`
+	multerOption   = `\bdest(?:ination)?\s*(?::\s*|[:(][^;]{0,200}?\(\s*null\s*,\s*)((?:["'\x60]|path\.|__dirname|process\.).*)`
 	// diskWrite is a call that writes to the disk, or a variable for a directory. It counts only if the path has the word upload.
 	diskWrite = `(?i)(?:(?:move_uploaded_file|SaveUploadedFile|\.save|\.mv|writeFile\w*|createWriteStream|(?:os\.|File::)create|mkdir\w*|makedirs|create_dir\w*|File\.(?:open|write)|Paths\.get)\(|` +
 		`(?:dir|directory|folder)[ \t]*:?=)(.*upload.*)`
@@ -30,13 +31,13 @@ func (p *project) findUploads(sources []sourceFile) {
 	known, saves := false, ""
 	for _, source := range sources {
 		name, text, lower := source.name, source.text, strings.ToLower(source.text)
-		if !strings.Contains(lower, "upload") && !strings.Contains(lower, "multer") {
+		if !strings.Contains(lower, "upload") && !strings.Contains(lower, "multer") && !strings.Contains(text, "STORAGE_") {
 			continue
 		}
 		if find(uploadSave, text) != "" {
 			saves = cmp.Or(saves, name)
 		}
-		named := findAll(uploadSetting, text)
+		named := slices.Concat(findAll(uploadSetting, text), findAll(storageSetting, text))
 		if strings.Contains(lower, "multer") {
 			named = append(named, findAll(multerOption, text)...)
 		}

@@ -18,6 +18,8 @@ const (
 	localURL = `(?i)(?:(?:url|urlroot|host|endpoint)["']?\s*(?:=>|[:=,])|\b(?:fetch|axios(?:\.\w+)?|io)\()\s*["'\x60](https?://(?:localhost|127\.0\.0\.1)(?::\d{2,5})?)[/"'\x60]`
 )
 
+var databasePorts = []string{"3306", "5432", "6379"}
+
 // mayUseLoopback reports whether a file names the loopback interface and may be used in production.
 func (s sourceFile) mayUseLoopback() bool {
 	return (strings.Contains(s.text, "localhost") || strings.Contains(s.text, "127.0.0.1")) && find(`(?i)(dev|local|example|sample|seed|compose|migrat)`, s.name) == ""
@@ -74,7 +76,7 @@ func (p *project) reportLocalURLs(sources []sourceFile) {
 // That port is not used, because it may belong to another listener.
 func (p *project) reportListener(sources []sourceFile) {
 	const (
-		address     = `(?:http\.Server\{[^}]*?\bAddr:\s*|ListenAndServe\()"([\w.]*:\d{2,5})"`
+		address     = `(?:http\.Server\{[^}]*?\bAddr:\s*|ListenAndServe\(|\b(?:addr|bind|listen): )"([\w.]*:\d{2,5})"`
 		defaultsTo  = `(?i)\b(?:default_?)?port(?:: u16)? :?= (?:[\w.]+\.unwrap_or\()?"?([3-9]\d{3})\b`
 		mayReadPort = `(\("PORT"|(?:\{|(?i:env).{0,20})\bPORT\b|\b8080\b|envconfig|AutomaticEnv)`
 	)
@@ -87,11 +89,14 @@ func (p *project) reportListener(sources []sourceFile) {
 			continue
 		}
 		host, port, _ := strings.Cut(find(address, s.text), ":")
+		if slices.Contains(databasePorts, port) {
+			continue
+		}
 		if host == "localhost" || host == "127.0.0.1" {
 			p.warn(loopbackWarning, s.name)
 			return
 		}
-		if port = cmp.Or(port, find(defaultsTo, s.text)); port != "" && !slices.Contains([]string{"3306", "5432", "6379"}, port) {
+		if port = cmp.Or(port, find(defaultsTo, s.text)); port != "" && !slices.Contains(databasePorts, port) {
 			p.warn(portWarning, s.name, port, defaultPort, port)
 			return
 		}

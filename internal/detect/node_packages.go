@@ -212,7 +212,8 @@ func (p *project) chooseMember() error {
 	}
 	if len(apps) > 1 {
 		return errs.New(errs.NoIndex, "cannot determine what to deploy, because the workspace has %d applications: %s", len(apps), errs.ClipTo(strings.Join(apps, ", "), 200)).
-			WithField("build.context").WithHint("set build.context in kontiki.yaml to the folder of one application, such as %q", apps[0])
+			WithField("build.context").WithHint("set build.context in kontiki.yaml to the folder of one application, such as %q. If that folder has a Dockerfile that copies from the "+
+			"workspace's root, set build.dockerfile to its path instead", apps[0])
 	}
 	if len(apps) == 1 {
 		p.dir = apps[0]

@@ -26,9 +26,11 @@ func (p *project) reportOmissions(s stack, undecided project) {
 		}
 	}
 	p.reportAppJSON()
-	if program := find(`^(?:\./)?([\w/-]+\.sh|bin/start-[\w-]+)\s`, p.start+" "); p.startFrom == "Procfile" && program != "" && !path.IsAbs(program) &&
-		p.first(program, "bin/"+program) == "" && !p.settings.CustomizesAuto() {
-		p.warn("the Procfile runs %s, which is not in the source. If it comes from a Heroku buildpack, remove it from the commands", program)
+	for _, program := range findAll(`(?:^|[;&][ \t]*)(?:\./)?([\w/-]+\.sh|bin/start-[\w-]+)(?:[ \t]|$)`, p.commands()) {
+		if p.startFrom == "Procfile" && !path.IsAbs(program) && p.first(program, "bin/"+program) == "" && !p.settings.CustomizesAuto() && !calls(p.commands(), "cd") {
+			p.warn("the Procfile runs %s, which is not in the source. If it comes from a Heroku buildpack, remove it from the commands", program)
+			break
+		}
 	}
 	if p.startFrom == "Procfile" && DevelopmentServer(p.start, p.read("package.json")) != "" {
 		p.warn("the web process in the Procfile runs a development server. Remove that line to use the detected production server, or change the command")
@@ -104,13 +106,30 @@ func (p *project) reportAppJSON() {
 	}
 }
 
-// reportMissingSettings warns about a PHP file with settings that the code includes and the source lacks, usually because Git ignores it.
+// settingsIncludes matches, by file extension, the inclusion of a settings file that must exist.
+var settingsIncludes = map[string]string{
+	".php": `\b(?:require|include)(?:_once)?\b[^;\n]*["'](?:\.{0,2}/)*((?:[\w-]+/)*(?:config|db|database|settings|secrets|credentials)\.php)["']`,
+	".py":  `\.from_pyfile\(["']([\w./-]+)["']\)`,
+}
+
+// reportProxyDownloads warns about code that leaves the sending of a file to nginx or Apache.
+func (p *project) reportProxyDownloads(sources []sourceFile) {
+	for _, s := range sources {
+		if header := find(`["'](X-Accel-Redirect|X-Sendfile)\b`, s.text); header != "" {
+			p.warn("%s can respond with %s, which Kontiki does not act on, so those downloads would be empty. Configure the application to send files itself", s.name, header)
+			return
+		}
+	}
+}
+
+// reportMissingSettings warns about a file with settings that the code includes and the source lacks, usually because Git ignores it.
 func (p *project) reportMissingSettings(sources []sourceFile, names []string) {
 	for _, s := range sources {
-		if extension(s.name) != ".php" || strings.Contains(s.text, "file_exists") || strings.Contains(s.text, "is_file") {
+		pattern := settingsIncludes[extension(s.name)]
+		if pattern == "" || strings.Contains(s.text, "file_exists") || strings.Contains(s.text, "is_file") {
 			continue
 		}
-		for _, file := range findAll(`\b(?:require|include)(?:_once)?\b[^;\n]*["'](?:\.{0,2}/)*((?:[\w-]+/)*(?:config|db|database|settings|secrets|credentials)\.php)["']`, s.text) {
+		for _, file := range findAll(pattern, s.text) {
 			if len(names) < maxListedEntries/2 && !isAuxiliary(file) && !p.has(file) && !p.has(path.Join(path.Dir(s.name), file)) &&
 				!slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, "/"+file) }) {
 				p.warn("%s includes %s, which is not in the source. Create it, read its secrets from variables, and check that .gitignore does not exclude it", s.name, file)

@@ -50,6 +50,9 @@ func detectPHP(p *project) error {
 		p.names, p.env = append(p.names, "Laravel"), []string{"APP_ENV=production", "LOG_CHANNEL=stderr"}
 		p.prepare = slices.Insert(p.prepare, 0, "mkdir -p bootstrap/cache storage/framework/cache storage/framework/sessions storage/framework/views")
 		p.requireVariable("APP_KEY", "create it with php artisan key:generate --show")
+		if find(`^\D*([3-9])`, manifest.Require["filament/filament"]) != "" && !p.hasDir("public/js/filament") {
+			p.build = append(p.build, "php artisan filament:assets")
+		}
 		p.findLaravelData()
 		p.noteMigrations()
 	case manifest.Require["cakephp/cakephp"] != "":

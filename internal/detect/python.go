@@ -38,7 +38,7 @@ func detectPython(p *project) error {
 	p.artifacts = []string{"COPY --from=build /opt/venv /opt/venv"}
 	dependencies := strings.ToLower(p.installPython(text, manifest))
 	uses := func(name string) bool {
-		return find(`(?:^|["'])[ \t]*(`+name+`)(?:[ \t"'\[=<>~!;@]|$)`, dependencies) != ""
+		return find(`(?:^|["'])[ \t]*(`+strings.ReplaceAll(name, "-", "[-_.]")+`)(?:[ \t"'\[=<>~!;@]|$)`, dependencies) != ""
 	}
 	p.addLibraries(uses, map[string]string{"libpq5": "psycopg2?", "libmariadb3": "mysqlclient", "libmagic1": "python-magic", "libgl1": "opencv-python",
 		"libglib2.0-0": "opencv-python", "libpangoft2-1.0-0": "weasyprint", "ffmpeg": "pydub|ffmpeg-python", "poppler-utils": "pdf2image", "tesseract-ocr": "pytesseract"})

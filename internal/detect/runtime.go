@@ -85,6 +85,9 @@ func (p *project) findFixedPort() {
 	if find(`((?:\.listen\([^()|?\n]*|\.run\(.*\bhost\s*=\s*|\b(?:bind|run|from|http|ListenAndServe|Run|Start|Listen)\(+&?(?:format!\()?)`+loopback+`)`, text) != "" && !strings.Contains(text, "0.0.0.0") {
 		p.warn(loopbackWarning, p.mainFile)
 	}
+	if strings.HasPrefix(p.start, "bin/") && !strings.Contains(p.start, " ") && find(`(?i)(if .*(?:NFlag\(\) == 0|len\(os\.Args\) (?:< 2|<= 1|== 1)).*\{\n.*(?:usage|help))`, text) != "" {
+		p.warn("%s prints its usage if it gets no arguments. Set build.start in kontiki.yaml to %s with the arguments that start the server", p.mainFile, p.start)
+	}
 	last := p.start[strings.LastIndexAny(p.start, "&;")+1:]
 	port, from := find(`(?:^|\s)(?:PORT=|-p[ =]?|--(?:server\.)?port[ =]|(?:-b|--bind)[ =](?:tcp://)?[\w.:\[\]]*:)(\d{2,5})(?:\s|$)`, last), "the start command"
 	configurable := `(?i)((?:env|flag\.|argv|config).*port|port.*(?:env|flag\.|argv))`

@@ -138,3 +138,25 @@ func TestDataWithoutALiteralPathGetsAWarning(t *testing.T) {
 			"DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'a.db'}}\nif getenv('DATABASE_URL'): pass"), []string{"unless DATABASE_URL is set, no volume"}},
 	})
 }
+
+func TestWhatAnApplicationExpectsOfItsHostIsReported(t *testing.T) {
+	rust := files("Cargo.toml", "[package]\nname = 'a'\n[dependencies]\naxum = '1'", "src/main.rs", "")
+	filament := files("composer.json", `{"require": {"laravel/framework": "^11", "filament/filament": "^3.2"}}`, "public/index.php", "")
+	checkCases(t, map[string]productionCase{
+		"spelling of a package": {flaskWith("") + files("requirements.txt", "flask\npython_magic"), []string{"libmagic1"}},
+		"Flask's settings":      {flaskWith(`app.config.from_pyfile("config.py")`), []string{"includes config.py, which is not in the source"}},
+		"instance folder":       {flaskWith(`app.config.from_pyfile("config.py")`) + files("instance/config.py", ""), []string{"!not in the source"}},
+		"optional settings":     {flaskWith(`app.config.from_pyfile("config.py", silent=True)`), []string{"!not in the source"}},
+		"storage path":          {flaskWith(`FILES_STORAGE_PATH = "up"`), []string{"files in /app/up"}},
+		"proxy's download":      {flaskWith(`response.headers["X-Accel-Redirect"] = name`), []string{"downloads would be empty"}},
+		"buildpack's wrapper":   {flaskWith("") + files("Procfile", "web: flask db upgrade && jemalloc.sh gunicorn app:app"), []string{"runs jemalloc.sh"}},
+		"script in a folder":    {flaskWith("") + files("Procfile", "web: cd a && ./run.sh", "a/run.sh", ""), []string{"!not in the source"}},
+		"H2 behind a default":   {springWith("spring.datasource.url=jdbc:h2:file:${shop.file:${user.dir}/var/shop}"), []string{"in ./var/shop ("}},
+		"Spring's password":     {springWith("spring.security.user.password = shop"), []string{"SPRING_SECURITY_USER_PASSWORD"}},
+		"Django's secret":       {djangoFiles + files("shop/settings.py", "SECRET_KEY = os.getenv('SECRET')"), []string{"without a default: SECRET;"}},
+		"default address":       {rust + files("src/config.rs", `addr: "127.0.0.1:3001".into(),`), []string{"listens only on the loopback address"}},
+		"parent of the uploads": {rust + files(".gitignore", "/data", "src/config.rs", "db: \"data/main\",\nupload_dir: \"data/upload\","), []string{`:/app/data"]`, "!/app/data/upload"}},
+		"required arguments":    {files("go.mod", "module a", "main.go", "package main\nif flag.NFlag() == 0 {\n\tflag.Usage()\n}"), []string{"prints its usage"}},
+		"Filament's assets":     {filament, []string{"php artisan filament:assets"}},
+	})
+}

@@ -20,7 +20,7 @@ var variableReads = map[string]string{
 const addressOrSecret = `([A-Z0-9_]*(?:URI|URL|SECRET|KEY|TOKEN|PASSWORD))`
 
 // nodeVariableRead matches a variable that is used as a value.
-const nodeVariableRead = `(?:[:,]|[^=!]=|\w\()\s*process\.env\.` + addressOrSecret + `!?\s*[,;)}]`
+const nodeVariableRead = `(?:[:,]|[^=!]=|\w\()\s*process\.env\.` + addressOrSecret + `(?:!| as string)?\s*[,;)}]`
 
 // noteVariables names the variables that the code reads without a default. It is not a warning, because detection does not see
 // the stored variables.
@@ -28,7 +28,7 @@ func (p *project) noteVariables(sources []sourceFile) {
 	var names []string
 	for _, s := range sources {
 		if pattern := variableReads[extension(s.name)]; pattern != "" && !isToolConfig(s.name) {
-			names = append(names, findAll(pattern, s.text)...)
+			names = slices.Concat(names, findAll(pattern, s.text), findAll(`^SECRET_KEY *= *os\.(?:getenv|environ\.get)\(["'](\w+)["']\)$`, s.text))
 		}
 	}
 	noted := strings.Join(p.reasons, "\n")
@@ -47,7 +47,11 @@ func (p *project) noteDefaultSecrets(sources []sourceFile) {
 	const fallback = `(?:(?:getenv|environ\.get|ENV\.fetch)\(["']|ENV\[["']|process\.env\.)([A-Z0-9_]*SECRET[A-Z0-9_]*)(?:["'],|["'][)\]] (?:or|\|\|)| (?:\|\||\?\?))\s*["'][^"'\n]`
 	var names []string
 	for _, s := range sources {
-		for _, name := range findAll(fallback, s.text) {
+		found := findAll(fallback, s.text)
+		if find(`^(spring\.security\.user\.password *= *[^$\s])`, s.text) != "" {
+			found = append(found, "SPRING_SECURITY_USER_PASSWORD")
+		}
+		for _, name := range found {
 			if _, set := p.spec.Env[name]; !set && !isToolConfig(s.name) {
 				names = append(names, name)
 			}

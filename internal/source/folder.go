@@ -24,6 +24,7 @@ type Folder struct {
 	Root *os.Root
 	gitIgnores
 	temporary bool
+	tracked   map[string]bool        // see trackedPaths; nil until it is needed
 	perms     map[string]fs.FileMode // the permissions in the archive, if Unpack created the folder
 }
 

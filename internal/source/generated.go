@@ -60,7 +60,7 @@ func GeneratedContext(ctx context.Context, file disk.File, format Format, b Gene
 	return c.out.Close()
 }
 
-// Checkout returns the folder without its git-ignored files and those that omit reports.
+// Checkout returns the folder without its untracked, git-ignored files and those that omit reports.
 func (f *Folder) Checkout(omit func(name string) bool) fs.FS { return checkout{f, omit} }
 
 type checkout struct {
@@ -70,7 +70,7 @@ type checkout struct {
 
 func (c checkout) Stat(name string) (fs.FileInfo, error) {
 	info, err := c.folder.Stat(name)
-	if err == nil && (c.omit(name) || c.folder.GitIgnored(name, info.IsDir())) {
+	if err == nil && (c.omit(name) || c.folder.notInCheckout(name, info.IsDir())) {
 		return nil, &fs.PathError{Op: "stat", Path: name, Err: fs.ErrNotExist}
 	}
 	return info, err

@@ -49,6 +49,7 @@ func (c *Content) ScanFolder(project string, spec *api.Spec) error {
 		err = c.checkSite(folder, complete)
 	}
 	c.warnOfProcfile(folder, complete)
+	c.warnOfDockerfile(folder, complete)
 	if unused := source.UnusedCompose(files); unused != "" && !slices.Contains(c.Warnings, unused) {
 		c.Warnings = append(c.Warnings, unused)
 	}

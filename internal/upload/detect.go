@@ -146,6 +146,14 @@ func (c *Content) warnOfProcfile(folder *source.Folder, spec fsm.Spec) {
 	}
 }
 
+// warnOfDockerfile points out what the first deployment of a Dockerfile would lack.
+func (c *Content) warnOfDockerfile(folder *source.Folder, spec fsm.Spec) {
+	if c.dockerfile != "" && !c.Inherits && c.Live.Kind == "" {
+		text, _ := fs.ReadFile(folder, c.dockerfile) // checkDockerfile reports an error
+		c.Warnings = append(c.Warnings, detect.ParseStage(string(text), spec.Build.Target).Warnings(spec)...)
+	}
+}
+
 // checkDeployable rejects a folder in which the build node would find nothing to deploy. It reports whether the node will
 // detect the stack, as it does for a folder whose only entry is the application's folder.
 func (c *Content) checkDeployable(survey source.Survey, build fsm.Build) (detected bool, err error) {

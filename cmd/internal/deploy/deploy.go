@@ -41,7 +41,7 @@ site. Otherwise, a source with a compose file (or -f) is deployed as a Compose a
 the stack and generates a Dockerfile; see kontiki config dockerfile. If that choice would publish server code or omit an application,
 a new project requires --build-auto, --build-output or -f. A source may contain at most 200,000 files and 1 GiB.
 
-Uploads exclude .git, paths listed in .kontikiignore, and env files. Files that the cluster would reject are reported before the upload.
+Uploads exclude paths listed in .kontikiignore, env files, and .git unless a Dockerfile can read it. Files that the cluster would reject are reported before the upload.
 
 For a folder, kontiki.yaml is read on this machine. For an archive or repository, it is read on the build node. Flags override the file.
 All other settings are reset to their defaults, unless you pass --inherit live.

@@ -142,7 +142,7 @@ func succeeded(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploy
 		return nil
 	}
 	if !end.Listens() {
-		a.Say("%s (no URL, because the project has no port)", summary)
+		a.Say("%s (no URL, because the project has no port; to serve HTTP, deploy with --port)", summary)
 		return nil
 	}
 	a.Say("%s", summary)

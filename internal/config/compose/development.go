@@ -18,44 +18,20 @@ var (
 	developmentName = regexp.MustCompile(`(?i)(^|[/_.-])dev(elop(ment)?)?($|[/_.-])`)
 	// developmentMode matches NAME=VALUE.
 	developmentMode = regexp.MustCompile(`(?i)^(\w+_)?(env(ironment)?=(dev|development|local)|debug=(true|1|on))$`)
-	instruction     = regexp.MustCompile(`(?m)^[ \t]*(?i:(FROM|CMD|ENTRYPOINT))[ \t]+(?:--\S+[ \t]+)*(.*)$`)
-	lineBreak       = regexp.MustCompile(`\\[ \t\r]*\n`)
 )
 
-// stage holds the name, ENTRYPOINT and CMD of a Dockerfile's build stage.
-type stage struct{ name, entrypoint, command string }
-
 // stage returns the stage that the service builds. It is empty if there is none, or if the Dockerfile cannot be read.
-func (s *service) stage() stage {
+func (s *service) stage() detect.Stage {
 	if s.out.Image != nil || !inTree(s.spec.Build.Dockerfile) {
-		return stage{}
+		return detect.Stage{}
 	}
 	text, _ := readRegular(s.tree, s.spec.Build.Dockerfile, MaxSealedFile) // build reports a missing file
-	current, named := stage{}, map[string]stage{}
-	for _, m := range instruction.FindAllStringSubmatch(lineBreak.ReplaceAllString(string(text), " "), -1) {
-		words := strings.FieldsFunc(m[2], func(r rune) bool { return strings.ContainsRune(" \t\r[]\",", r) })
-		switch keyword := strings.ToUpper(m[1]); {
-		case keyword == "CMD":
-			current.command = strings.Join(words, " ")
-		case keyword == "ENTRYPOINT":
-			current.entrypoint = strings.Join(words, " ")
-		case len(words) > 0:
-			named[current.name] = current
-			current = named[strings.ToLower(words[0])]
-			if current.name = ""; len(words) == 3 {
-				current.name = strings.ToLower(words[2])
-			}
-		}
-	}
-	if target := strings.ToLower(s.spec.Build.Target); target != "" && target != current.name {
-		return named[target]
-	}
-	return current
+	return detect.ParseStage(string(text), s.spec.Build.Target)
 }
 
 // developmentServer returns the development server that the service runs, as far as the source shows it, and the key that decides it.
-func (s *service) developmentServer(image stage) (server, key string) {
-	entrypoint, command, key := image.entrypoint, image.command, "build"
+func (s *service) developmentServer(image detect.Stage) (server, key string) {
+	entrypoint, command, key := image.Entrypoint, image.Command, "build"
 	if s.in.Entrypoint != nil {
 		entrypoint, command, key = strings.Join(s.in.Entrypoint, " "), "", "entrypoint"
 	}
@@ -80,7 +56,7 @@ func (s *service) developmentServer(image stage) (server, key string) {
 func (s *service) warnOfDevelopment() {
 	image := s.stage()
 	server, key := s.developmentServer(image)
-	target := cmp.Or(s.spec.Build.Target, image.name)
+	target := cmp.Or(s.spec.Build.Target, image.Name)
 	switch dockerfile := s.spec.Build.Dockerfile; {
 	case server != "" && s.usesSource():
 		s.warn(s.at(key), "%q runs a development server. Use a production command, %s", server, s.alternatives())

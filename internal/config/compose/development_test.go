@@ -118,6 +118,22 @@ func TestSecretsOfAnExampleFileAreNamed(t *testing.T) {
 	}
 }
 
+func TestValuesFromTheExampleFileAreNamed(t *testing.T) {
+	for value, want := range map[string]bool{"k3/9xQ+77": true, "Zz/81mm+0": false} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {image: a, environment: [SIGNING_SECRET=" + value + ", BASE_URL=http://0.0.0.0:8000]}}", ".env.sample": "SIGNING_SECRET='k3/9xQ+77'"}, Options{})
+		warnings := strings.Join(app.Warnings, "\n")
+		equal(t, value, strings.Contains(warnings, "example values: SIGNING_SECRET."), want)
+		equal(t, "the address", strings.Contains(warnings, "lead to the project: BASE_URL."), true)
+	}
+}
+
+func TestTheFormerMountOfPostgresIsReported(t *testing.T) {
+	for image, want := range map[string]bool{"postgres": true, "postgres:18-alpine": true, "postgres:17": false, "postgres:18, environment: [PGDATA=/var/lib/postgresql/data]": false} {
+		app := mustLoad(t, files{"compose.yaml": "services: {db: {volumes: ['db:/var/lib/postgresql/data/'], image: " + image + "}}\nvolumes: {db: }"}, Options{})
+		equal(t, image, strings.Contains(strings.Join(app.Warnings, "\n"), "do not start with a mount"), want)
+	}
+}
+
 func TestMissingComposerPackagesAreReported(t *testing.T) {
 	for _, c := range []struct {
 		command, file string

@@ -110,6 +110,14 @@ func (c *converter) warnOfExampleValues() {
 		}
 	}
 	_, host, _ := strings.Cut(c.URL, "://")
+	samples := map[string]string{} // the values in the example of .env, which anyone with the source can read
+	for _, name := range []string{".env.example", ".env.sample", ".env.dist", ".env.template"} {
+		text, _ := readRegular(c.tree, name, MaxSealedFile) // there may be no example
+		for line := range strings.Lines(string(text)) {
+			name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+			samples[name] = strings.Trim(value, `"'`)
+		}
+	}
 	var local, weak []string
 	for _, s := range c.services {
 		if s.isDatastore() || s.compose.HostNetwork {
@@ -127,8 +135,11 @@ func (c *converter) warnOfExampleValues() {
 			if m != nil && webPorts[m[2]] && (m[1]+m[2] != "" || domainName.MatchString(name)) && !listenName.MatchString(name) &&
 				!publicHost.MatchString(localAddress.ReplaceAllString(value, " ")) && (host == "" || !strings.Contains(value, host)) {
 				local = append(local, name)
+			} else if strings.HasPrefix(value, "http://0.0.0.0") && !listenName.MatchString(name) && !strings.HasSuffix(name, "URLS") { // ASP.NET listens on its URLS
+				local = append(local, name)
 			}
-			if !exempt[value] && (replaceMe.MatchString(value) || isSecretName(name) && exampleSecret.MatchString(value)) && !strings.Contains(value, "/") {
+			published := isSecretName(name) && value != "" && samples[name] == value
+			if !exempt[value] && (published || (replaceMe.MatchString(value) || isSecretName(name) && exampleSecret.MatchString(value)) && !strings.Contains(value, "/")) {
 				weak = append(weak, name)
 			}
 		}

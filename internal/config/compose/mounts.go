@@ -31,6 +31,7 @@ var (
 	// configPath matches the folders in which a database reads its configuration, certificates and scripts.
 	configPath   = regexp.MustCompile(`(?i)initdb|(^|[/_.-])(etc|conf|configs?|init|certs?|ssl|tls|secrets|scripts?|health(checks?)?|sql|schemas?|seeds?|migrations?|plugins|modules)($|[/_.-])`)
 	databaseFile = regexp.MustCompile(`(?i)\.(db3?|sqlite3?|rdb|duckdb)$`)
+	newPostgres  = regexp.MustCompile(`^(docker\.io/)?(library/)?postgres(:(latest|alpine|bookworm|trixie|(1[89]|2\d)([.-].*)?))?$`)
 	placeholder  = regexp.MustCompile(`^\.(gitkeep|keep|gitignore|placeholder|empty|DS_Store)$`)
 	nonWord      = regexp.MustCompile(`[^a-z0-9]+`)
 )
@@ -63,6 +64,7 @@ func (s *service) mounts() {
 			s.fail(at, "use a volume, a bind mount or tmpfs", "mounts of the type %s are not supported", v.Type)
 		}
 	}
+	s.warnOfPostgresMount()
 	for _, entry := range s.in.Tmpfs {
 		target, options, _ := strings.Cut(entry, ":")
 		m := fsm.Mount{Type: fsm.MountTmpfs, Target: path.Clean(target)}
@@ -78,6 +80,15 @@ func (s *service) mounts() {
 		}
 	}
 	slices.SortFunc(s.spec.Container.Volumes, func(a, b fsm.Volume) int { return strings.Compare(a.Path, b.Path) })
+}
+
+// warnOfPostgresMount points out a mount with which the official image of PostgreSQL 18 and later refuses to start.
+func (s *service) warnOfPostgresMount() {
+	const former = "/var/lib/postgresql/data"
+	_, moved := s.in.Environment["PGDATA"]
+	if !moved && newPostgres.MatchString(s.in.Image) && slices.ContainsFunc(s.in.Volumes, func(v types.ServiceVolumeConfig) bool { return path.Clean(v.Target) == former }) {
+		s.warn(s.at("volumes"), "PostgreSQL 18 and later do not start with a mount at %s. Use a tag that names the version of your data, or for a new database mount the volume at %s", former, path.Dir(former))
+	}
 }
 
 func slug(text string) string {
