@@ -17,8 +17,21 @@ type machine struct {
 	*harness.Node
 	host   *dockertest.Namespace
 	engine *dockertest.Daemon
-	proxy  string      // URL of the proxy that records the requests to its API
-	faulty atomic.Bool // from the start of a fault until the cluster has recovered
+	disks  []*dockertest.Disk // the engine's and the node's, if a power-off loses unsynced writes
+	proxy  string             // URL of the proxy that records the requests to its API
+	faulty atomic.Bool        // from the start of a fault until the cluster has recovered
+}
+
+// useDisks restarts the machine's node and engine, each with its data on a disk of its own.
+func (r *run) useDisks(m *machine) {
+	m.Kill(r.t)
+	m.disks = []*dockertest.Disk{m.engine.UseDisk(r.t), dockertest.NewDisk(r.t, m.Data())}
+	r.t.Cleanup(func() {
+		m.End(r.t)
+		m.disks[1].Unmount(r.t)
+	})
+	m.Start(r.t)
+	r.cluster.AwaitReady(r.t, m.Node)
 }
 
 // fault is a failure of one machine.
@@ -35,6 +48,9 @@ var (
 			m.host.IP(r.t, "link set eth0 down")
 			m.Kill(r.t)
 			m.engine.PowerOff()
+			for _, disk := range m.disks {
+				disk.LoseUnsynced(r.t)
+			}
 		},
 		end: func(r *run, m *machine) {
 			m.host.IP(r.t, "link set eth0 up", "route replace default via "+dockertest.LANGateway.String())

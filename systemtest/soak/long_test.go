@@ -36,7 +36,7 @@ func TestSoak(t *testing.T) {
 	if !harness.InNamespace(t) {
 		return
 	}
-	o := options{faultLengths: []time.Duration{time.Second, 8 * time.Second, 8 * time.Second, 20 * time.Second, 40 * time.Second, 90 * time.Second}}
+	o := options{disks: true, faultLengths: []time.Duration{time.Second, 8 * time.Second, 8 * time.Second, 20 * time.Second, 40 * time.Second, 90 * time.Second}}
 	_, err := fmt.Sscanf(os.Getenv(optionsEnv), "%d %d %d %q %q", &o.seed, &o.duration, &o.hold, favor, only)
 	check(t, err)
 	o.favored, o.names = strings.Split(*favor, ","), strings.Split(*only, ",")

@@ -50,6 +50,7 @@ type options struct {
 	hold         time.Duration // how long the cluster keeps running after a failure
 	names        []string      // of the applications
 	favored      []string      // names of the operations to run more often
+	disks        bool          // whether a power-off loses unsynced writes, which requires loop devices
 	faultLengths []time.Duration
 }
 
@@ -237,7 +238,9 @@ func startRun(t *testing.T, o options) *run {
 	r.cluster = harness.StartCluster(t, len(r.machines), hosts)
 	reader := &http.Client{Transport: consistentReads{&http.Transport{TLSClientConfig: r.cluster.TLS}}}
 	for i, m := range r.machines {
-		m.Node = r.cluster.Nodes[i]
+		if m.Node = r.cluster.Nodes[i]; o.disks {
+			r.useDisks(m)
+		}
 		r.clients[m] = r.cluster.ClientWith(t, client.Config{HTTPClient: reader, Patience: time.Second}, m.Node)
 		r.startProxy(m)
 	}

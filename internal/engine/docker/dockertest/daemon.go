@@ -25,6 +25,7 @@ type Daemon struct {
 	path string // PATH, with the engine's programs first
 	args []string
 	in   *Namespace // the engine's network namespace
+	disk *Disk      // set by UseDisk
 	cmd  *exec.Cmd
 	done chan struct{} // closed when the process has ended
 }
@@ -195,7 +196,11 @@ func (d *Daemon) remove(t testing.TB) {
 	if d.cmd != nil && d.cmd.Process != nil {
 		d.Stop()
 	}
-	if err := errors.Join(removeLeftovers(d.dir), d.own.Remove()); err != nil {
+	err := removeLeftovers(d.dir)
+	if d.disk != nil {
+		d.disk.Unmount(t)
+	}
+	if err := errors.Join(err, d.own.Remove()); err != nil {
 		t.Error(err)
 	}
 }

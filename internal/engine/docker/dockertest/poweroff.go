@@ -10,7 +10,7 @@ import (
 )
 
 // PowerOff kills the engine and all of its containers, including paused ones, as a power failure would. It does not discard
-// writes that have yet to reach the disk. PowerOn starts the engine again.
+// writes that have yet to reach the disk; see Disk. PowerOn starts the engine again.
 func (d *Daemon) PowerOff() {
 	d.Kill()
 	tick := time.NewTicker(10 * time.Millisecond)

@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -33,7 +35,11 @@ func runPostgres(ctx context.Context, serve func(context.Context) error) error {
 		if err != nil {
 			return err
 		}
-		if err := os.Rename(staging, data); err != nil {
+		volume, err := os.Open(postgresVolume)
+		if err == nil {
+			err = errors.Join(unix.Syncfs(int(volume.Fd())), os.Rename(staging, data), volume.Sync(), volume.Close())
+		}
+		if err != nil {
 			return err
 		}
 	}
