@@ -60,6 +60,7 @@ func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
 	case slices.ContainsFunc(b.Volumes, func(f FoundVolume) bool { return f.Generation != s.Project(b.Project).VolumeGeneration(f.Name, b.Node) }):
 		return nil, errs.New(errs.StaleReport, "outdated report: the volumes of project %q were reassigned after the check on node %s", b.Project, b.Node)
 	}
+	var adopted []string // volumes with other data than their snapshots have
 	t.editVolumes(b.Project, func(p *Project) {
 		// Record the volumes that ImageDescribe added after the deployment went live. Only single-container deployments
 		// need this: Compose services are newer than ImageDescribe and never use it.
@@ -76,6 +77,9 @@ func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
 				continue // an operator has accepted the loss of the volume in the meantime
 			}
 			r := &p.Volumes[i]
+			if r.Adopt && f.ID != "" && f.ID != r.ID {
+				adopted = append(adopted, r.Name)
+			}
 			if r.Missing, r.Adopt = r.Mismatch(f), false; r.Missing == "" {
 				r.ID, r.MissingAt, r.RestoreError = f.ID, 0, ""
 			} else {
@@ -83,6 +87,9 @@ func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
 			}
 		}
 	})
+	if adopted != nil {
+		t.snapshotAfter(b.Project, b.Node, SnapshotPostRestore, adopted...)
+	}
 	return nil, nil
 }
 

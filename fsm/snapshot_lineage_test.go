@@ -171,6 +171,15 @@ func TestAutomaticFailoverRefusesASnapshotThatIsDatedAhead(t *testing.T) {
 	}
 }
 
+func TestAVolumeThatWasRestoredManuallyIsSnapshotted(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	l.lose("data", "n1")
+	l.Must(t, fsm.VolumeAdopt{Project: "db"}, fsm.VolumesReport{Project: "db", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data", ID: "another"}}})
+	if v := l.State().VolumeSnapshot("db", l.project().LastSnapshot); v == nil || v.Trigger != fsm.SnapshotPostRestore {
+		t.Errorf("the newest snapshot is %+v", v)
+	}
+}
+
 // deployMigration enables automatic failover with a deployment that runs a migration. The snapshot before it is copied to n3.
 func (l snapshotLog) deployMigration() {
 	t := l.t

@@ -11,6 +11,8 @@ type VolumeShrink struct {
 	Volume string `json:"volume"`
 	Size   int64  `json:"size"` // bytes that were left
 	At     Time   `json:"at"`   // when the later snapshot finished
+	// RolledBack means that the volume may have returned to earlier content instead; see SnapshotHold.
+	RolledBack bool `json:"rolled_back,omitempty"`
 }
 
 const (

@@ -20,6 +20,9 @@ type Hold struct {
 
 // Hold returns a new, empty Hold.
 func (s *Store) Hold() (*Hold, error) {
+	if err := s.Repair(); err != nil {
+		return nil, err
+	}
 	dir, err := os.MkdirTemp(filepath.Join(s.dir, tempDir), "held-")
 	if err != nil {
 		return nil, disk.Error(err, "protect blobs from garbage collection")

@@ -13,6 +13,7 @@ package blob
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -72,19 +73,35 @@ func Open(dir string) (*Store, error) {
 	if err := os.RemoveAll(filepath.Join(dir, tempDir)); err != nil {
 		return nil, fmt.Errorf("failed to remove leftover temporary blobs: %w", err)
 	}
-	if err := os.MkdirAll(filepath.Join(dir, tempDir), 0o700); err != nil {
-		return nil, disk.Error(err, "create blob directory %s", dir)
-	}
-	base := filepath.Join(dir, algorithm)
-	if err := os.MkdirAll(base, 0o700); err != nil {
-		return nil, disk.Error(err, "create blob directory %s", base)
-	}
-	for _, d := range []string{base, dir, filepath.Dir(dir)} {
-		if err := disk.SyncDir(d); err != nil {
-			return nil, err
-		}
+	if err := s.createDirs(); err != nil {
+		return nil, err
 	}
 	return s, nil
+}
+
+func (s *Store) createDirs() error {
+	base := filepath.Join(s.dir, algorithm)
+	if err := errors.Join(os.MkdirAll(filepath.Join(s.dir, tempDir), 0o700), os.MkdirAll(base, 0o700)); err != nil {
+		return disk.Error(err, "create blob directory %s", s.dir)
+	}
+	return errors.Join(disk.SyncDir(base), disk.SyncDir(s.dir), disk.SyncDir(filepath.Dir(s.dir)))
+}
+
+// Repair creates the store's directories again if they have been deleted, for example to free space.
+func (s *Store) Repair() error {
+	if _, err := os.Stat(filepath.Join(s.dir, algorithm)); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clear(s.durable)
+	return s.createDirs()
+}
+
+// IsEmpty reports whether nothing has been stored since the store's directory was created.
+func (s *Store) IsEmpty() (bool, error) {
+	shards, err := os.ReadDir(filepath.Join(s.dir, algorithm))
+	return len(shards) == 0, err
 }
 
 // ParseDigest validates a digest and returns its 64 hex digits, or an Invalid error.
@@ -164,7 +181,7 @@ func (s *Store) write(put func() (Ref, error)) (Ref, error) {
 
 // putContent stores a blob as chunks if that is enabled and the blob is large, and otherwise as one file.
 func (s *Store) putContent(ctx context.Context, r io.Reader, w want) (Ref, error) {
-	if err := disk.CheckSpace(s.dir, max(0, w.size)); err != nil {
+	if err := cmp.Or(s.Repair(), disk.CheckSpace(s.dir, max(0, w.size))); err != nil {
 		return Ref{}, fmt.Errorf("not enough disk space for the blob: %w", err)
 	}
 	if !s.chunks() {

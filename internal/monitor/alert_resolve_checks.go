@@ -20,7 +20,7 @@ type resolveCheck func(o View, a *fsm.Alert, led time.Duration) bool
 var resolveChecks = map[string]resolveCheck{
 	"node_lost": fromNode, "node_away": fromNode, "node_leaving": fromState, "node_drained": fromState, "removals_held": fromState,
 	"project_unhealthy": fromServing, "project_degraded": fromHealth, "project_unknown": fromServing, "restart_loop": fromHealth, "repair_failing": fromState,
-	"volume_missing": fromState, "volume_shrunk": fromState, "blob_lost": fromState, "blob_under_replicated": fromBlobs, "mirror_overflow": fromState,
+	"volume_missing": fromState, "volume_shrunk": fromState, "volume_rolled_back": fromState, "blob_lost": fromState, "blob_under_replicated": fromBlobs, "mirror_overflow": fromState,
 	fsm.AlertChannelFailing: fromState,
 	"authority_ends":        fromAuthority, "node_certificate_ends": fromAuthority,
 	"snapshot_upload_failing": fromState, "job_failed": fromState, "job_missed": fromState,

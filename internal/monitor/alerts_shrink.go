@@ -11,7 +11,7 @@ import (
 // shrinkAlertFor is how long a volume's loss of content is reported. It may have been intended, so the alert ends by itself.
 const shrinkAlertFor = fsm.Time(48 * 60 * 60_000)
 
-// shrinkAlerts returns an alert for each volume that recently lost most of its content. It names the oldest snapshot that
+// shrinkAlerts returns an alert for each volume that was recently rolled back or lost most of its content. It names the oldest snapshot that
 // precedes such a loss, which has the most data.
 func (o View) shrinkAlerts(p *fsm.Project) (out []api.Alert) {
 	if p.LastSnapshot == 0 || p.Restore.Active() && !p.Restore.Moving() {
@@ -20,7 +20,13 @@ func (o View) shrinkAlerts(p *fsm.Project) (out []api.Alert) {
 	reported := map[string]bool{}
 	for _, v := range o.State.VolumeSnapshots(p.Name) {
 		for _, x := range v.Shrunk {
-			if reported[x.Volume] || o.now() >= x.At+shrinkAlertFor || !o.State.StillShrunk(v, x.Volume) {
+			if x.RolledBack && o.now() < x.At+shrinkAlertFor && !o.State.RestoredSince(v, x.Volume) {
+				out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "volume_rolled_back", Object: fmt.Sprintf("%s/%s/%d", p.Name, x.Volume, v.Number), Project: p.Name,
+					Message: fmt.Sprintf("volume %s of project %s may have lost writes: the disk of node %s is older than snapshot %d, which is kept until %s", x.Volume, p.Name,
+						v.Node, v.Number, x.KeptUntil().Std().Format("2006-01-02")),
+					Hint: fmt.Sprintf("if the node was restored from an image, restore the newer data: kontiki volume restore %s --snapshot %d --volume %s", p.Name, v.Number, x.Volume)})
+			}
+			if x.RolledBack || reported[x.Volume] || o.now() >= x.At+shrinkAlertFor || !o.State.StillShrunk(v, x.Volume) {
 				continue
 			}
 			reported[x.Volume] = true

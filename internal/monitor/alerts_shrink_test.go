@@ -46,6 +46,29 @@ func TestShrinkAlert(t *testing.T) {
 	want("")
 }
 
+func TestRolledBackAlertLastsUntilARestore(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	log.DeployImage(t, "db", "n1", api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}.WithDefaults())
+	log.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+	ref := log.State().VolumeSnapshot("db", 1).Ref()
+	log.Must(t, fsm.SnapshotReport{Ref: ref, Root: aDigest}, fsm.SnapshotHold{Ref: ref})
+	alerts := func() []api.Alert {
+		return View{State: log.State(), Now: fsm.Now()}.shrinkAlerts(log.State().Project("db"))
+	}
+	if got := alerts(); len(got) != 1 || got[0].Kind != "volume_rolled_back" || !strings.Contains(got[0].Hint, "--snapshot 1 --volume data") {
+		t.Errorf("got %+v", got)
+	}
+	id := fsm.NewID()
+	log.Must(t, fsm.ProjectStop{Project: "db"}, fsm.RestoreStart{ID: id, Project: "db", Snapshot: 1})
+	for _, phase := range []fsm.RestorePhase{fsm.RestoreVerifying, fsm.RestoreStopping, fsm.RestoreWriting} {
+		log.Must(t, fsm.RestoreReport{Project: "db", ID: id, Phase: phase})
+	}
+	if got := alerts(); len(got) > 0 {
+		t.Errorf("after the restore, got %+v", got)
+	}
+}
+
 // Version 0.3.0 counted PostgreSQL's WAL in the sizes.
 func TestShrinkAlertIgnoresSizesFromLevel8(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})

@@ -29,7 +29,7 @@ func (o View) damagedCopyAlerts() (out []api.Alert) {
 		if len(copies) > 0 {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertSnapshotDamaged, Object: p.Name, Project: p.Name,
 				Message: fmt.Sprintf("project %s has damaged snapshot copies: %s", p.Name, strings.Join(copies, "; ")),
-				Hint:    "check the disks of those nodes. Copies are repaired automatically once an intact one is reachable; otherwise create a new snapshot and delete the damaged ones: kontiki volume snapshot " + p.Name})
+				Hint:    "check the disks of those nodes. Copies are repaired automatically once an intact one is reachable; if a snapshot has no intact copy, delete it and create a new one: kontiki volume snapshot " + p.Name})
 		}
 	}
 	return out

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"kontiki/internal/base/disk"
 	"kontiki/internal/database/spool"
@@ -36,15 +37,19 @@ type local struct {
 
 	mu      sync.Mutex
 	sizes   map[spool.File]int64 // nil until the directory has been read
+	read    time.Time            // when the directory was last read
 	used    int64
 	limit   int64       // as of the last new file
 	version uint64      // increases with each new file
 	evicted *spool.File // the last segment that was evicted; nil once the directory is half empty
 }
 
-// load reads the directory once.
+// rereadInterval is how long files that were deleted by hand can still be listed.
+const rereadInterval = time.Minute
+
+// load reads the directory, unless it was read recently.
 func (l *local) load() error {
-	if l.sizes != nil {
+	if l.sizes != nil && time.Since(l.read) < rereadInterval {
 		return nil
 	}
 	entries, err := os.ReadDir(l.dir)
@@ -55,7 +60,9 @@ func (l *local) load() error {
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), disk.NewPrefix) {
 			_ = os.Remove(filepath.Join(l.dir, e.Name())) // the next process tries again
-		} else if f, err := spool.ParseFile(e.Name()); err == nil {
+		} else if f, err := spool.ParseFile(e.Name()); err == nil && l.sizes[f] > 0 {
+			sizes[f], used = l.sizes[f], used+l.sizes[f]
+		} else if err == nil {
 			info, err := e.Info()
 			if err != nil {
 				return err
@@ -63,7 +70,7 @@ func (l *local) load() error {
 			sizes[f], used = cost(info.Size()), used+cost(info.Size())
 		}
 	}
-	l.sizes, l.used = sizes, used
+	l.sizes, l.used, l.read = sizes, used, time.Now()
 	return nil
 }
 

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/database/spool"
@@ -70,4 +72,19 @@ func TestEvictionKeepsTheWALAfterTheNewestBase(t *testing.T) {
 	if got, _, err = l.list(); err != nil || !slices.Equal(got, files[6:]) {
 		t.Errorf("after the next snapshot, it keeps %v, %v; want %v", got, err, files[6:])
 	}
+}
+
+func TestFilesThatWereDeletedByHandAreNotListedAndCanBeStoredAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, f := newLocal(t, new([]Base)), segments(first, 1, 1)[0]
+		must(t, l.put(f, []byte("x")))
+		must(t, os.RemoveAll(l.dir))
+		time.Sleep(rereadInterval)
+		if files, _, err := l.list(); len(files) > 0 || err != nil {
+			t.Errorf("got %v, %v", files, err)
+		}
+		must(t, l.put(f, []byte("x")))
+		_, err := os.Stat(l.path(f))
+		must(t, err)
+	})
 }

@@ -107,6 +107,9 @@ const maxReserve = 5 << 30
 
 // checkSpace returns errs.DiskFull if storing size bytes would use the reserve.
 func (s *Store) checkSpace(size int64) error {
+	if err := s.Blobs.Repair(); err != nil {
+		return err
+	}
 	free, total, err := s.Space()
 	if reserve := min(total/10, maxReserve); err == nil && free-size < reserve {
 		if s.OnDiskFull != nil {

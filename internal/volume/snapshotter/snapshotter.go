@@ -99,6 +99,11 @@ func (m *Snapshotter) Serve(mux *http.ServeMux) {
 func (m *Snapshotter) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	for m.reportRollback(ctx) != nil {
+		if backoff.For(ctx, pollInterval) != nil {
+			return
+		}
+	}
 	wg.Go(func() { m.maintain(ctx) })
 	if m.Engine != nil {
 		wg.Go(func() { m.sweepStages(ctx) })

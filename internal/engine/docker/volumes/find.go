@@ -46,7 +46,7 @@ func (vm *Manager) findVolume(ctx context.Context, project, name string) (fsm.Fo
 		return found, err
 	}
 	if !vm.HasNodeLabels(v.Labels) || v.Labels[daemon.LabelProject] != project {
-		found.Problem = fmt.Sprintf("the Docker volume %s was re-created without Kontiki's labels and must be removed", full)
+		found.Problem = fmt.Sprintf("the Docker volume %s lacks Kontiki's labels: save any files in it, and then remove it", full)
 		return found, nil
 	}
 	if dataOf(*v) == full {

@@ -123,7 +123,7 @@ func (vm *Manager) CreateVolume(ctx context.Context, d *fsm.Deployment, name, da
 	for k, want := range ours {
 		if v.Labels[k] != want {
 			return v, errs.New(errs.Conflict, "cannot create Docker volume %s for project %q: the name is in use by a volume that Kontiki does not manage", full, d.Project).
-				WithHint("remove that Docker volume, or rename the volume in the project file")
+				WithHint("save any files in that Docker volume and remove it, or rename the volume in the project file")
 		}
 	}
 	return v, fault.Point("docker.volume.after")

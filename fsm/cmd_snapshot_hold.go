@@ -1,0 +1,43 @@
+package fsm
+
+import (
+	"slices"
+
+	"kontiki/errs"
+)
+
+// SnapshotHold reports that a node no longer has the newest snapshot that it created, but has older files. Its disk was probably
+// restored from an image, with the volumes. Retention then keeps the snapshot as it does after a loss of content.
+type SnapshotHold struct {
+	Ref SnapshotRef `cbor:"ref"`
+}
+
+// Kind implements Body.
+func (SnapshotHold) Kind() Kind { return "snapshot.hold" }
+
+func init() {
+	registerAt(Level9, false, applySnapshotHold, func(b SnapshotHold) string { return b.Ref.Project })
+}
+
+func applySnapshotHold(t *tx, _ Command, b SnapshotHold) (any, error) {
+	old := t.state().VolumeSnapshot(b.Ref.Project, b.Ref.Number)
+	if old == nil || old.Ref() != b.Ref || old.Status != SnapshotComplete {
+		return nil, errs.New(errs.StaleReport, "outdated report: snapshot %d of project %q no longer exists", b.Ref.Number, clip(b.Ref.Project))
+	}
+	v := *old
+	v.Shrunk = nil
+	for _, name := range v.Volumes {
+		if v.inLineage(name) {
+			v.Shrunk = append(v.Shrunk, VolumeShrink{Volume: name, Size: v.Sizes[name], At: t.now, RolledBack: true})
+		}
+	}
+	put(t, tableVolumeSnapshots, &v, &v.Indexes)
+	return nil, nil
+}
+
+// RestoredSince reports whether a volume has been restored after the snapshot v.
+func (s *State) RestoredSince(v *VolumeSnapshot, volume string) bool {
+	return slices.ContainsFunc(s.VolumeSnapshots(v.Project), func(later *VolumeSnapshot) bool {
+		return later.Number > v.Number && later.Trigger == SnapshotPostRestore && slices.Contains(later.Volumes, volume)
+	})
+}
