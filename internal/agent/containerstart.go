@@ -222,7 +222,11 @@ func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog)
 		if err := fault.Point("agent.container.stop.before"); err != nil {
 			return err
 		}
-		if err := a.stopApp(ctx, d.Project, c.Deployment, other, a.graceOf(other)); err != nil {
+		grace := a.graceOf(other)
+		if other != nil && other.Service == d.Service { // a deployment that raises the grace period must not kill with the old one
+			grace = max(grace, a.graceOf(d))
+		}
+		if err := a.stopApp(ctx, d.Project, c.Deployment, other, grace); err != nil {
 			return fmt.Errorf("failed to stop the container of deployment %s: %w", c.Deployment, err)
 		}
 		if err := fault.Point("agent.container.stop.after"); err != nil {

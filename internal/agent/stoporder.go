@@ -40,10 +40,12 @@ func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
 		return 0
 	}
 	services := fsm.StartOrder(owner.AllServices())
+	needed := map[string]bool{d.Service: true} // with the services that depend on it, also through a migration
 	for i, m := range services {
-		if !slices.ContainsFunc(m.DependsOn, func(on fsm.Dependency) bool { return on.Service == d.Service }) {
+		if !slices.ContainsFunc(m.DependsOn, func(on fsm.Dependency) bool { return needed[on.Service] }) {
 			continue
 		}
+		needed[m.Name] = true
 		for _, id := range m.Children() {
 			if w := s.Deployment(id); w != nil && !w.Live() && slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool {
 				n := s.Node(i.Node)

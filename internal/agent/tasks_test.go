@@ -261,6 +261,24 @@ func TestServicesStopInReverseDependencyOrder(t *testing.T) {
 	})
 }
 
+func TestADatabaseWaitsForServicesThatDependOnItsMigration(t *testing.T) {
+	atLevel8(t, func(s *stage) {
+		for n := 1; n <= 2; n++ {
+			migrate := s.service("migrate", n, []string{"db"})
+			migrate.OneShot = true
+			s.compose(n, false, s.service("db", n, nil), migrate, s.service("app", n, []string{"migrate"}))
+			s.finishTask(fsm.ChildID(id(n), "migrate"), "")
+			s.disk.set(func() { s.disk.busy = map[string]time.Time{fsm.ChildID(id(1), "app"): time.Now().Add(3 * time.Minute)} })
+			pass(time.Minute)
+			s.want(n, fsm.StatusActive)
+		}
+		pass(10 * time.Minute)
+		if got := slices.DeleteFunc(s.stopped(childNames(2, "app", "db")), func(name string) bool { return name == "" }); !slices.Equal(got, []string{"app1", "db1"}) {
+			t.Errorf("a redeploy stopped %v", got)
+		}
+	})
+}
+
 // Before the switch a new database already has the live data, and a new worker takes jobs.
 func TestServicesOfAFailedDeploymentStopGracefully(t *testing.T) {
 	atLevel8(t, func(s *stage) {

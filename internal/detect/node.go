@@ -66,6 +66,9 @@ func detectNode(p *project) error {
 		setup = append(setup, p.installFolders(manifest, manager)...)
 	}
 	setup = append(setup, p.installCalled(manager, manifest, decode[packageJSON](root, "package.json"))...)
+	if p.settings.Start == "" {
+		p.rewriteCommands(manifest.withoutManager)
+	}
 	p.buildSetup, p.runtimeSetup = append(p.buildSetup, setup...), append(p.runtimeSetup, setup...)
 	if manager == "npm" { // for scripts that install the packages of another folder
 		p.buildSetup = append(p.buildSetup, "ENV NPM_CONFIG_INCLUDE=dev")

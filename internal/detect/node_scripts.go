@@ -43,6 +43,22 @@ func (j packageJSON) withoutWatcher(script string) string {
 	return ""
 }
 
+// withoutManager replaces a command that only runs a script with the script itself. A package manager does not pass the stop
+// signal to the program, which is then killed before it has saved its data.
+func (j packageJSON) withoutManager(command string) string {
+	name := cmp.Or(find(`\A(?:npm|yarn|pnpm) (start)\z`, command), find(`\A(?:npm|yarn|pnpm) run ([\w:-]+)\z`, command))
+	script := j.Scripts[name]
+	switch {
+	case script == "" || strings.Contains(script, "npm_") || j.Scripts["post"+name] != "":
+		return command
+	case j.Scripts["pre"+name] == "":
+		return script
+	case strings.ContainsAny(script, ";|"): // && would bind to its first part only
+		return command
+	}
+	return strings.Fields(command)[0] + " run pre" + name + " && " + script
+}
+
 // buildScript returns the first of the scripts that exists, or "". The scripts that Heroku would run besides are recorded as skipped.
 func (p *project) buildScript(manifest packageJSON, manager string, names ...string) string {
 	names = slices.DeleteFunc(names, func(name string) bool { return manifest.Scripts[name] == "" })

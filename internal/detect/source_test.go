@@ -148,6 +148,7 @@ func TestWhatAnApplicationExpectsOfItsHostIsReported(t *testing.T) {
 		"instance folder":       {flaskWith(`app.config.from_pyfile("config.py")`) + files("instance/config.py", ""), []string{"!not in the source"}},
 		"optional settings":     {flaskWith(`app.config.from_pyfile("config.py", silent=True)`), []string{"!not in the source"}},
 		"storage path":          {flaskWith(`FILES_STORAGE_PATH = "up"`), []string{"files in /app/up"}},
+		"storage in a cloud":    {flaskWith(`AZURE_STORAGE_FOLDER = "avatars"`), []string{"!no volume"}},
 		"proxy's download":      {flaskWith(`response.headers["X-Accel-Redirect"] = name`), []string{"downloads would be empty"}},
 		"buildpack's wrapper":   {flaskWith("") + files("Procfile", "web: flask db upgrade && jemalloc.sh gunicorn app:app"), []string{"runs jemalloc.sh"}},
 		"script in a folder":    {flaskWith("") + files("Procfile", "web: cd a && ./run.sh", "a/run.sh", ""), []string{"!not in the source"}},
@@ -158,5 +159,14 @@ func TestWhatAnApplicationExpectsOfItsHostIsReported(t *testing.T) {
 		"parent of the uploads": {rust + files(".gitignore", "/data", "src/config.rs", "db: \"data/main\",\nupload_dir: \"data/upload\","), []string{`:/app/data"]`, "!/app/data/upload"}},
 		"required arguments":    {files("go.mod", "module a", "main.go", "package main\nif flag.NFlag() == 0 {\n\tflag.Usage()\n}"), []string{"prints its usage"}},
 		"Filament's assets":     {filament, []string{"php artisan filament:assets"}},
+	})
+}
+
+func TestNoPackageManagerIsBetweenTheStopSignalAndTheProgram(t *testing.T) {
+	procfile := files("Procfile", "web: npm start")
+	checkCases(t, map[string]productionCase{
+		"Procfile":      {nodeFiles("", "start", "node a.js") + procfile, []string{`"exec node a.js"`}},
+		"prestart":      {nodeFiles("", "prestart", "node migrate.js", "start", "node a.js"), []string{`npm run prestart && exec node a.js"`}},
+		"its variables": {nodeFiles("", "start", "node a.js $npm_package_version") + procfile, []string{`"exec npm start"`}},
 	})
 }

@@ -201,15 +201,27 @@ func (sv *Supervisor) removeWith(ctx context.Context, p daemon.Part, id string, 
 
 // stop stops a container within grace.
 func (sv *Supervisor) stop(ctx context.Context, id string, grace time.Duration) error {
-	seconds := WholeSeconds(grace)
+	if deadline, interrupted := sv.stopping.Load(id); interrupted { // many programs exit at once on a second signal
+		waiting, cancel := context.WithDeadline(ctx, deadline.(time.Time))
+		exited, failed := sv.API.ContainerWait(waiting, id, container.WaitConditionNotRunning)
+		select {
+		case <-exited:
+		case <-failed: // the request below reports a lasting error
+		}
+		cancel()
+	}
+	seconds, began := WholeSeconds(grace), time.Now()
 	err := daemon.CallWithin(ctx, sv.Limits.Call+grace, "stop container "+id, func(ctx context.Context) error {
 		return sv.API.ContainerStop(ctx, id, container.StopOptions{Timeout: &seconds})
 	})
+	if err == nil && grace > time.Second && time.Since(began) >= grace {
+		sv.Config.Logger.Warn("a container did not stop within its grace period and was probably killed, which loses unsaved data", "container", id, "grace", grace)
+	}
 	sv.inspections.forget(id) // the event may arrive after the next check
 	if err == nil || cerrdefs.IsNotFound(err) {
 		sv.stopping.Delete(id)
 	} else if ctx.Err() != nil {
-		sv.stopping.Store(id, true)
+		sv.stopping.LoadOrStore(id, began.Add(grace))
 	}
 	return err
 }
