@@ -165,7 +165,7 @@ var arrows = map[string][]string{
 	"internal/static":                     {"errs", "internal/base/disk", "internal/base/fault", "internal/base/lock", "internal/source", "inventory"},
 	"internal/upgrade":                    {"api", "client", "errs", "fsm", "internal/base/backoff", "internal/base/buildinfo", "internal/base/disk", "internal/base/fault", "internal/config"},
 	"internal/upload":                     {"api", "client", "errs", "fsm", "internal/blob/chunk", "internal/config", "internal/config/compose", "internal/detect", "internal/engine", "internal/ingress/rules", "internal/source"},
-	"internal/volume":                     {},
+	"internal/volume":                     {"internal/base/disk"},
 	"internal/volume/lease":               {"errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/engine"},
 	"internal/volume/lease/leasetest":     {"internal/volume/lease"},
 	"internal/volume/remote":              {"api", "errs", "fsm", "internal/backup/store", "internal/base/backoff", "internal/base/fault", "internal/base/feature", "internal/base/loop", "internal/blob", "internal/propose", "internal/reconcile/placement", "internal/secret", "internal/secret/credential", "internal/volume/remote/layout", "internal/volume/snapshot"},

@@ -25,14 +25,28 @@ func (st *step) declare(ctx context.Context, art *fsm.Artifact, spec fsm.Spec) e
 	}
 	d := *st.d
 	d.Spec, d.Artifact = spec, art
-	if d.DatabaseEngine() == fsm.EngineRedis { // the images of Redis 8 and Valkey no longer declare their data directory
-		volumes = append(slices.Clip(volumes), "/data")
+	if impliesRedisData(st.a.cfg.Replica.State(), &d) {
+		volumes = append(slices.Clip(volumes), redisData)
 	}
 	art.Image.Declares = fsm.Declared(volumes)
 	for _, said := range describeVolumes(&d) {
 		st.log.line("info", said)
 	}
 	return nil
+}
+
+const redisData = "/data"
+
+// impliesRedisData reports whether redisData counts as a VOLUME, which the images of Redis 8 and Valkey no longer declare. A live
+// service that has no volume there does not get one, because that would tie it to its node.
+func impliesRedisData(s *fsm.State, d *fsm.Deployment) bool {
+	if d.DatabaseEngine() != fsm.EngineRedis || strings.Contains(d.Source.Image.Reference, "bitnami") {
+		return false
+	}
+	if live := s.ActiveFor(d); live != nil {
+		return slices.ContainsFunc(live.Spec.Container.ImageData(), func(v fsm.Volume) bool { return v.Path == redisData })
+	}
+	return len(d.Spec.Container.NamedVolumes()) == 0
 }
 
 // describeVolumes returns log lines that explain what happens to the data in the image's volumes, or nil if it declares none.

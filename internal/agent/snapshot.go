@@ -18,7 +18,7 @@ const maxOptionalWait = 10 * time.Minute
 func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	s := a.cfg.Replica.State()
 	p, owner := s.Project(d.Project), s.Owner(d)
-	if a.cfg.Apps.Snapshot == nil || p == nil || owner == nil || d.Status != fsm.StatusRunning || d.Preview || owner.Operation != "" {
+	if a.cfg.Apps.Snapshot == nil || p == nil || owner == nil || d.Status != fsm.StatusRunning || d.Preview || owner.Operation != "" && !changesDatabaseImage(s, d) {
 		return nil
 	}
 	switch {

@@ -37,7 +37,12 @@ func (p *project) findUploads(sources []sourceFile) {
 		if find(uploadSave, text) != "" {
 			saves = cmp.Or(saves, name)
 		}
-		named := slices.Concat(findAll(uploadSetting, text), findAll(storageSetting, text))
+		if expression := find(storageSetting, text); expression != "" && find(`(?i)(s3|azure|firebase|bucket|gcs|supabase|cloud)`, text) == "" {
+			if s, ok := uploadStore(name, expression, true); ok {
+				p.addStore(s)
+			}
+		}
+		named := findAll(uploadSetting, text)
 		if strings.Contains(lower, "multer") {
 			named = append(named, findAll(multerOption, text)...)
 		}

@@ -170,6 +170,8 @@ type Selection struct {
 	Data   []string // data folders; their git-ignored content is never included
 	Builds []BuildPaths
 	Omit   func(name string) bool // further paths to leave out; may be nil
+	// Tracked includes the git-ignored files that Git tracks. Omit must then exclude the secrets.
+	Tracked bool
 }
 
 // composeRoot is the top-level folder of a packed Compose application. Without it, an application with a single
@@ -224,6 +226,6 @@ func (f *Folder) composeLister(s Selection) (*lister, error) {
 		case slices.ContainsFunc(s.Files, holds), slices.ContainsFunc(builds, func(b buildFilter) bool { return b.reads(name, dir) }):
 			return false
 		}
-		return f.notInCheckout(name, dir) || slices.Contains(s.Secret, name)
+		return ignored && (!s.Tracked || f.notInCheckout(name, dir)) || slices.Contains(s.Secret, name)
 	}}, err
 }

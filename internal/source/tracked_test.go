@@ -27,7 +27,7 @@ func TestTrackedFilesAreKeptAlthoughGitIgnoresThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer folder.Close()
-	files, _, err := folder.ListCompose(Selection{})
+	files, _, err := folder.ListCompose(Selection{Tracked: true})
 	var got []string
 	for _, f := range files {
 		got = append(got, f.Path)

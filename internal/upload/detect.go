@@ -68,7 +68,7 @@ func (c *Content) scanDetected(folder *source.Folder, spec fsm.Spec, composeFile
 // selectDetected selects the files for a plan, except for the given compose files.
 func (c *Content) selectDetected(folder *source.Folder, plan *detect.Plan, composeFiles []string) error {
 	var envFiles []string
-	c.selection = &source.Selection{Omit: func(name string) bool {
+	c.selection = &source.Selection{Tracked: true, Omit: func(name string) bool {
 		if strings.HasPrefix(path.Base(name), ".env") && detect.Excludes(name) {
 			envFiles = append(envFiles, name)
 		}

@@ -21,7 +21,7 @@ func SetComplete(folder string, complete bool) error {
 		return err
 	}
 	if complete {
-		if err := disk.SyncFileSystem(folder); err != nil {
+		if err := syncTree(folder); err != nil {
 			return err
 		}
 		if err := os.WriteFile(marker, nil, 0o444); err != nil {
@@ -29,4 +29,26 @@ func SetComplete(folder string, complete bool) error {
 		}
 	}
 	return disk.SyncDir(folder)
+}
+
+// maxSingleSyncs is how many entries are synced one by one. Syncing the file system is faster for more, but waits for all other writers.
+const maxSingleSyncs = 100
+
+func syncTree(folder string) error {
+	var names []string
+	err := filepath.WalkDir(folder, func(name string, entry fs.DirEntry, err error) error {
+		if err == nil && (entry.IsDir() || entry.Type().IsRegular()) {
+			if names = append(names, name); len(names) > maxSingleSyncs {
+				return fs.SkipAll
+			}
+		}
+		return err
+	})
+	if err != nil || len(names) > maxSingleSyncs {
+		return errors.Join(err, disk.SyncFileSystem(folder))
+	}
+	for _, name := range names {
+		err = errors.Join(err, disk.SyncDir(name)) // it syncs a file too
+	}
+	return err
 }

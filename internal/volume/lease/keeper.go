@@ -66,8 +66,7 @@ func NewKeeper(cfg Config) *Keeper {
 	}
 	stored, err := readGrants(cfg.Dir)
 	if err != nil {
-		// A power failure can leave the file empty. The watchdog refuses all renewals until it is replaced.
-		cfg.Logger.Warn("treating this node's failover leases as expired", "error", errors.Join(err, writeGrants(cfg.Dir, grants{})))
+		cfg.Logger.Warn("treating this node's failover leases as expired", "error", err)
 	}
 	all := grants{}
 	maps.Copy(all, stored)

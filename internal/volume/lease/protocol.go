@@ -7,6 +7,7 @@
 package lease
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -54,10 +55,10 @@ type grant struct {
 // grants maps project names to their leases.
 type grants map[string]grant
 
-// readGrants returns nil if there is no file.
+// readGrants returns nil if there is no file, or one without content, as a power failure leaves it.
 func readGrants(dir string) (grants, error) {
 	encoded, err := os.ReadFile(filepath.Join(dir, fileName))
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(bytes.Trim(encoded, "\x00")) == 0 {
 		return nil, nil
 	}
 	var all grants

@@ -58,7 +58,8 @@ func TestAReplacedWatchdogLeavesContainersRunning(t *testing.T) {
 }
 
 func TestADamagedOrDeletedFileKeepsTheLeasesAndStopsRenewals(t *testing.T) {
-	for _, damage := range []func(string) error{os.Remove, func(path string) error { return os.WriteFile(path, []byte("{"), 0o600) }} {
+	for _, damage := range []func(string) error{os.Remove, func(path string) error { return os.Truncate(path, 0) },
+		func(path string) error { return os.WriteFile(path, []byte("{"), 0o600) }} {
 		synctest.Test(t, func(t *testing.T) {
 			dir := t.TempDir()
 			w, m := newTestWatchdog(t, dir)

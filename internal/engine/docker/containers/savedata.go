@@ -121,7 +121,7 @@ func databaseParts(name string) []string {
 	case "pg_control":
 		dir = path.Dir(dir)
 		fallthrough
-	case "ibdata1", "WiredTiger.wt":
+	case "ibdata1", "WiredTiger.wt", "appendonly.aof.manifest":
 		if dir != "/" {
 			return []string{dir}
 		}

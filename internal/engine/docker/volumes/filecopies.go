@@ -178,8 +178,8 @@ func (vm *Manager) RemoveFilesCopy(ctx context.Context, c engine.FilesCopy) erro
 	if err != nil || v == nil {
 		return err
 	}
-	if err := vm.toolbox.RunHelper(ctx, filesWriter(c.Project, helperMark, c.ID), strings.NewReader(""), io.Discard); err != nil {
-		return err
+	if err := vm.toolbox.RunHelper(ctx, filesWriter(c.Project, helperMark, c.ID), strings.NewReader(""), io.Discard); err != nil { // a full disk must not prevent the removal
+		vm.Config.Logger.Warn("cannot mark mounted files as incomplete before their removal", "project", c.Project, "volume", c.ID, "error", err)
 	}
 	return vm.dropVolume(ctx, c.Project, c.ID)
 }

@@ -166,7 +166,7 @@ func (vm *Manager) ensureCopy(ctx context.Context, d *fsm.Deployment, want daemo
 	if err != nil {
 		return nil, false, err
 	}
-	return &v, true, vm.fillFiles(ctx, d, c, v.Name)
+	return &v, true, vm.fillFiles(ctx, d, c, want, v.Name)
 }
 
 // filesModified returns the modification time of the deployment's files, which is its creation time: that is the same on every
@@ -184,8 +184,11 @@ func filesWriter(project, command, name string, args ...string) toolbox.Helper {
 
 // fillFiles copies the deployment's files to a volume and makes them durable. The engine does not sync them, but it would restart
 // their container after a power failure.
-func (vm *Manager) fillFiles(ctx context.Context, d *fsm.Deployment, files filesCopy, name string) error {
+func (vm *Manager) fillFiles(ctx context.Context, d *fsm.Deployment, files filesCopy, want daemon.Blueprint, name string) error {
 	h := filesWriter(d.Project, helperMark, name, "--complete")
+	if !files.keep && want.Part.Role != daemon.RoleApp { // a one-off container is never restarted, so the helper need not run
+		h.Image, h.Args = want.Config.Image, nil
+	}
 	return vm.toolbox.WithHelper(ctx, h, func(id string) error {
 		r, w := io.Pipe()
 		written := make(chan error, 1)
@@ -199,7 +202,7 @@ func (vm *Manager) fillFiles(ctx context.Context, d *fsm.Deployment, files files
 		if failed := <-written; failed != nil && !errors.Is(failed, io.ErrClosedPipe) {
 			return failed
 		}
-		if err != nil {
+		if err != nil || h.Args == nil {
 			return daemon.WrapError("copy the mounted files", err)
 		}
 		return vm.toolbox.Stream(ctx, id, strings.NewReader(""), io.Discard)
