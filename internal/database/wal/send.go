@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// relistInterval is how often a node checks what a destination has. The primary's node sends each new file at
+	// relistInterval is how often a node that has new files checks what a destination has. The primary's node sends each new file at
 	// once. The others send only after such a check, which completes the copies if that node is lost.
 	relistInterval = 10 * time.Minute
 	maxRetry       = 20 * time.Second
@@ -44,7 +44,7 @@ func (p *project) send(ctx context.Context, to store, leaving bool) error {
 	p.state.Unlock()
 	source, version := p.isSource() || leaving, p.changes()
 	current := t.has != nil && time.Since(t.listed) < relistInterval && (t.source || !source)
-	if time.Now().Before(t.retryAt) || t.err == nil && t.has != nil && current && (t.sent == version || !source) {
+	if time.Now().Before(t.retryAt) || t.err == nil && t.has != nil && (t.sent == version || !source && current) {
 		return t.err
 	}
 	if t.err = p.sendFiles(ctx, to, t, !current, source); t.err != nil {

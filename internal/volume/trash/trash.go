@@ -82,10 +82,7 @@ func (t *Trash) step(ctx context.Context, e *fsm.TrashEntry) (err error) {
 	case !e.Measured:
 		usage, failed := t.Engine.MeasureVolume(ctx, refOf(e))
 		if report.Event, report.Size, err = fsm.TrashMeasured, usage.Bytes, failed; errs.CodeOf(err) == errs.NotFound {
-			// The disk may only be unmounted, and a deleted project's entry has the variables that its data requires.
-			if err = nil; len(e.Env) == 0 && e.SnapshotKey == nil {
-				report.Event = fsm.TrashGone
-			}
+			report.Event, err = fsm.TrashGone, nil
 		}
 	}
 	if err != nil {
