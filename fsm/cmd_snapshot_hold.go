@@ -24,14 +24,11 @@ func applySnapshotHold(t *tx, _ Command, b SnapshotHold) (any, error) {
 	if old == nil || old.Ref() != b.Ref || old.Status != SnapshotComplete {
 		return nil, errs.New(errs.StaleReport, "outdated report: snapshot %d of project %q no longer exists", b.Ref.Number, clip(b.Ref.Project))
 	}
-	v := *old
-	v.Shrunk = nil
-	for _, name := range v.Volumes {
-		if v.inLineage(name) {
-			v.Shrunk = append(v.Shrunk, VolumeShrink{Volume: name, Size: v.Sizes[name], At: t.now, RolledBack: true})
+	for _, name := range old.Volumes {
+		if old.inLineage(name) {
+			t.markShrunk(t.state().VolumeSnapshot(old.Project, old.Number), VolumeShrink{Volume: name, Size: old.Sizes[name], RolledBack: true})
 		}
 	}
-	put(t, tableVolumeSnapshots, &v, &v.Indexes)
 	return nil, nil
 }
 

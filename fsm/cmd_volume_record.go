@@ -87,7 +87,8 @@ func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
 			}
 		}
 	})
-	if adopted != nil {
+	// Without earlier snapshots, a recovery cannot choose other data. A hook could not run, because the service has not started.
+	if s = t.state(); adopted != nil && len(s.VolumeSnapshots(b.Project)) > 0 && s.SnapshotPolicy(s.Project(b.Project)).Hook == nil {
 		t.snapshotAfter(b.Project, b.Node, SnapshotPostRestore, adopted...)
 	}
 	return nil, nil

@@ -70,7 +70,7 @@ func (w *world) volumeData() Body {
 		case v.Status == SnapshotPending:
 			reports = append(reports, SnapshotReport{Ref: v.Ref(), Error: failure})
 		case v.Number == p.LastSnapshot:
-			all = append(all, SnapshotCopy{Ref: v.Ref(), Node: node}, RestoreStart{ID: id, Project: "blog", Snapshot: v.Number})
+			all = append(all, SnapshotCopy{Ref: v.Ref(), Node: node}, SnapshotHold{Ref: v.Ref()}, RestoreStart{ID: id, Project: "blog", Snapshot: v.Number})
 		}
 	}
 	switch r := p.Restore; {

@@ -181,7 +181,7 @@ func (t *tx) abandonLineage(project string, r VolumeRecord) {
 		node = "" // imported snapshots can name another node
 	}
 	if v := s.LatestSnapshot(project, r.Name, node); v != nil && t.has(feature.Lineage) {
-		t.markShrunk(v, r.Name, 0)
+		t.markShrunk(v, VolumeShrink{Volume: r.Name})
 	}
 	t.forkLineage(project, []string{r.Name}, r.Node, 0)
 }

@@ -173,6 +173,7 @@ func TestAutomaticFailoverRefusesASnapshotThatIsDatedAhead(t *testing.T) {
 
 func TestAVolumeThatWasRestoredManuallyIsSnapshotted(t *testing.T) {
 	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	l.snapshotTo()
 	l.lose("data", "n1")
 	l.Must(t, fsm.VolumeAdopt{Project: "db"}, fsm.VolumesReport{Project: "db", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data", ID: "another"}}})
 	if v := l.State().VolumeSnapshot("db", l.project().LastSnapshot); v == nil || v.Trigger != fsm.SnapshotPostRestore {

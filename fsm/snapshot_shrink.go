@@ -62,16 +62,16 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 		if previous == nil || !previous.SizesOmitWAL || holds >= maxShrinkHolds || !lostMost(previous.Sizes[name], v.Sizes[name]) {
 			continue
 		}
-		t.markShrunk(previous, name, v.Sizes[name])
+		t.markShrunk(previous, VolumeShrink{Volume: name, Size: v.Sizes[name]})
 	}
 }
 
-// markShrunk records that a volume has shrunk to the given size since the snapshot.
-func (t *tx) markShrunk(old *VolumeSnapshot, volume string, size int64) {
+// markShrunk records what has happened to a volume since the snapshot, and when.
+func (t *tx) markShrunk(old *VolumeSnapshot, mark VolumeShrink) {
 	v := *old
-	v.Shrunk = slices.DeleteFunc(slices.Clone(v.Shrunk), func(x VolumeShrink) bool { return x.Volume == volume })
-	at := max(t.now, v.FinishedAt+Time(t.state().UptimeSince(v.Uptime))) // the node's clock may be behind
-	v.Shrunk = append(v.Shrunk, VolumeShrink{Volume: volume, Size: size, At: at})
+	v.Shrunk = slices.DeleteFunc(slices.Clone(v.Shrunk), func(x VolumeShrink) bool { return x.Volume == mark.Volume && x.RolledBack == mark.RolledBack })
+	mark.At = max(t.now, v.FinishedAt+Time(t.state().UptimeSince(v.Uptime))) // the node's clock may be behind
+	v.Shrunk = append(v.Shrunk, mark)
 	put(t, tableVolumeSnapshots, &v, &v.Indexes)
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -223,8 +224,9 @@ func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog)
 			return err
 		}
 		grace := a.graceOf(other)
-		if other != nil && other.Service == d.Service { // a deployment that raises the grace period must not kill with the old one
-			grace = max(grace, a.graceOf(d))
+		// A deployment that raises the grace period must not kill with the old one, but needs time for its own start.
+		if deadline, ok := ctx.Deadline(); ok && other != nil && other.Service == d.Service {
+			grace = max(grace, min(a.graceOf(d), time.Until(deadline)/3))
 		}
 		if err := a.stopApp(ctx, d.Project, c.Deployment, other, grace); err != nil {
 			return fmt.Errorf("failed to stop the container of deployment %s: %w", c.Deployment, err)

@@ -67,7 +67,9 @@ func detectNode(p *project) error {
 	}
 	setup = append(setup, p.installCalled(manager, manifest, decode[packageJSON](root, "package.json"))...)
 	if p.settings.Start == "" {
+		release := p.release // it ends by itself
 		p.rewriteCommands(manifest.withoutManager)
+		p.release = release
 	}
 	p.buildSetup, p.runtimeSetup = append(p.buildSetup, setup...), append(p.runtimeSetup, setup...)
 	if manager == "npm" { // for scripts that install the packages of another folder

@@ -49,14 +49,14 @@ func (j packageJSON) withoutManager(command string) string {
 	name := cmp.Or(find(`\A(?:npm|yarn|pnpm) (start)\z`, command), find(`\A(?:npm|yarn|pnpm) run ([\w:-]+)\z`, command))
 	script := j.Scripts[name]
 	switch {
-	case script == "" || strings.Contains(script, "npm_") || j.Scripts["post"+name] != "":
+	case script == "" || strings.Contains(script, "npm_") || strings.Contains(script, "$") || j.Scripts["post"+name] != "": // findFixedPort skips a command with variables
 		return command
 	case j.Scripts["pre"+name] == "":
 		return script
-	case strings.ContainsAny(script, ";|"): // && would bind to its first part only
+	case !strings.HasPrefix(command, "npm "), strings.ContainsAny(strings.ReplaceAll(script, "&&", ""), ";|&\n"): // && would bind to its first part only
 		return command
 	}
-	return strings.Fields(command)[0] + " run pre" + name + " && " + script
+	return "npm run pre" + name + " && " + script
 }
 
 // buildScript returns the first of the scripts that exists, or "". The scripts that Heroku would run besides are recorded as skipped.

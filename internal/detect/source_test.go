@@ -165,8 +165,9 @@ func TestWhatAnApplicationExpectsOfItsHostIsReported(t *testing.T) {
 func TestNoPackageManagerIsBetweenTheStopSignalAndTheProgram(t *testing.T) {
 	procfile := files("Procfile", "web: npm start")
 	checkCases(t, map[string]productionCase{
-		"Procfile":      {nodeFiles("", "start", "node a.js") + procfile, []string{`"exec node a.js"`}},
-		"prestart":      {nodeFiles("", "prestart", "node migrate.js", "start", "node a.js"), []string{`npm run prestart && exec node a.js"`}},
-		"its variables": {nodeFiles("", "start", "node a.js $npm_package_version") + procfile, []string{`"exec npm start"`}},
+		"Procfile":          {nodeFiles("", "start", "node a.js") + procfile, []string{`"exec node a.js"`}},
+		"prestart":          {nodeFiles("", "prestart", "node migrate.js", "start", "node a.js"), []string{`npm run prestart && exec node a.js"`}},
+		"in the background": {nodeFiles("", "prestart", "node migrate.js", "start", "node a.js & node b.js"), []string{`"exec npm run start"`}},
+		"its variables":     {nodeFiles("", "start", "node a.js $npm_package_version") + procfile, []string{`"exec npm start"`}},
 	})
 }

@@ -24,7 +24,7 @@ func (o View) shrinkAlerts(p *fsm.Project) (out []api.Alert) {
 				out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "volume_rolled_back", Object: fmt.Sprintf("%s/%s/%d", p.Name, x.Volume, v.Number), Project: p.Name,
 					Message: fmt.Sprintf("volume %s of project %s may have lost writes: the disk of node %s is older than snapshot %d, which is kept until %s", x.Volume, p.Name,
 						v.Node, v.Number, x.KeptUntil().Std().Format("2006-01-02")),
-					Hint: fmt.Sprintf("if the node was restored from an image, restore the newer data: kontiki volume restore %s --snapshot %d --volume %s", p.Name, v.Number, x.Volume)})
+					Hint: fmt.Sprintf("ignore this if only the node's snapshot directory was deleted or unmounted. If the node was restored from an image, restore the newer data: kontiki volume restore %s --snapshot %d --volume %s", p.Name, v.Number, x.Volume)})
 			}
 			if x.RolledBack || reported[x.Volume] || o.now() >= x.At+shrinkAlertFor || !o.State.StillShrunk(v, x.Volume) {
 				continue

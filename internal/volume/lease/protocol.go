@@ -7,7 +7,6 @@
 package lease
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,10 +54,10 @@ type grant struct {
 // grants maps project names to their leases.
 type grants map[string]grant
 
-// readGrants returns nil if there is no file, or one without content, as a power failure leaves it.
+// readGrants returns nil if there is no file, or only a part of one, as after a power failure.
 func readGrants(dir string) (grants, error) {
 	encoded, err := os.ReadFile(filepath.Join(dir, fileName))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(bytes.Trim(encoded, "\x00")) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !json.Valid(encoded) {
 		return nil, nil
 	}
 	var all grants

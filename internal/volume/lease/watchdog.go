@@ -144,7 +144,7 @@ func (w *Watchdog) reload() error {
 	defer w.reading.Unlock()
 	all, err := readGrants(w.dir)
 	if err == nil && all == nil && len(*w.grants.Load()) > 0 { // the data directory was wiped, and the leader will fail over
-		err = errors.New("failed to read the leases: their file was deleted or emptied")
+		err = errors.New("failed to read the leases: their file was deleted or damaged")
 	}
 	if err == nil {
 		w.grants.Store(&all)
