@@ -100,8 +100,9 @@ func (b *Bundle) Renewed(w Wish) (*Bundle, error) {
 		return b.reissue(signer, all, w.Hosts)
 	}
 	kept := slices.DeleteFunc(slices.Clone(all), func(ca *CA) bool {
-		// A clock that jumps past a CA's expiry must not delete it: the other nodes still use it. Its successor then starts too late.
-		expired := !time.Now().Before(ca.cert.NotAfter) && signer.cert.NotBefore.Before(ca.cert.NotAfter)
+		// A clock that jumps past a CA's expiry must not delete it: the other nodes still use it. No other CA is then valid at that expiry.
+		end := ca.cert.NotAfter
+		expired := !time.Now().Before(end) && slices.ContainsFunc(all, func(next *CA) bool { return next.cert.NotBefore.Before(end) && end.Before(next.cert.NotAfter) })
 		return !ca.is(signer) && (!slices.ContainsFunc(wanted, ca.is) || expired)
 	})
 	if slices.EqualFunc(kept, b.Authorities(), (*CA).is) {
