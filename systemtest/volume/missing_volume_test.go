@@ -127,7 +127,7 @@ func TestSystemMissingVolumeStopsService(t *testing.T) {
 	name := loseVolume(t, c, n, "db")
 	harness.DockerFields(t, "volume", "create", name) // as the engine does when any container mounts the name
 	restart()
-	awaitMissing(t, c, "db", "re-created")
+	awaitMissing(t, c, "db", "lacks Kontiki's labels")
 	harness.DockerFields(t, "volume", "rm", name)
 	volumes, err := c.Client(t).Volumes(t.Context(), "db")
 	if err != nil || len(volumes.Items[0].Manual) != 1 {
