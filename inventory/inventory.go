@@ -20,8 +20,10 @@ type Report struct {
 	Zombies  []Zombie  `json:"strays,omitempty"`
 	Disk     Disk      `json:"disk"`
 	Engine   string    `json:"engine,omitempty"` // why the Docker engine is unusable; "" if it works or the node has none
-	Deep     bool      `json:"deep,omitempty"`   // releases were compared with their manifests byte by byte, and blobs with their digests
-	Damaged  []string  `json:"damaged,omitempty"`
+	// Recoveries counts the engine's outages that have ended since the node started. One may fit between two reports.
+	Recoveries uint64   `json:"engine_recoveries,omitempty"`
+	Deep       bool     `json:"deep,omitempty"` // releases were compared with their manifests byte by byte, and blobs with their digests
+	Damaged    []string `json:"damaged,omitempty"`
 	// Unserved lists the ingress addresses that the node cannot listen on because another process has the port.
 	Unserved []Unserved `json:"unserved,omitempty"`
 	// Usage is the node's measured resource usage, or nil if it is unknown; from level 8 on.

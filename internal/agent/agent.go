@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kontiki/errs"
@@ -109,10 +110,11 @@ type Agent struct {
 	taskLocks map[string]bool // deployments whose task lock this node holds
 	stopOrder stopOrder
 
-	passed   passed
-	replaced replacedProcesses
-	verified verified
-	zombies  zombies
+	passed     passed
+	replaced   replacedProcesses
+	verified   verified
+	zombies    zombies
+	recoveries atomic.Uint64 // see inventory.Report.Recoveries
 }
 
 // Kinds of jobs that run to completion. A state change does not cancel them.
@@ -183,7 +185,10 @@ func (a *Agent) Run(ctx context.Context) {
 }
 
 // EngineRecovered tells the agent that the Docker engine has recovered, so that failed repairs are retried immediately.
-func (a *Agent) EngineRecovered() { a.backOff.retryNow() }
+func (a *Agent) EngineRecovered() {
+	a.recoveries.Add(1)
+	a.backOff.retryNow()
+}
 
 func (a *Agent) drain() {
 	for _, j := range a.jobs {

@@ -29,7 +29,7 @@ type snapshot struct {
 // inspected, projects that the agent is still resuming or switching, and containers while the engine is not responding.
 // Inventory fails only if ctx is done, or if the agent is not running yet (errs.Unavailable).
 func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Report, error) {
-	r := inventory.Report{Projects: q.Projects, Holdings: []inventory.Holding{}}
+	r := inventory.Report{Projects: q.Projects, Holdings: []inventory.Holding{}, Recoveries: a.recoveries.Load()}
 	if !a.settled.running() {
 		return r, errs.New(errs.Unavailable, "node %q is catching up with the cluster", a.cfg.Node)
 	}

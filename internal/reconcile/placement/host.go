@@ -17,6 +17,7 @@ type Host struct {
 	WasFull   bool           // whether the disk was full at the previous report
 	downSince time.Time      // when the outage measured by Down started
 	recovered time.Time      // when the engine last recovered
+	outages   uint64         // inventory.Report.Recoveries
 	Polled    time.Time      // when the last report was requested
 	// Databases holds, by deployment ID, the databases that a container has written outside its volumes. It is never modified.
 	Databases map[string]string
@@ -24,9 +25,9 @@ type Host struct {
 
 // Next returns the host's status after report r, which was requested at polled and received at now.
 func (h Host) Next(r inventory.Report, polled, now time.Time) Host {
-	next := Host{Disk: r.Disk, Usage: r.Usage, Engine: r.Engine, WasFull: h.Full(), recovered: h.recovered, Polled: polled}
+	next := Host{Disk: r.Disk, Usage: r.Usage, Engine: r.Engine, WasFull: h.Full(), recovered: h.recovered, outages: r.Recoveries, Polled: polled}
 	next.Databases = h.nextDatabases(r)
-	if h.Engine != "" && r.Engine == "" {
+	if r.Engine == "" && (h.Engine != "" || !h.Polled.IsZero() && r.Recoveries > h.outages) {
 		next.recovered = now
 	}
 	if r.Engine != "" {
