@@ -3,20 +3,24 @@ package client
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"kontiki/api"
 	"kontiki/fsm"
 )
 
+// listsWAL is the extra time for a request that lists the WAL in S3, which can have tens of thousands of files.
+const listsWAL = 2 * time.Minute
+
 // DatabaseStatus describes a database, including the times to which it can be recovered.
 func (c *Client) DatabaseStatus(ctx context.Context, project, service string) (api.DatabaseStatus, error) {
-	return get[api.DatabaseStatus](ctx, c, databasePath(project, service)+"/status", nil)
+	return receive[api.DatabaseStatus](ctx, c, call{method: http.MethodGet, path: databasePath(project, service) + "/status", longer: listsWAL})
 }
 
 // RecoverDatabase requests a snapshot of a database as it was at an earlier time, and returns it without waiting. The database is not
 // changed; RestoreSnapshot switches to the snapshot.
 func (c *Client) RecoverDatabase(ctx context.Context, project, service string, in api.RecoverDatabase) (fsm.VolumeSnapshot, error) {
-	return send[fsm.VolumeSnapshot](ctx, c, http.MethodPost, databasePath(project, service)+"/recover", in)
+	return receive[fsm.VolumeSnapshot](ctx, c, call{method: http.MethodPost, path: databasePath(project, service) + "/recover", header: keyHeader(ctx), json: in, longer: listsWAL})
 }
 
 // InspectDatabase is like DatabaseShell for a temporary copy of a PostgreSQL database in a snapshot.

@@ -70,7 +70,8 @@ func validVolumeName(name string) bool { return name != "" && len(name) <= maxPa
 func (b SnapshotsImport) check() error {
 	invalid := func(v VolumeSnapshot) bool {
 		return v.Number == 0 || v.Number > b.Last || !ValidDigest(v.Root) || !validS3(v.S3) || CheckName("node", v.Node) != nil ||
-			len(v.Volumes) == 0 || slices.ContainsFunc(v.Volumes, func(name string) bool { return !validVolumeName(name) })
+			len(v.Volumes) == 0 || slices.ContainsFunc(v.Volumes, func(name string) bool { return !validVolumeName(name) }) ||
+			slices.ContainsFunc(v.OtherS3, func(url string) bool { return !validS3(url) })
 	}
 	if len(b.Snapshots) > maxImported || b.Last > maxSnapshotNumber || slices.ContainsFunc(b.Snapshots, invalid) || !validRecords(b.Volumes) ||
 		b.Catalog != "" && !validS3(b.Catalog) {
@@ -128,9 +129,10 @@ func (t *tx) importSnapshots(b SnapshotsImport) {
 		v.Uptime = s.Uptime()
 		switch known, other := existing[t.snapshotIdentity(&v)], s.VolumeSnapshot(p.Name, v.Number); {
 		case known != nil:
-			location := cmp.Or(known.S3, v.S3)
+			listed := v.S3
 			v = *known
-			v.S3 = location
+			v.setS3(listed) // remembered for its WAL, even if the known directory is kept
+			v.setS3(cmp.Or(known.S3, listed))
 		case other != nil && (other.Status != SnapshotFailed || p.Restore.uses(v.Number)), // the number was used again before the import
 			renumbered[v.Node] && t.has(feature.Lineage): // a node's snapshots must keep their order
 			p.LastSnapshot++

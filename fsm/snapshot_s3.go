@@ -51,9 +51,26 @@ func applySnapshotS3Copy(t *tx, _ Command, b SnapshotS3Copy) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.S3 = b.S3
+	v.setS3(b.S3)
 	put(t, tableVolumeSnapshots, &v, &v.Indexes)
 	return nil, nil
+}
+
+// setS3 changes the directory of v's copy, and remembers the former one for its WAL.
+func (v *VolumeSnapshot) setS3(url string) {
+	former := v.S3
+	v.S3 = url
+	if former != "" && len(v.Bases) > 0 && !slices.Contains(v.WALDirectories(), former) {
+		v.OtherS3 = append(slices.Clone(v.OtherS3), former)
+	}
+}
+
+// WALDirectories returns the directories in S3 that may have WAL for the snapshot's bases.
+func (v *VolumeSnapshot) WALDirectories() (urls []string) {
+	for _, b := range v.Bases {
+		urls = append(append(urls, b.S3, v.S3), v.OtherS3...)
+	}
+	return slices.DeleteFunc(urls, func(url string) bool { return url == "" })
 }
 
 func applySnapshotS3Status(t *tx, _ Command, b SnapshotS3Status) (any, error) {
@@ -87,6 +104,10 @@ func (t *tx) newGeneration(cmd Command) string {
 	sum := sha256.Sum256([]byte(cmd.ID))
 	return fmt.Sprintf("%s-%x", t.now.Std().UTC().Format(GenerationTime), sum[:4])
 }
+
+// KeptInS3 reports whether S3 has a copy of v that the cluster would replace if it were lost. Once snapshots_to is unset, the
+// bucket may be gone without notice.
+func (s *State) KeptInS3(v *VolumeSnapshot) bool { return v.S3 != "" && s.Settings().SnapshotsTo != "" }
 
 // S3Endpoint returns the URL of the S3 service for backups and snapshots, or "" if none is configured.
 func (s *State) S3Endpoint() string { return s.s3Endpoint(s.Settings().BackupSettings) }

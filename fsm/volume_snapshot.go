@@ -67,6 +67,8 @@ type VolumeSnapshot struct {
 	Shrunk []VolumeShrink `json:"shrunk,omitempty" level:"9,optional"`
 	// Bases lists the databases that were copied without a pause, and can be rolled forward from this snapshot.
 	Bases []DatabaseBase `json:"bases,omitempty" level:"9,optional"`
+	// OtherS3 lists further directories in S3 that have had the snapshot. The WAL of its Bases is not copied between them.
+	OtherS3 []string `json:"other_s3,omitempty" level:"9,optional"`
 	// Recovered is set for a snapshot that holds a database as it was at an earlier time; see DatabaseRecover.
 	Recovered *PointInTime `json:"recovered,omitempty" level:"9,optional"`
 	// WrittenBy has the Project.VolumeWriters of the volumes when the snapshot was created.
@@ -90,7 +92,7 @@ type ProjectSnapshots struct {
 func (s *State) SnapshotsOnlyOn(node string) (out []ProjectSnapshots) {
 	otherReady := func(id string) bool { return id != node && s.Node(id) != nil && s.Node(id).State == NodeReady }
 	for _, v := range s.VolumeSnapshots("") {
-		if v.S3 != "" || !slices.Contains(v.Copies, node) || slices.ContainsFunc(v.Copies, otherReady) {
+		if s.KeptInS3(v) || !slices.Contains(v.Copies, node) || slices.ContainsFunc(v.Copies, otherReady) {
 			continue
 		}
 		if len(out) == 0 || out[len(out)-1].Project != v.Project {

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -30,8 +31,8 @@ type Bucket interface {
 	WriteUnverified(ctx context.Context, name string, content []byte) error
 	// RemoveWritten is like Remove, for a file that Put did not store. It makes a single request.
 	RemoveWritten(ctx context.Context, name string) error
-	// List returns the files and directories directly below dir, sorted by name.
-	List(ctx context.Context, dir string) ([]Entry, error)
+	// List returns the files and directories directly below dir, sorted by name. It fails if no entry arrives for the given time.
+	List(ctx context.Context, dir string, idle time.Duration) ([]Entry, error)
 }
 
 // Entry is a file or directory in a bucket.
@@ -49,7 +50,7 @@ func OpenBucket(p Destination, name string) (Bucket, error) { return openBucket(
 // Read implements Bucket.
 func (b *bucket) Read(ctx context.Context, name string, read func(io.Reader) error) error {
 	in, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
-	if minio.ToErrorResponse(err).Code == "NoSuchKey" {
+	if code := minio.ToErrorResponse(err).Code; code == "NoSuchKey" || code == "AccessDenied" && b.lacks(ctx, name) {
 		return errs.New(errs.NotFound, "%s does not exist in the bucket %s", name, b.name)
 	}
 	if err != nil {
@@ -57,6 +58,17 @@ func (b *bucket) Read(ctx context.Context, name string, read func(io.Reader) err
 	}
 	defer in.Close()
 	return b.explain("read "+name, read(in))
+}
+
+// lacks reports whether a listing shows that a file does not exist. Amazon S3 denies access to a missing file if the policy
+// allows listings only below a prefix.
+func (b *bucket) lacks(ctx context.Context, name string) bool {
+	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + name}) {
+		if o.Err != nil || o.Key == b.prefix+name {
+			return false
+		}
+	}
+	return ctx.Err() == nil
 }
 
 // Write implements Bucket.
@@ -77,33 +89,38 @@ func (b *bucket) WriteUnverified(ctx context.Context, name string, content []byt
 }
 
 // List implements Bucket.
-func (b *bucket) List(ctx context.Context, dir string) ([]Entry, error) {
-	out, err := b.list(ctx, minio.ListObjectsOptions{Prefix: b.prefix + dir + "/"})
+func (b *bucket) List(ctx context.Context, dir string, idle time.Duration) ([]Entry, error) {
+	out, err := b.list(ctx, idle, minio.ListObjectsOptions{Prefix: b.prefix + dir + "/"})
 	if minio.ToErrorResponse(err).Code == minio.NotImplemented || errors.Is(err, errRepeats) { // some services cannot paginate ListObjectsV2
-		out, err = b.list(ctx, minio.ListObjectsOptions{Prefix: b.prefix + dir + "/", UseV1: true})
+		out, err = b.list(ctx, idle, minio.ListObjectsOptions{Prefix: b.prefix + dir + "/", UseV1: true})
 	}
 	return out, b.explain("list "+dir, err)
 }
 
 var errRepeats = errors.New("failed to list S3 objects: the service keeps returning the same page of results")
 
-func (b *bucket) list(ctx context.Context, options minio.ListObjectsOptions) (out []Entry, err error) {
+func (b *bucket) list(ctx context.Context, idle time.Duration, options minio.ListObjectsOptions) (out []Entry, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stalled := time.AfterFunc(idle, func() { cancel(fmt.Errorf("no response for %s", idle)) })
+	defer stalled.Stop()
 	seen, repeats := map[string]bool{}, 0
 	for o := range b.client.ListObjectsIter(ctx, b.name, options) {
 		name, isDir := strings.CutSuffix(strings.TrimPrefix(o.Key, options.Prefix), "/")
 		switch {
 		case o.Err != nil:
-			return nil, o.Err
+			return nil, cmp.Or(context.Cause(ctx), o.Err)
 		case seen[o.Key]: // a directory may appear on consecutive pages
 			if repeats++; repeats > len(seen)+10 {
 				return nil, errRepeats
 			}
 		case name != "":
+			stalled.Reset(idle)
 			out = append(out, Entry{Name: name, Dir: isDir, Size: o.Size, Modified: o.LastModified, Archived: o.StorageClass == "GLACIER" || o.StorageClass == "DEEP_ARCHIVE"})
 		}
 		seen[o.Key] = true
 	}
-	if err := ctx.Err(); err != nil { // a canceled listing ends early, and must not pass for a complete one
+	if err := context.Cause(ctx); err != nil { // a canceled listing ends early, and must not pass for a complete one
 		return nil, err
 	}
 	slices.SortFunc(out, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/internal/backup/store"
@@ -80,7 +81,7 @@ func TestBackupToStrictService(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if entries, err := b.List(t.Context(), "dir"); err != nil || len(entries) != 1 {
+			if entries, err := b.List(t.Context(), "dir", time.Minute); err != nil || len(entries) != 1 {
 				t.Errorf("listed %+v, %v", entries, err)
 			}
 		})
@@ -137,9 +138,39 @@ func TestListingsOfFaultyServices(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if entries, err := b.List(t.Context(), "dir"); (err == nil) != c.complete || c.complete && len(entries) != 3 {
+			if entries, err := b.List(t.Context(), "dir", time.Minute); (err == nil) != c.complete || c.complete && len(entries) != 3 {
 				t.Errorf("got %+v, %v", entries, err)
 			}
 		})
+	}
+}
+
+func TestAListingFailsIfTheServiceStopsResponding(t *testing.T) {
+	p := inBucket(t, func(_ http.ResponseWriter, r *http.Request) bool { <-r.Context().Done(); return true })
+	b, err := store.OpenBucket(p.Destination, "backups")
+	if err == nil {
+		_, err = b.List(t.Context(), "dir", time.Millisecond)
+	}
+	if err == nil || !strings.Contains(err.Error(), "no response for 1ms") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestDeniedAccessMeansMissingOnlyIfTheListingAgrees(t *testing.T) {
+	p := inBucket(t, func(w http.ResponseWriter, r *http.Request) bool {
+		denied := strings.Contains(r.URL.Path, "/dir/") || strings.HasPrefix(r.URL.Query().Get("prefix"), "dir/unlisted")
+		return r.Method == http.MethodGet && denied && s3Error(w, http.StatusForbidden, "AccessDenied", "")
+	})
+	b, err := store.OpenBucket(p.Destination, "backups")
+	if err == nil {
+		err = b.WriteUnverified(t.Context(), "dir/file", []byte("content"))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]errs.Code{"dir/file": errs.Unavailable, "dir/fi": errs.NotFound, "dir/unlisted": errs.Unavailable} {
+		if err := b.Read(t.Context(), name, nil); errs.CodeOf(err) != want {
+			t.Errorf("%s: got %v, want %s", name, err, want)
+		}
 	}
 }

@@ -198,7 +198,7 @@ func (a *Archive) maintain(ctx context.Context, s *fsm.State, p *fsm.Project) {
 		attempt(w.ID, func() error { return a.drain(ctx, own, w) })
 	}
 	for _, to := range destinations {
-		attempt(to.String(), func() error { return own.send(ctx, to, leaving) })
+		attempt(to.String(), func() error { return own.send(ctx, s, p, to, leaving) })
 	}
 	if len(destinations) == 0 && own.isSource() && len(slices.Collect(s.Nodes())) > 1 {
 		attempt("peers", func() error { return errs.New(errs.Unavailable, "no other node is ready to store WAL") })

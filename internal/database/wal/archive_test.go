@@ -409,7 +409,7 @@ func TestExpiry(t *testing.T) {
 	c.Must(t, fsm.ProjectDelete{Name: "shop"})
 	must(t, a.collect(t.Context(), dir))
 	left, _ := os.ReadDir(a.Dir)
-	if names, err := former.List(t.Context()); err != nil || len(names) != 1 || len(left) != 0 {
+	if names, err := former.List(t.Context(), time.Minute); err != nil || len(names) != 1 || len(left) != 0 {
 		t.Errorf("after the project's deletion, S3 has %v (%v) and the node %v", names, err, left)
 	}
 }
@@ -446,5 +446,83 @@ func TestInterruptedStepsAreRepeated(t *testing.T) {
 				t.Error("the fault did not fire")
 			}
 		})
+	}
+}
+
+func TestAnIdleDatabaseRefillsADestinationWithTheWALThatIsNeeded(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.useS3()
+	c.write(1, 2, 3)
+	c.finishSnapshot(base(first, 1, 2))
+	dir := c.nodes["n1"].S3.WAL(remote.ProjectURL(c.State(), c.project()))
+	for _, f := range segments(first, 1, 1, 2, 3) {
+		must(t, dir.Remove(t.Context(), f.String()))
+	}
+	for _, to := range c.own("n1").targets {
+		to.listed = to.listed.Add(-relistInterval)
+	}
+	c.settle("n1")
+	c.want("n1", "[{200 301}] gaps [], node n1: 3, S3: 2")
+}
+
+// The destination is set after the base was created, and a restored cluster uploads the snapshot to its own directory.
+func TestWALIsFoundInEveryDirectoryThatHadTheSnapshot(t *testing.T) {
+	for _, learned := range []string{"upload", "import"} {
+		c := newCluster(t, "n1")
+		c.write(1, 2)
+		c.finishSnapshot(base(first, 1, 1))
+		c.useS3()
+		c.settle("n1")
+		v := *c.State().VolumeSnapshot("shop", 1)
+		v.S3 = remote.ProjectURL(c.State(), c.project())
+		if learned == "upload" {
+			c.Must(t, fsm.SnapshotS3Copy{Ref: v.Ref(), S3: v.S3})
+		}
+		c.Must(t, fsm.SnapshotsDisown{})
+		c.Must(t, fsm.SnapshotS3Copy{Ref: v.Ref(), S3: remote.ProjectURL(c.State(), c.project())})
+		if learned == "import" {
+			key, err := c.sealer().SealSecret(t.Context(), secret.ScopeSnapshots("shop"), "key")
+			must(t, err)
+			c.Must(t, fsm.SnapshotsImport{Project: "shop", Key: key, Last: 1, Snapshots: []fsm.VolumeSnapshot{v}})
+		}
+		for _, f := range segments(first, 1, 1, 2) {
+			must(t, c.own("n1").remove(f))
+		}
+		c.want("n1", "[{100 201}] gaps [], S3: 2")
+	}
+}
+
+func TestTheLatestTimeIsNotGuessedWhileS3CannotBeRead(t *testing.T) {
+	c := newCluster(t, "n1", "n2")
+	c.useS3()
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.down.Store("n2", true)
+	c.write(2)
+	c.down.Delete("n2")
+	c.down.Store("n1", true)
+	c.down.Store("S3", true)
+	if err := c.recoverTo("n2", 0); err == nil || !strings.HasSuffix(errs.From(err).Hint, "--at 1970-01-01T00:00:00.101Z") {
+		t.Errorf("the latest time without S3: %v", err)
+	}
+	must(t, c.recoverTo("n2", 101))
+
+	c.Must(t, fsm.SnapshotsDisown{})
+	if warnings := c.want("n2", "[{100 101}] gaps [], node n1: 0?, node n2: 1, S3: 0?"); !strings.Contains(warnings, "the former location s3://bucket/") {
+		t.Errorf("the warnings are %q", warnings)
+	}
+}
+
+func TestACopyInS3DoesNotCountOnceS3IsTurnedOff(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.useS3()
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.Must(t, fsm.SnapshotS3Copy{Ref: c.State().VolumeSnapshot("shop", 1).Ref(), S3: remote.ProjectURL(c.State(), c.project())})
+	before, settings := c.State().SnapshotsOnlyOn("n1"), c.State().Settings()
+	settings.SnapshotsTo = ""
+	c.Must(t, fsm.SettingsPut{From: c.State().Cluster().ModifyIndex, Settings: settings})
+	if after := c.State().SnapshotsOnlyOn("n1"); len(before) != 0 || len(after) != 1 {
+		t.Errorf("only the node has %v with S3, and %v without", before, after)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/database/spool"
@@ -17,8 +18,8 @@ import (
 )
 
 const (
-	// relistInterval is how often a node that has new files checks what a destination has. The primary's node sends each new file at
-	// once. The others send only after such a check, which completes the copies if that node is lost.
+	// relistInterval is how often the primary's node, and any other that has new files, checks what a destination has. The former
+	// sends each new file at once. The others send only after such a check, which completes the copies if that node is lost.
 	relistInterval = 10 * time.Minute
 	maxRetry       = 20 * time.Second
 )
@@ -35,7 +36,7 @@ type target struct {
 }
 
 // send copies the files that a destination lacks. A leaving node sends them at once, like the primary's.
-func (p *project) send(ctx context.Context, to store, leaving bool) error {
+func (p *project) send(ctx context.Context, s *fsm.State, of *fsm.Project, to store, leaving bool) error {
 	p.state.Lock()
 	if p.targets[to] == nil {
 		p.targets[to] = &target{}
@@ -44,10 +45,14 @@ func (p *project) send(ctx context.Context, to store, leaving bool) error {
 	p.state.Unlock()
 	source, version := p.isSource() || leaving, p.changes()
 	current := t.has != nil && time.Since(t.listed) < relistInterval && (t.source || !source)
-	if time.Now().Before(t.retryAt) || t.err == nil && t.has != nil && (t.sent == version || !source && current) {
+	if time.Now().Before(t.retryAt) || t.err == nil && t.has != nil && (t.sent == version && (current || !source) || !source && current) {
 		return t.err
 	}
-	if t.err = p.sendFiles(ctx, to, t, !current, source); t.err != nil {
+	wanted := func(spool.File) bool { return true }
+	if t.has != nil && t.sent == version && !creating(s, of) { // the destination had them all, and may have expired some
+		wanted = neededBy(s, of.Name)
+	}
+	if t.err = p.sendFiles(ctx, to, t, wanted, !current, source); t.err != nil {
 		t.failures++
 		t.retryAt, t.err = time.Now().Add(backoff.Exponential(pollInterval, t.failures, maxRetry)), fmt.Errorf("failed to send WAL to %s: %w", to, t.err)
 	} else {
@@ -56,7 +61,7 @@ func (p *project) send(ctx context.Context, to store, leaving bool) error {
 	return t.err
 }
 
-func (p *project) sendFiles(ctx context.Context, to store, t *target, relist, source bool) error {
+func (p *project) sendFiles(ctx context.Context, to store, t *target, wanted func(spool.File) bool, relist, source bool) error {
 	files, _, err := p.list()
 	if err != nil {
 		return err
@@ -64,11 +69,14 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, relist, so
 	if relist {
 		var l listing
 		if len(files) > 0 {
-			if l, err = to.list(ctx); err != nil {
+			if l, err = to.list(ctx, transferTimeout); err != nil {
 				return err
 			}
 		}
 		has := holdings(l, files)
+		for _, f := range files {
+			has[f] = has[f] || !wanted(f)
+		}
 		p.state.Lock()
 		t.has, t.listed, t.source = has, time.Now(), source
 		p.state.Unlock()
@@ -143,7 +151,7 @@ func (a *Archive) collect(ctx context.Context, dir string) error {
 	var unlisted error
 	if p := projectOf(s, dir); p != nil && remote.ProjectURL(s, p) != "" {
 		url = remote.ProjectURL(s, p)
-		stored, unlisted = s3Store{a.S3.WAL(url)}.list(ctx)
+		stored, unlisted = s3Store{a.S3.WAL(url)}.list(ctx, transferTimeout)
 	}
 	// Catch up after the listings, so that the state has every snapshot that needs a listed file. The next pass retries.
 	if a.CatchUp(ctx) != nil {

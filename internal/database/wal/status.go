@@ -40,14 +40,17 @@ func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 	for i, from := range v.stores {
 		c := api.WALCopy{Location: from.String()}
 		if j := slices.IndexFunc(out.Copies, func(o api.WALCopy) bool { return o.Location == c.Location }); j >= 0 { // another directory in S3
-			c, out.Copies = out.Copies[j], slices.Delete(out.Copies, j, j+1)
+			c = out.Copies[j]
+			out.Copies = slices.Delete(out.Copies, j, j+1)
 		}
 		for _, f := range v.listings[i].Files {
 			if ours(f) {
 				c.Files, c.Until = c.Files+1, max(c.Until, fsm.Time(f.LastCommit))
 			}
 		}
-		if v.failures[i] != nil {
+		if dir, inS3 := from.(s3Store); v.failures[i] != nil && inS3 && dir.wal != a.S3.WAL(remote.ProjectURL(s, p)) {
+			out.Warnings = append(out.Warnings, fmt.Sprintf("the former location %s may have more WAL, but cannot be read: %s", dir.wal, describe(v.failures[i].Error())))
+		} else if v.failures[i] != nil {
 			c.Error = describe(v.failures[i].Error())
 		}
 		if c.Files > 0 || c.Error != "" {
@@ -153,6 +156,14 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 		if latest(all) == 0 {
 			return point, base, errs.New(errs.Conflict, "the database's current data cannot be recovered until its next snapshot").
 				WithHint("create one, and try again: kontiki volume snapshot %s", p.Name)
+		}
+	}
+	if node, _ := v.primary(db.Workload); t == 0 && node == "" && latest(all) != 0 {
+		for i, from := range v.stores {
+			if dir, inS3 := from.(s3Store); inS3 && v.failures[i] != nil { // it may have the only copy of the latest commits
+				return point, base, errs.New(errs.Conflict, "cannot find the latest recoverable time, because the WAL in %s cannot be read: %s", dir.wal, describe(v.failures[i].Error())).
+					WithHint("try again, or recover without that WAL: --at %s", latest(all).Std().UTC().Format("2006-01-02T15:04:05.000Z"))
+			}
 		}
 	}
 	t = cmp.Or(t, latest(all))

@@ -40,7 +40,8 @@ type listing struct {
 // store is a node or an S3 directory that holds a project's sealed WAL.
 type store interface {
 	fmt.Stringer
-	list(ctx context.Context) (listing, error)
+	// list fails if it makes no progress for the given time.
+	list(ctx context.Context, idle time.Duration) (listing, error)
 	get(ctx context.Context, f spool.File) ([]byte, error)
 	put(ctx context.Context, f spool.File, sealed []byte) error
 }
@@ -51,8 +52,8 @@ type s3Store struct{ wal remote.WAL }
 
 func (s3Store) String() string { return "S3" }
 
-func (s s3Store) list(ctx context.Context) (l listing, err error) {
-	names, err := s.wal.List(ctx)
+func (s s3Store) list(ctx context.Context, idle time.Duration) (l listing, err error) {
+	names, err := s.wal.List(ctx, idle)
 	for _, name := range names {
 		if f, err := spool.ParseFile(name); err == nil {
 			l.Files = append(l.Files, f)
@@ -79,11 +80,11 @@ type nodeStore struct {
 
 func (s nodeStore) String() string { return "node " + s.node }
 
-func (s nodeStore) list(ctx context.Context) (l listing, err error) {
+func (s nodeStore) list(ctx context.Context, idle time.Duration) (l listing, err error) {
 	if s.node == s.archive.Node {
 		return s.archive.project(s.project).listing()
 	}
-	err = s.archive.Peers.Do(ctx, s.node, peer.Call{Method: http.MethodGet, Path: "/wal/" + s.project, Within: listTimeout}, &l)
+	err = s.archive.Peers.Do(ctx, s.node, peer.Call{Method: http.MethodGet, Path: "/wal/" + s.project, Within: min(idle, listTimeout)}, &l)
 	return l, err
 }
 

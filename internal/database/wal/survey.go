@@ -32,9 +32,7 @@ func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) surv
 	}
 	urls := []string{remote.ProjectURL(s, p)}
 	for _, snapshot := range s.VolumeSnapshots(p.Name) {
-		for _, b := range snapshot.Bases {
-			urls = append(urls, b.S3, snapshot.S3)
-		}
+		urls = append(urls, snapshot.WALDirectories()...)
 	}
 	for _, url := range slices.Compact(slices.Sorted(slices.Values(urls))) {
 		if url != "" && s.Settings().BackupCredential != "" {
@@ -42,14 +40,12 @@ func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) surv
 		}
 	}
 	v.listings, v.failures = make([]listing, len(v.stores)), make([]error, len(v.stores))
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
-	defer cancel()
 	var wg sync.WaitGroup
 	for i, from := range v.stores {
 		if n, isNode := from.(nodeStore); isNode && n.node != a.Node && s.Node(n.node).State == fsm.NodeLost {
 			v.failures[i] = errors.New("the node is lost")
 		} else {
-			wg.Go(func() { v.listings[i], v.failures[i] = from.list(ctx) })
+			wg.Go(func() { v.listings[i], v.failures[i] = from.list(ctx, listTimeout) })
 		}
 	}
 	wg.Wait()

@@ -175,9 +175,7 @@ func (u *Uploader) expire(ctx context.Context, now time.Time) error {
 // snapshots, for their WAL, or because a volume from the trash is on an unavailable node and has no newer snapshot.
 func stillNeeded(s *fsm.State, project, url string) bool {
 	snapshots := s.VolumeSnapshots(project)
-	if slices.ContainsFunc(snapshots, func(v *fsm.VolumeSnapshot) bool {
-		return v.S3 == url || slices.ContainsFunc(v.Bases, func(b fsm.DatabaseBase) bool { return b.S3 == url })
-	}) {
+	if slices.ContainsFunc(snapshots, func(v *fsm.VolumeSnapshot) bool { return v.S3 == url || slices.Contains(v.WALDirectories(), url) }) {
 		return true
 	}
 	return slices.ContainsFunc(s.Volumes(s.Project(project)), func(r fsm.VolumeRecord) bool {

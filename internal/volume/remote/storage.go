@@ -108,9 +108,7 @@ const (
 )
 
 func (d directory) list(ctx context.Context) ([]store.Entry, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	return d.bucket.List(ctx, d.key(""))
+	return d.bucket.List(ctx, d.key(""), requestTimeout)
 }
 
 func (d directory) read(ctx context.Context, name string, read func(io.Reader) error) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/backup/store"
@@ -38,13 +39,16 @@ type WAL struct {
 // WAL returns the archived WAL in the project directory at url.
 func (r *Storage) WAL(url string) WAL { return WAL{r, url + "/" + walDir} }
 
-// List returns the names of the files that can be read.
-func (w WAL) List(ctx context.Context) (names []string, err error) {
+// String returns the directory's URL.
+func (w WAL) String() string { return w.url }
+
+// List returns the names of the files that can be read. It fails if it makes no progress for the given time.
+func (w WAL) List(ctx context.Context, idle time.Duration) (names []string, err error) {
 	dir, err := w.storage.open(ctx, w.url)
 	if err != nil {
 		return nil, err
 	}
-	entries, err := dir.list(ctx)
+	entries, err := dir.bucket.List(ctx, dir.key(""), idle)
 	for _, e := range entries {
 		if !e.Dir && !e.Archived {
 			names = append(names, e.Name)
