@@ -12,7 +12,7 @@ var projectRoutes = []Route{
 	{Name: "UpdateProject", Method: "PATCH", Path: "/api/projects/:project", Role: fsm.Deployer, Of: OfProject, Write: true,
 		Request: of[ProjectUpdate](), Response: of[fsm.Project](), Commands: []string{"domains add", "domains remove"}, Summary: "Updates a project's domains or metadata."},
 	{Name: "DeleteProject", Method: "DELETE", Path: "/api/projects/:project", Role: fsm.Operator, Of: OfProject, Write: true, Commands: []string{"projects delete"},
-		Summary: "Deletes a project and all its deployments."},
+		Query: []string{"plan_digest"}, Summary: "Deletes a project and all its deployments."},
 	{Name: "GetProjectLogs", Method: "GET", Path: "/api/projects/:project/logs", Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy, Stream: true,
 		Query: []string{"follow", "since", "cursor", "build", "deployment", "service", "run", "limit"}, Response: of[ProjectLogs](), Commands: []string{"logs"},
 		Summary: "Returns the project's container and deployment logs from all nodes, ordered by time. With follow=true, streams them."},

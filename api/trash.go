@@ -38,6 +38,9 @@ type VolumeDeletePlan struct {
 	Items []DeletedVolume `json:"items"`
 	// Permanent is set if the data would not go to the trash: the project is a preview, or the cluster's upgrade is unfinished.
 	Permanent bool `json:"permanent,omitempty"`
+	// Digest identifies what deleting the project would delete. A deletion with this plan_digest fails with errs.Conflict if that
+	// has changed. It is omitted for one volume, and until the cluster's upgrade is finished.
+	Digest string `json:"digest,omitempty"`
 }
 
 // DeletedVolume is a volume in a VolumeDeletePlan.

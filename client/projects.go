@@ -33,7 +33,14 @@ func (c *Client) UpdateProject(ctx context.Context, name string, p api.ProjectUp
 
 // DeleteProject removes a project with all its deployments and releases.
 func (c *Client) DeleteProject(ctx context.Context, name string) error {
-	return c.remove(ctx, projectPath(name))
+	return c.DeleteProjectAsPlanned(ctx, name, "")
+}
+
+// DeleteProjectAsPlanned is like DeleteProject, but fails with errs.Conflict if a non-empty api.VolumeDeletePlan.Digest is outdated.
+func (c *Client) DeleteProjectAsPlanned(ctx context.Context, name, digest string) error {
+	query := url.Values{}
+	setIf(query, "plan_digest", digest)
+	return c.do(ctx, call{method: http.MethodDelete, path: projectPath(name), query: query, header: keyHeader(ctx)}, nil)
 }
 
 func projectPath(name string) string { return "/api/projects/" + url.PathEscape(name) }

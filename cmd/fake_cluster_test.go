@@ -27,6 +27,7 @@ type fakeCluster struct {
 
 	removal api.PeerRemoval
 	refused *errs.Error // response to a removal
+	noPlan  *errs.Error // response to the request for its plan
 	group   api.ClusterStatus
 	upgrade api.Upgrade
 	unaware *errs.Error // response of a node that does not support levels
@@ -84,7 +85,12 @@ func (k *fakeCluster) env() map[string]string {
 	mux.HandleFunc("GET /api/cluster/peers", answer(func(*http.Request) any {
 		return api.Page[api.Peer]{Items: []api.Peer{{Node: fsm.Node{ID: "n1"}}, {Node: fsm.Node{ID: "n2"}}}}
 	}))
-	mux.HandleFunc("GET /api/cluster/peers/n3/removal", answer(func(*http.Request) any { return k.removal }))
+	mux.HandleFunc("GET /api/cluster/peers/n3/removal", answer(func(*http.Request) any {
+		if k.noPlan != nil {
+			return k.noPlan
+		}
+		return k.removal
+	}))
 	mux.HandleFunc("DELETE /api/cluster/peers/n3", answer(func(*http.Request) any {
 		if k.refused != nil {
 			return k.refused

@@ -34,3 +34,12 @@ func TestRemovalNamesTheSnapshotsAtRisk(t *testing.T) {
 	k.run(cli.ExitOK, "peers remove n3 --yes", "snapshots of project shop: 4, 7; they will be lost", "removed node n3")
 	k.run(cli.ExitOK, "peers remove n3 --yes --json", `"snapshots":[{"project":"shop","numbers":[4,7]}]`)
 }
+
+func TestANodeIsNotRemovedWithoutItsPlan(t *testing.T) {
+	const ask = "GET /api/cluster/peers/n3/removal"
+	k := &fakeCluster{t: t, noPlan: errs.New(errs.Internal, "the plan failed")}
+	k.run(cli.ExitFailed, "peers remove n3 --yes", "the plan failed")
+	k.wantAsked(ask)
+	k.noPlan = errs.New(errs.NotFound, "an earlier version has no such route")
+	k.run(cli.ExitOK, "peers remove n3 --yes", "removed node n3")
+}

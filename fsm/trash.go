@@ -140,6 +140,16 @@ func (t *tx) trashVolume(project, name, node, reason string) {
 // UsesTrash reports whether a project's volumes go to the trash when it is deleted. Those of previews are disposable.
 func (s *State) UsesTrash(p *Project) bool { return s.Has(feature.Trash) && !IsPreviewName(p.Name) }
 
+// DeletionDigest identifies a project, its live deployment, and the volumes that deleting it would move to the trash or lose.
+func (s *State) DeletionDigest(p *Project) string {
+	sum := sha256.New()
+	fmt.Fprintln(sum, p.CreateIndex, p.Active, len(p.StaleVolumes))
+	for _, r := range s.Volumes(p) {
+		fmt.Fprintln(sum, r.Name, r.Node, p.VolumeGeneration(r.Name, r.Node), r.Missing != "", s.Node(r.Node) != nil)
+	}
+	return hex.EncodeToString(sum.Sum(nil)[:16])
+}
+
 // trashProject adds entries for the recorded and stale volumes of a project that is being deleted, and keeps its variables
 // and snapshot key with its entries. The nodes add any other volumes that they find. A preview's entries are purged instead, because the nodes
 // remove all of its volumes.

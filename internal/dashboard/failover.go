@@ -34,5 +34,8 @@ func startFailover(v *request) (string, error) {
 		return "", err
 	}
 	in := api.StartFailover{From: v.PathValue("node"), To: v.PostForm.Get("to"), Snapshot: snapshot, Confirm: v.PostForm.Get("confirm")}
+	if err := v.api.CheckFailoverSnapshot(v.Context(), v.project(), in); err != nil {
+		return "", err
+	}
 	return volumesURL(v), errOf(v.api.StartFailover(v.Context(), v.project(), in))
 }

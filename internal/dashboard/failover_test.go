@@ -36,3 +36,17 @@ func TestLostNodeOffersFailover(t *testing.T) {
 	wantNoText(t, page, c.text(t, operator, page), "from snapshot 1")
 	wantText(t, volumes, c.text(t, viewer, volumes), "data in use /data n2")
 }
+
+func TestAFailoverFormIsRefusedOnceThereIsANewerSnapshot(t *testing.T) {
+	c := newServicesCluster(t)
+	c.deployDatabase(t, "db")
+	for range 2 {
+		c.Must(t, fsm.SnapshotCreate{Project: "db"})
+		c.finishSnapshot(t, "db", "n2")
+	}
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost, Reason: "no contact"})
+	_, body := c.submit(t, c.cookie(t, c.tokenFor(t, fsm.Operator)), "/nodes/n1", "/nodes/n1/failover/db", url.Values{"confirm": {"n1"}, "snapshot": {"1"}})
+	if wantText(t, "the response", body, "it now uses snapshot 2 instead of 1"); c.State().Project("db").Failover != nil {
+		t.Error("the failover has started")
+	}
+}

@@ -40,7 +40,8 @@ type projectPage struct {
 	CanEditCompose bool
 	Pass           string          // maintenance bypass link, shown only once
 	DeletePlan     []plantext.Line // nil unless requested
-	CommonProblem  hostRow         // why several hosts have no certificate
+	DeleteDigest   string
+	CommonProblem  hostRow // why several hosts have no certificate
 
 	Databases   api.Databases
 	Replication []replicationBox
@@ -274,7 +275,7 @@ func (v *request) readDeletePlan(p *projectPage, project api.Project) error {
 	if err != nil {
 		return err
 	}
-	p.DeletePlan, p.Tab = plantext.ProjectDelete(project, volumes), "settings"
+	p.DeletePlan, p.DeleteDigest, p.Tab = plantext.ProjectDelete(project, volumes), volumes.Digest, "settings"
 	return nil
 }
 
@@ -283,7 +284,7 @@ func deleteProject(v *request) (string, error) {
 	if name := v.project(); v.PostForm.Get("name") != name {
 		return "", errs.New(errs.Invalid, "the confirmation %q does not match the project name", errs.Clip(v.PostForm.Get("name"))).WithField("name").WithHint("type %s to confirm", name)
 	}
-	if err := v.api.DeleteProject(v.Context(), v.project()); err != nil {
+	if err := v.api.DeleteProjectAsPlanned(v.Context(), v.project(), v.PostForm.Get("plan_digest")); err != nil {
 		return "", err
 	}
 	return "/", nil

@@ -40,3 +40,20 @@ func TestDeletePlanSaysWhichVolumesAreLost(t *testing.T) {
 	wantText(t, "the plan", text, "delete project shop (no live deployment)", "permanently delete volume data on old (missing)")
 	wantNoText(t, "the plan", text, "trash for 7 days")
 }
+
+func TestAProjectIsDeletedOnlyAsPlanned(t *testing.T) {
+	c := newServicesCluster(t)
+	c.Must(t, fsm.ProjectCreate{Name: "db"})
+	const page, action = "/projects/db?delete=plan", "/projects/db/delete"
+	operator, empty := c.cookie(t, c.tokenFor(t, fsm.Operator)), c.State().DeletionDigest(c.State().Project("db"))
+	_, body := c.get(t, page)
+	wantText(t, page, body, `name="plan_digest" value="`+empty)
+	c.Must(t, fsm.ProjectDelete{Name: "db"})
+	c.deployDatabase(t, "db")
+	_, body = c.submit(t, operator, page, action, url.Values{"name": {"db"}, "plan_digest": {empty}})
+	if wantText(t, "the response", body, "has changed since the plan was shown"); c.State().Project("db") == nil {
+		t.Fatal("the project was deleted")
+	}
+	res, body := c.submit(t, operator, page, action, url.Values{"name": {"db"}})
+	wantRedirect(t, "the deletion", res, body, "/")
+}

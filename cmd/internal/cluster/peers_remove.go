@@ -12,6 +12,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/plantext"
@@ -53,7 +54,10 @@ The removal continues if you interrupt the command, or if it stops waiting after
 }
 
 func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
-	has, moves := p.fetchRemovalPlan(ctx, id)
+	has, moves, err := p.fetchRemovalPlan(ctx, id)
+	if err != nil {
+		return err
+	}
 	if len(has.Kept) > 0 && has.State != fsm.NodeLost && !p.discard {
 		return fsm.RefuseKept(id, has.Kept)
 	}
@@ -108,22 +112,20 @@ type peerRemoved struct {
 	Snapshots []fsm.ProjectSnapshots `json:"snapshots,omitempty"`
 }
 
-// removalPlanTimeout is the timeout for fetching the removal plan. After the timeout, the removal proceeds without a
-// plan.
-const removalPlanTimeout = 5 * time.Second
-
-// fetchRemovalPlan fetches the node's containers and volumes, and the replicas that would move. Older nodes do not report them.
-func (p *peerRemoveCmd) fetchRemovalPlan(ctx context.Context, id string) (has api.PeerRemoval, moves api.DrainPlan) {
+// fetchRemovalPlan fetches the data that is at risk on the node, and the replicas that would move. Older nodes do not report them.
+func (p *peerRemoveCmd) fetchRemovalPlan(ctx context.Context, id string) (has api.PeerRemoval, moves api.DrainPlan, err error) {
 	if !p.yes && !p.app.Terminal {
-		return has, moves // no plan is needed, because confirm will refuse the removal
+		return has, moves, nil // no plan is needed, because confirm will refuse the removal
 	}
-	ctx, cancel := context.WithTimeout(ctx, removalPlanTimeout)
-	defer cancel()
-	if c, err := p.app.Client(); err == nil {
-		has, _ = c.PeerRemoval(ctx, id)
-		moves, _ = c.DrainPlan(ctx, id)
+	c, err := p.app.Client()
+	if err != nil {
+		return has, moves, err
 	}
-	return has, moves
+	if has, err = c.PeerRemoval(ctx, id); err != nil && errs.CodeOf(err) != errs.NotFound {
+		return has, moves, err
+	}
+	moves, _ = c.DrainPlan(ctx, id) // it names no data
+	return has, moves, nil
 }
 
 func removalPlan(has api.PeerRemoval) string {

@@ -103,7 +103,10 @@ func (p *projectDeleteCmd) run(ctx context.Context, c *client.Client, args []str
 	if err := p.app.Confirm(p.yes, fmt.Sprintf("Permanently delete project %s?", name)); err != nil {
 		return err
 	}
-	if err := c.DeleteProject(ctx, name); err != nil {
+	if p.yes { // nobody has reviewed the plan
+		plan.Digest = ""
+	}
+	if err := c.DeleteProjectAsPlanned(ctx, name, plan.Digest); err != nil {
 		return err
 	}
 	if p.app.JSON {

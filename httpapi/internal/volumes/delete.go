@@ -32,6 +32,9 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 		stale = nil
 	}
 	out := api.VolumeDeletePlan{Items: make([]api.DeletedVolume, len(records)+len(stale)), Permanent: c.Query["name"] == "" && !state.UsesTrash(p)}
+	if c.Query["name"] == "" && state.Has(feature.PlanDigests) {
+		out.Digest = state.DeletionDigest(p)
+	}
 	ctx, cancel := context.WithTimeout(c.Request.Context(), measureTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
