@@ -65,6 +65,7 @@ func (p *project) searchSources() {
 	p.reportProxyDownloads(sources)
 	p.reportLocalURLs(sources)
 	p.reportListener(sources)
+	p.findPrograms(sources)
 	if p.reportLocalDatabase(sources); is("Django") {
 		return
 	}
@@ -82,8 +83,8 @@ func (p *project) searchSources() {
 		if committed < 0 {
 			p.reportSQLite(sources)
 		}
-		if p.reportDataFiles(sources); len(p.warnings) == warned {
-			p.findIgnoredData(sources)
+		p.reportDataFiles(sources)
+		if p.findIgnoredData(sources); len(p.warnings) == warned {
 			p.reportHiddenData(sources)
 		}
 	}
@@ -199,14 +200,15 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 
 // findIgnoredData records a directory that Git ignores and the code uses as a path, which suggests that the application writes to it.
 func (p *project) findIgnoredData(sources []sourceFile) {
-	if len(mountedPaths(p.spec)) > 0 {
-		return
-	}
-	ignored := p.read(".gitignore")
+	const generated = `(?i)(cache|log|build|dist|^\.?te?mp|node_modules|vendor|^out|^bin|^lib|^src|target|public|static|assets|cov|env|test|docs|config|gen|report|result|scripts|^\.[^d])`
+	mounted, ignored := mountedPaths(p.spec), p.read(".gitignore")
 	if p.workspace != "" {
 		ignored += "\n" + (&project{tree: p.tree, dir: p.workspace}).read(".gitignore")
 	}
-	for _, dir := range findAll(`^/?(data|files|attachments)(?:/\*?)?[ \t]*$`, ignored) {
+	dirs := findAll(`^/?(\.?data|files|attachments)(?:/\*?)?[ \t]*$`, ignored)
+	usual := len(dirs) // any other name counts only in code that writes files
+	dirs = append(dirs, slices.DeleteFunc(findAll(`^/?([\w-]+)/\*?[ \t]*$`, ignored), func(dir string) bool { return find(generated, dir) != "" })...)
+	for n, dir := range dirs[:min(len(dirs), 10)] {
 		// The directory replaces the stores below it, because it may hold more than they do.
 		if slices.ContainsFunc(p.stores, func(s store) bool {
 			return !s.guessed || s.hasCode || !strings.HasPrefix(s.dir, path.Join(appDir, dir)+"/")
@@ -214,7 +216,13 @@ func (p *project) findIgnoredData(sources []sourceFile) {
 			continue
 		}
 		if i := slices.IndexFunc(sources, func(s sourceFile) bool {
-			return find(`((?i:dir|path|root|folder|file|\bdb\b).{0,60}["'](?:(?:\.{0,2}/)*`+dir+`/?|(?:\./)?`+dir+`/[\w./-]+)["'])`, s.text) != ""
+			if !strings.Contains(s.text, dir) || n >= usual && (isToolConfig(s.name) || find(fileWrite, s.text) == "") {
+				return false
+			}
+			name := regexp.QuoteMeta(dir)
+			line := find(`^(.*(?i:dir|path|root|folder|file|\bdb\b).{0,60}["'](?:(?:\.{0,2}/)*`+name+`/?|(?:\./)?`+name+`/[\w./-]+)["'].*)`, s.text)
+			moved := slices.ContainsFunc(mounted, func(to string) bool { return path.Base(to) == dir || find(`(?i)(env|flag\.)`, line) != "" })
+			return line != "" && !moved
 		}); i >= 0 {
 			p.stores = nil
 			p.addStore(store{what: "the application's files", dir: dir, setting: "the directory in " + sources[i].name, guessed: true})

@@ -95,7 +95,9 @@ func (p *project) reportAppJSON() {
 		}
 	}
 	add(variables != nil, "set the variables "+errs.ClipTo(strings.Join(variables, ", "), 300)+" with kontiki env set")
-	add(len(manifest.Addons) > 0, "deploy its add-ons as projects")
+	schedules := func(addon json.RawMessage) bool { return find(`"(scheduler)[:"]`, string(addon)) != "" }
+	add(slices.ContainsFunc(manifest.Addons, func(addon json.RawMessage) bool { return !schedules(addon) }), "replace its add-ons with kontiki db add or with projects")
+	add(slices.ContainsFunc(manifest.Addons, schedules) && len(p.spec.Jobs) == 0, "add the commands that its scheduler add-on runs to \"jobs\" in kontiki.yaml")
 	add(len(manifest.Scripts) > 0 && p.release == "" && len(p.spec.Container.Release) == 0, "run its scripts with kontiki run, or as \"release\" in kontiki.yaml")
 	add(len(manifest.Cron) > 0 && len(p.spec.Jobs) == 0, "move its cron entries to \"jobs\" in kontiki.yaml")
 	add(slices.ContainsFunc(slices.Collect(maps.Values(manifest.Formation)), func(process json.RawMessage) bool {
@@ -126,7 +128,7 @@ func (p *project) reportProxyDownloads(sources []sourceFile) {
 func (p *project) reportMissingSettings(sources []sourceFile, names []string) {
 	for _, s := range sources {
 		pattern := settingsIncludes[extension(s.name)]
-		if pattern == "" || strings.Contains(s.text, "file_exists") || strings.Contains(s.text, "is_file") {
+		if pattern == "" || extension(s.name) == ".php" && find(`\b(file_exists|is_file)\(`, s.text) != "" {
 			continue
 		}
 		for _, file := range findAll(pattern, s.text) {

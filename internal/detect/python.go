@@ -41,7 +41,7 @@ func detectPython(p *project) error {
 		return find(`(?:^|["'])[ \t]*(`+strings.ReplaceAll(name, "-", "[-_.]")+`)(?:[ \t"'\[=<>~!;@]|$)`, dependencies) != ""
 	}
 	p.addLibraries(uses, map[string]string{"libpq5": "psycopg2?", "libmariadb3": "mysqlclient", "libmagic1": "python-magic", "libgl1": "opencv-python",
-		"libglib2.0-0": "opencv-python", "libpangoft2-1.0-0": "weasyprint", "ffmpeg": "pydub|ffmpeg-python", "poppler-utils": "pdf2image", "tesseract-ocr": "pytesseract"})
+		"libglib2.0-0": "opencv-python", "libpangoft2-1.0-0": "weasyprint", "ffmpeg": "pydub|ffmpeg-python", "poppler-utils": "pdf2image", "tesseract-ocr": "pytesseract", "git": "gitpython"})
 	p.rewriteCommands(strings.NewReplacer("uv run ", "", "poetry run ", "", "pipenv run ", "").Replace) // the virtual environment is active
 	if manage := p.glob("manage.py", "*/manage.py"); len(manage) > 0 {
 		p.django(manage[0], uses)
@@ -102,15 +102,16 @@ var pythonSupport = map[string]string{
 	"scikit-learn": "0.22 0.24 1.0.1 1.1.3 1.3.1 1.5.2", "scipy": "1.3.2 1.5.4 1.7.2 1.9.2 1.11.2 1.14.1", "werkzeug": "0.15.5",
 }
 
-// pinnedPython requests an older version than the default if requirements.txt pins a package that predates it.
+// pinnedPython requests an older version than the default if the project pins a package that predates it.
 func (p *project) pinnedPython() (r request) {
-	for _, pin := range findAll(`^([\w-]+==\d{1,4}(?:\.\d{1,4}){0,2})`, strings.ToLower(p.read("requirements.txt"))) {
+	file := p.first("requirements.txt", "pyproject.toml")
+	for _, pin := range findAll(`^(?:[ \t]*["'])?([\w-]+==\d{1,4}(?:\.\d{1,4}){0,2})`, strings.ToLower(p.read(file))) {
 		name, version, _ := strings.Cut(pin, "==")
 		i := slices.IndexFunc(strings.Fields(pythonSupport[strings.TrimSuffix(strings.ReplaceAll(name, "_", "-"), "-binary")]), func(first string) bool {
 			return slices.Compare(numbers(version), numbers(first)) < 0
 		})
 		if newest := "3." + strconv.Itoa(7+i); i >= 0 && (r.text == "" || 7+i < numbers(r.text)[1]) {
-			r = request{newest, "the newest version compatible with " + pin + " in requirements.txt"}
+			r = request{newest, "the newest version compatible with " + pin + " in " + file}
 		}
 	}
 	return r
@@ -208,7 +209,7 @@ func (p *project) pythonApplication(uses func(string) bool) {
 		return
 	}
 	server := map[string]string{"Flask": "gunicorn --bind 0.0.0.0:$PORT ", "FastAPI": "uvicorn --host 0.0.0.0 --port $PORT "}[framework]
-	files := p.glob("wsgi.py", "asgi.py", "app.py", "main.py", "*.py", "app/*.py", "src/*.py", "*/main.py", "*/app.py", "*/server.py", "*/__init__.py", "src/*/main.py", "src/*/app.py", "src/*/__init__.py")
+	files := p.glob("wsgi.py", "asgi.py", "app.py", "main.py", "*.py", "app/*.py", "src/*.py", "*/main.py", "*/app.py", "*/server.py", "*/__init__.py", "src/*/main.py", "src/*/app.py", "src/*/__init__.py", "src/*/*.py")
 	files = slices.DeleteFunc(files, func(name string) bool { return server == "" || strings.Contains(name, "test") })
 	factory := ""
 	for _, name := range files[:min(len(files), 100)] {

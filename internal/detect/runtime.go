@@ -56,6 +56,26 @@ func (p *project) addPrograms() {
 	}
 }
 
+// findPrograms installs the common programs that the code starts, and warns about code that requires Bun and is started without it.
+func (p *project) findPrograms(sources []sourceFile) {
+	const starts = `\b(?:exec\.Command(?:Context)?|Command::new|subprocess\.\w+|spawn(?:Sync)?|execFile(?:Sync)?)\((?:ctx, )?\[?["'](git|ffmpeg)["']`
+	bun := ""
+	for _, s := range sources {
+		if isToolConfig(s.name) {
+			continue
+		}
+		if program := find(starts, s.text); program != "" && p.settings.Image+p.settings.RuntimeImage == "" {
+			p.runtimePackages = append(p.runtimePackages, program, "ca-certificates")
+		}
+		if bun == "" && find(`(?:^import .*|^(?:const|let|var) .*require\()(["']bun:(?:sqlite|ffi))`, s.text) != "" {
+			bun = s.name
+		}
+	}
+	if bun != "" && strings.HasPrefix(p.start, "node ") {
+		p.warn("%s requires Bun, and the application is started with Node.js. Set build.start in kontiki.yaml to: bun %s", bun, strings.TrimPrefix(p.start, "node "))
+	}
+}
+
 // addEnvFile creates an empty .env for a project that loads one, because many loaders fail without it. The variables come from the
 // environment.
 func (p *project) addEnvFile(sources []sourceFile) {

@@ -158,6 +158,15 @@ func TestWhatAnApplicationExpectsOfItsHostIsReported(t *testing.T) {
 		"default address":       {rust + files("src/config.rs", `addr: "127.0.0.1:3001".into(),`), []string{"listens only on the loopback address"}},
 		"parent of the uploads": {rust + files(".gitignore", "/data", "src/config.rs", "db: \"data/main\",\nupload_dir: \"data/upload\","), []string{`:/app/data"]`, "!/app/data/upload"}},
 		"required arguments":    {files("go.mod", "module a", "main.go", "package main\nif flag.NFlag() == 0 {\n\tflag.Usage()\n}"), []string{"prints its usage"}},
+		"ignored beside SQLite": {flaskWith("sqlite3.connect('a.db')\nroot = 'files'") + files(".gitignore", "files"), []string{"SQLite data in a.db", "files in /app/files"}},
+		"ignored and written":   {files("index.php", "<?php\n$dir = '_notes';\nfile_put_contents($dir . $n, $t);", ".gitignore", "/_notes/"), []string{"files in /app/_notes"}},
+		"ignored and only read": {files("index.php", "<?php\n$dir = '_notes';", ".gitignore", "/_notes/"), []string{"!no volume"}},
+		"ignored cache":         {files("index.php", "<?php\n$dir = 'cache';\nfile_put_contents($dir . $n, $t);", ".gitignore", "/cache/"), []string{"!no volume"}},
+		"started program":       {files("go.mod", "module a", "main.go", "package main\nexec.Command(\"git\", args...)"), []string{"ca-certificates git"}},
+		"Bun's modules":         {files("package.json", "{}", "server.js", `import { Database } from "bun:sqlite";`), []string{"build.start in kontiki.yaml to: bun server.js"}},
+		"compared secret":       {files("package.json", "{}", "server.js", `if (req.body.password === process.env.ADMIN_KEY) {`), []string{"without a default: ADMIN_KEY;"}},
+		"scheduler add-on":      {flaskWith("") + files("app.json", `{"addons": ["scheduler:standard"]}`), []string{"scheduler add-on runs", "!replace its add-ons"}},
+		"pin in pyproject.toml": {files("pyproject.toml", "[project]\ndependencies = [\n  'flask',\n  'lxml==5.1.0',\n]", "src/a/wiki.py", "app = Flask(__name__)"), []string{"python:3.12", "a.wiki:app"}},
 		"Filament's assets":     {filament, []string{"php artisan filament:assets"}},
 	})
 }

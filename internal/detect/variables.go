@@ -19,8 +19,8 @@ var variableReads = map[string]string{
 // addressOrSecret matches the names that count in Node.js, which has no lookup that fails.
 const addressOrSecret = `([A-Z0-9_]*(?:URI|URL|SECRET|KEY|TOKEN|PASSWORD))`
 
-// nodeVariableRead matches a variable that is used as a value.
-const nodeVariableRead = `(?:[:,]|[^=!]=|\w\()\s*process\.env\.` + addressOrSecret + `(?:!| as string)?\s*[,;)}]`
+// nodeVariableRead matches a variable that is used as a value, or that input is compared with: absent input equals an unset secret.
+const nodeVariableRead = `(?:[:,]|[^=!]=|\w\(|\breq\.\S+ [=!]==?)\s*process\.env\.` + addressOrSecret + `(?:!| as string)?\s*[,;)}]`
 
 // noteVariables names the variables that the code reads without a default. It is not a warning, because detection does not see
 // the stored variables.

@@ -153,3 +153,8 @@ func TestEmptyFolderForSettingsIsReported(t *testing.T) {
 		equal(t, "data folder", strings.Contains(warnings, "local/data"), false)
 	}
 }
+
+func TestAnExamplePINIsNamed(t *testing.T) {
+	app := mustLoad(t, files{"compose.yaml": "services: {web: {image: a, environment: [A_PIN=123456, B_PIN=730519]}}"}, Options{})
+	equal(t, "the warning", strings.Contains(strings.Join(app.Warnings, "\n"), "example values: A_PIN."), true)
+}

@@ -23,7 +23,7 @@ var (
 	domainName    = regexp.MustCompile(`(?i)(DOMAIN|SERVER_?NAME|ALLOWED_HOSTS|FQDN)$`)
 	listenName    = regexp.MustCompile(`(?i)LISTEN|BIND|HEALTH|INTERNAL`)
 	replaceMe     = regexp.MustCompile(`(?i)(^|[^a-z])(change|replace)[ _-]?(me|this|with)`)
-	exampleSecret = regexp.MustCompile(`(?i)secret|insecure|password|example|^admin`)
+	exampleSecret = regexp.MustCompile(`(?i)secret|insecure|password|example|^admin|^1234|^0000`)
 )
 
 // examples returns the example files that the source has for a missing file, such as .env.example for .env, as a phrase, or "".
@@ -139,7 +139,7 @@ func (c *converter) warnOfExampleValues() {
 				local = append(local, name)
 			}
 			published := isSecretName(name) && value != "" && samples[name] == value
-			if !exempt[value] && (published || (replaceMe.MatchString(value) || isSecretName(name) && exampleSecret.MatchString(value)) && !strings.Contains(value, "/")) {
+			if !exempt[value] && (published || (replaceMe.MatchString(value) || (isSecretName(name) || strings.HasSuffix(name, "_PIN")) && exampleSecret.MatchString(value)) && !strings.Contains(value, "/")) {
 				weak = append(weak, name)
 			}
 		}
