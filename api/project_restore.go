@@ -56,6 +56,11 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 			out = append(out, "volume "+r.Name+": "+warning)
 		}
 	}
+	v := s.LatestSnapshot(p.Name, r.Name, r.Node)
+	if v != nil && slices.ContainsFunc(v.Bases, func(b fsm.DatabaseBase) bool { return b.Volume == r.Name }) {
+		out = append(out, "volume "+r.Name+": the WAL archive may have later commits, which are not replayed automatically. Before the database gets traffic, "+
+			"find the end of its previous range with kontiki db status "+p.Name+", and recover it with kontiki db restore")
+	}
 	return out
 }
 

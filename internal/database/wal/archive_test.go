@@ -22,6 +22,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
@@ -492,7 +493,7 @@ func TestWALIsFoundInEveryDirectoryThatHadTheSnapshot(t *testing.T) {
 	}
 }
 
-func TestTheLatestTimeIsNotGuessedWhileS3CannotBeRead(t *testing.T) {
+func TestTheLatestTimeIsNotGuessedWithoutARunningDatabase(t *testing.T) {
 	c := newCluster(t, "n1", "n2")
 	c.useS3()
 	c.write(1)
@@ -501,6 +502,9 @@ func TestTheLatestTimeIsNotGuessedWhileS3CannotBeRead(t *testing.T) {
 	c.write(2)
 	c.down.Delete("n2")
 	c.down.Store("n1", true)
+	if err := c.recoverTo("n2", 0); err == nil || !strings.Contains(err.Error(), "is not running, so they may not have been archived; node n1 may have more WAL") {
+		t.Errorf("the latest time without the primary's node: %v", err)
+	}
 	c.down.Store("S3", true)
 	if err := c.recoverTo("n2", 0); err == nil || !strings.HasSuffix(errs.From(err).Hint, "--at 1970-01-01T00:00:00.101Z") {
 		t.Errorf("the latest time without S3: %v", err)
@@ -524,5 +528,30 @@ func TestACopyInS3DoesNotCountOnceS3IsTurnedOff(t *testing.T) {
 	c.Must(t, fsm.SettingsPut{From: c.State().Cluster().ModifyIndex, Settings: settings})
 	if after := c.State().SnapshotsOnlyOn("n1"); len(before) != 0 || len(after) != 1 {
 		t.Errorf("only the node has %v with S3, and %v without", before, after)
+	}
+}
+
+func TestTheLatestTimeIsRefusedIfTheDatabaseCannotArchiveIt(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.nodes["n1"].Connect = nil
+	if err := c.recoverTo("n1", 0); err == nil || !strings.Contains(err.Error(), "the database cannot archive them") {
+		t.Errorf("got %v", err)
+	}
+	must(t, c.recoverTo("n1", 101))
+}
+
+func TestAnImportSaysThatTheWALIsNotReplayed(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	v := *c.State().VolumeSnapshot("shop", 1)
+	v.S3 = "s3://bucket/former"
+	key, err := c.sealer().SealSecret(t.Context(), secret.ScopeSnapshots("copy"), "key")
+	must(t, err)
+	c.Must(t, fsm.SnapshotsImport{Project: "copy", Key: key, Last: 1, Snapshots: []fsm.VolumeSnapshot{v}, Volumes: []fsm.VolumeRecord{{Name: "data", Node: "n1"}}, Recover: true})
+	if got := api.ImportedProjectOf(c.State(), c.State().Project("copy")).Warnings; len(got) != 1 || !strings.Contains(got[0], "kontiki db status copy") {
+		t.Errorf("the warnings are %q", got)
 	}
 }

@@ -37,18 +37,21 @@ func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 	ours := func(f spool.File) bool {
 		return f.Archive == primary.Archive || slices.ContainsFunc(all, func(r reach) bool { return r.Archive == f.Archive })
 	}
+	inS3 := map[spool.File]bool{} // several directories may have a file
 	for i, from := range v.stores {
+		dir, isS3 := from.(s3Store)
 		c := api.WALCopy{Location: from.String()}
 		if j := slices.IndexFunc(out.Copies, func(o api.WALCopy) bool { return o.Location == c.Location }); j >= 0 { // another directory in S3
 			c = out.Copies[j]
 			out.Copies = slices.Delete(out.Copies, j, j+1)
 		}
 		for _, f := range v.listings[i].Files {
-			if ours(f) {
+			if ours(f) && !(isS3 && inS3[f]) {
+				inS3[f] = inS3[f] || isS3
 				c.Files, c.Until = c.Files+1, max(c.Until, fsm.Time(f.LastCommit))
 			}
 		}
-		if dir, inS3 := from.(s3Store); v.failures[i] != nil && inS3 && dir.wal != a.S3.WAL(remote.ProjectURL(s, p)) {
+		if v.failures[i] != nil && isS3 && dir.wal != a.S3.WAL(remote.ProjectURL(s, p)) {
 			out.Warnings = append(out.Warnings, fmt.Sprintf("the former location %s may have more WAL, but cannot be read: %s", dir.wal, describe(v.failures[i].Error())))
 		} else if v.failures[i] != nil {
 			c.Error = describe(v.failures[i].Error())
@@ -117,26 +120,23 @@ func rangesOf(all []reach) []api.TimeRange {
 const timeFormat = "2006-01-02 15:04:05.000 MST"
 
 func (v survey) outOfRange(p *fsm.Project, db fsm.Database, t fsm.Time) error {
-	var ranges, unread []string
+	var ranges []string
 	for _, r := range rangesOf(v.reaches(db)) {
 		ranges = append(ranges, fmt.Sprintf("from %s to %s", r.From.Std().UTC().Format(timeFormat), r.Until.Std().UTC().Format(timeFormat)))
-	}
-	for i, err := range v.failures {
-		if err != nil {
-			unread = append(unread, fmt.Sprintf("; %s may have more WAL, but cannot be read", v.stores[i]))
-		}
 	}
 	problem := "the database has no recoverable range yet"
 	if len(ranges) > 0 {
 		problem = fmt.Sprintf("%s is outside the recoverable range, which is %s", t.Std().UTC().Format(timeFormat), strings.Join(ranges, ", and "))
 	}
-	return errs.New(errs.Conflict, "%s%s", problem, strings.Join(unread, "")).WithField("at").WithHint("see the range in your time zone: kontiki db status %s", p.Name)
+	return errs.New(errs.Conflict, "%s%s", problem, v.unread()).WithField("at").WithHint("see the range in your time zone: kontiki db status %s", p.Name)
 }
 
 // Choose returns the newest base from which a database can be recovered to a time. If the archive does not reach that time yet, or
-// t is 0, it first has a running primary archive its latest commits. For 0, it returns the latest recoverable time.
+// t is 0, it first has a running primary archive its latest commits. For 0, it returns the latest recoverable time, and fails
+// unless that has worked.
 func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database, t fsm.Time) (point fsm.PointInTime, base fsm.DatabaseBase, err error) {
 	v := a.survey(ctx, s, p)
+	unflushed := "the database is not running, so they may not have been archived"
 	end := latest(v.reaches(db)) // in the future if a clock was wrong, which the next commit reveals
 	if node, _ := v.primary(db.Workload); node != "" && (t == 0 || t >= end || end.Std().After(time.Now())) {
 		if node == a.Node {
@@ -144,7 +144,8 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 		} else {
 			err = a.Peers.Do(ctx, node, peer.Call{Method: http.MethodPost, Path: "/wal/" + dirName(p) + "/flush", In: db.Workload.ID, Within: flushTimeout + peer.Timeout}, nil)
 		}
-		if err != nil { // the database may be beyond repair, so continue with what has been archived
+		if unflushed = ""; err != nil { // the database may be beyond repair, so a time that has been archived can still be chosen
+			unflushed = "the database cannot archive them: " + err.Error()
 			a.Logger.Warn("cannot archive the latest WAL before a recovery", "project", p.Name, "error", err)
 		}
 		s = a.Replica.State()
@@ -158,13 +159,9 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 				WithHint("create one, and try again: kontiki volume snapshot %s", p.Name)
 		}
 	}
-	if node, _ := v.primary(db.Workload); t == 0 && node == "" && latest(all) != 0 {
-		for i, from := range v.stores {
-			if dir, inS3 := from.(s3Store); inS3 && v.failures[i] != nil { // it may have the only copy of the latest commits
-				return point, base, errs.New(errs.Conflict, "cannot find the latest recoverable time, because the WAL in %s cannot be read: %s", dir.wal, describe(v.failures[i].Error())).
-					WithHint("try again, or recover without that WAL: --at %s", latest(all).Std().UTC().Format("2006-01-02T15:04:05.000Z"))
-			}
-		}
+	if t == 0 && unflushed != "" && latest(all) != 0 {
+		return point, base, errs.New(errs.Conflict, "cannot recover the latest commits, because %s%s", describe(unflushed), v.unread()).
+			WithHint("try again while the database runs, or recover the latest archived commit: --at %s", latest(all).Std().UTC().Format("2006-01-02T15:04:05.000Z"))
 	}
 	t = cmp.Or(t, latest(all))
 	for _, r := range slices.Backward(all) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"kontiki/errs"
@@ -74,6 +75,17 @@ func (v survey) primary(w *fsm.Deployment) (node string, status server) {
 		}
 	}
 	return node, status
+}
+
+// unread returns the end of a message that names the stores that cannot be read, or "".
+func (v survey) unread() string {
+	var parts []string
+	for i, err := range v.failures {
+		if err != nil {
+			parts = append(parts, fmt.Sprintf("; %s may have more WAL, but cannot be read", v.stores[i]))
+		}
+	}
+	return strings.Join(slices.Compact(parts), "")
 }
 
 // Recovery is the WAL that rolls a base forward to a time.
