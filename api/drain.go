@@ -11,6 +11,8 @@ type DrainPlan struct {
 	Moves []DrainMove   `json:"moves"`           // sorted by project; empty when the node serves nothing
 	// Jobs lists, as project/job, the jobs that have an unfinished run on the node. The drain is not complete before those runs are.
 	Jobs []string `json:"jobs,omitempty"`
+	// Unchecked is set if the node has containers and no recent report, so that DrainMove.Databases is unknown.
+	Unchecked bool `json:"unchecked,omitempty"`
 }
 
 // DrainMove is a deployment that a drain moves off the node.

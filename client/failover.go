@@ -32,7 +32,7 @@ func (c *Client) CheckFailoverSnapshot(ctx context.Context, project string, conf
 	for _, p := range plans.Items {
 		if p.Refused == nil && p.Snapshot.Number != confirmed.Snapshot {
 			return errs.New(errs.Conflict, "the plan has changed since it was shown: it now uses snapshot %d instead of %d", p.Snapshot.Number, confirmed.Snapshot).
-				WithHint("review the plan again")
+				WithHint("start the failover again to see the new plan")
 		}
 	}
 	return err

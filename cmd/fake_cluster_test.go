@@ -91,6 +91,9 @@ func (k *fakeCluster) env() map[string]string {
 		}
 		return k.removal
 	}))
+	mux.HandleFunc("GET /api/cluster/peers/n3/drain", func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(api.DrainPlan{Node: "n3", Unchecked: k.removal.State == fsm.NodeAway}) // the client reports a failure
+	})
 	mux.HandleFunc("DELETE /api/cluster/peers/n3", answer(func(*http.Request) any {
 		if k.refused != nil {
 			return k.refused

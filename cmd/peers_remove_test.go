@@ -31,7 +31,7 @@ func TestRemovalNamesTheSnapshotsAtRisk(t *testing.T) {
 	k := &fakeCluster{t: t, removal: api.PeerRemoval{Node: "n3", State: fsm.NodeReady, Snapshots: []fsm.ProjectSnapshots{{Project: "shop", Numbers: []uint64{4, 7}}}}}
 	k.run(cli.ExitOK, "peers remove n3 --yes", "snapshots of project shop: 4, 7; they are lost if it fails")
 	k.removal.State = fsm.NodeAway
-	k.run(cli.ExitOK, "peers remove n3 --yes", "snapshots of project shop: 4, 7; they will be lost", "removed node n3")
+	k.run(cli.ExitOK, "peers remove n3 --yes", "snapshots of project shop: 4, 7; they will be lost", "cannot be checked for data outside volumes", "removed node n3")
 	k.run(cli.ExitOK, "peers remove n3 --yes --json", `"snapshots":[{"project":"shop","numbers":[4,7]}]`)
 }
 

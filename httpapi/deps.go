@@ -70,8 +70,8 @@ type Apps struct {
 	// CheckGit validates a repository against the cluster's source rules, without network access, and returns the URL
 	// to store. It can fail with errs.Invalid or errs.Policy.
 	CheckGit func(url, ref string, rules fsm.SourceRules) (string, error)
-	// BranchHead asks a project's repository for the commit of the branch g.Ref, which is "" if there is no such branch. It fails
-	// with errs.Unavailable if the server cannot be reached. If nil, pushes are deployed in the order of their arrival.
+	// BranchHead asks a project's repository for the commit of the branch g.Ref, which is "" if there is no such branch.
+	// If nil, pushes are deployed in the order of their arrival.
 	BranchHead func(ctx context.Context, project string, g fsm.Git) (string, error)
 	// Collectable returns the deployments that retention would collect now, each with its reason.
 	Collectable func(s *fsm.State) []fsm.DeploymentCollect

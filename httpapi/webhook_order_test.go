@@ -21,6 +21,9 @@ func TestLateAndForeignPushesAreIgnored(t *testing.T) {
 	var head atomic.Pointer[string]
 	g := newGroup(t, 2, func(d *httpapi.Deps) {
 		d.BranchHead = func(context.Context, string, fsm.Git) (string, error) {
+			if *head.Load() == "limited" {
+				return "", errs.New(errs.GitFailed, "too many requests")
+			}
 			if *head.Load() == "down" {
 				return "", errs.New(errs.Unavailable, "connection refused")
 			}
@@ -42,6 +45,7 @@ func TestLateAndForeignPushesAreIgnored(t *testing.T) {
 		{"the first late push", "team/app", "a", "b", "d", http.StatusOK},
 		{"the second late push, before the next one arrives", "team/app", "b", "c", "e", http.StatusOK},
 		{"a late push, while the server is down", "team/app", "b", "c", "down", http.StatusServiceUnavailable},
+		{"a late push, during a rate limit", "team/app", "b", "c", "limited", http.StatusServiceUnavailable},
 		{"the next push needs no check", "Team/App", "d", "e", "down", http.StatusAccepted},
 		{"a forced push back", "team/app", "e", "b", "b", http.StatusAccepted},
 		{"a renamed repository", "team/shop", "b", "1", "1", http.StatusAccepted},

@@ -121,11 +121,13 @@ func (p *peerRemoveCmd) fetchRemovalPlan(ctx context.Context, id string) (has ap
 	if err != nil {
 		return has, moves, err
 	}
-	if has, err = c.PeerRemoval(ctx, id); err != nil && errs.CodeOf(err) != errs.NotFound {
-		return has, moves, err
+	if has, err = c.PeerRemoval(ctx, id); err == nil || errs.CodeOf(err) == errs.NotFound {
+		moves, err = c.DrainPlan(ctx, id)
 	}
-	moves, _ = c.DrainPlan(ctx, id) // it names no data
-	return has, moves, nil
+	if errs.CodeOf(err) == errs.NotFound {
+		err = nil
+	}
+	return has, moves, err
 }
 
 func removalPlan(has api.PeerRemoval) string {

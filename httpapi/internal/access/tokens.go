@@ -105,7 +105,8 @@ func newToken(c *rest.Call, in api.TokenCreate, now fsm.Time) (fsm.Token, error)
 		t.ExpiresAt = min(cmp.Or(t.ExpiresAt, end), end)
 	}
 	if own || c.Rights.Role("") != fsm.Admin {
-		return t, bindToCaller(c, &t)
+		err := bindToCaller(c, &t)
+		return t, err
 	}
 	if len(t.Grants) == 0 {
 		t.Grants = []fsm.Grant{{Role: fsm.Admin}}

@@ -55,6 +55,8 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 		}
 	}
 	for _, d := range left {
+		_, reported := known[id]
+		plan.Unchecked = plan.Unchecked || !reported && d.IsImage()
 		m := move(state, d, id)
 		m.To, m.Databases = to[d.ID], known[id].DatabaseFiles[d.ID]
 		if g := state.GroupOf(d); g != nil {

@@ -1,7 +1,6 @@
 package databases
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 
@@ -93,8 +92,10 @@ func checkSupervised(w *fsm.Deployment) error {
 
 // cloneTarget returns the live database that a clone replaces, or whose preview it replaces.
 func cloneTarget(c *rest.Call, state *fsm.State, source fsm.Database, t api.CloneTarget) (p *fsm.Project, db fsm.Database, err error) {
-	if err := cmp.Or(c.MayIn(t.Project), c.MayIn(source.Workload.Project)); err != nil {
-		return nil, db, err
+	for _, project := range []string{t.Project, source.Workload.Project} { // a denial is audited under the last project that was checked
+		if err := c.MayIn(project); err != nil {
+			return nil, db, err
+		}
 	}
 	if err := state.CheckCloneTarget(t.Project); err != nil {
 		return nil, db, err

@@ -31,10 +31,10 @@ func (s *Handlers) strayPush(c *rest.Call, hook *fsm.Hook, push forge.Push) (str
 		switch {
 		case foreign && head != push.Commit:
 			return "the push belongs to " + errs.Clip(push.Repository) + ", which is not the webhook's repository", nil
-		case errs.CodeOf(err) == errs.Unavailable:
-			return "", errs.New(errs.Unavailable, "cannot check that the push is the newest of its branch: %w", err).WithHint("redeliver it when the git server responds")
-		case err != nil:
-			return "", nil // the clone fails in the same way, and the deployment reports that
+		case s.BranchHead == nil:
+			return "", nil
+		case err != nil: // the clone may succeed later, for example after a rate limit
+			return "", errs.New(errs.Unavailable, "cannot check that the push is the newest of its branch: %w", err).WithHint("redeliver it when the repository can be read")
 		case head != push.Commit && head != push.Before: // a replica of the git server may not have the push yet
 			return "the branch " + errs.Clip(push.Ref) + " has changed since this push", nil
 		}

@@ -140,7 +140,7 @@ func (s *Handlers) DeleteProject(c *rest.Call) error {
 			return err
 		}
 		if state := c.Replica.State(); state.Project(name) != nil && state.DeletionDigest(state.Project(name)) != reviewed {
-			changed := errs.New(errs.Conflict, "project %q has changed since the plan was shown", name).WithField("plan_digest").WithHint("review the plan again")
+			changed := errs.New(errs.Conflict, "project %q has changed since the plan was shown", name).WithField("plan_digest").WithHint("start the deletion again to see the new plan")
 			if _, err := c.ReplayOr(changed, nil); err != nil { // an earlier attempt may have deleted a project of this name
 				return err
 			}
