@@ -43,7 +43,7 @@ type WALCopy struct {
 
 // RecoverDatabase is the request to create a snapshot of a database as it was at an earlier time.
 type RecoverDatabase struct {
-	At fsm.Time `json:"at,omitzero"` // default: the latest recoverable time
+	At fsm.Time `json:"at,omitzero"` // default: the present, which requires a running database
 	// Clone prepares the snapshot for another database, into which it can then be restored.
 	Clone *CloneTarget `json:"clone,omitempty"`
 }
