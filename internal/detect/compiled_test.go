@@ -47,3 +47,27 @@ func TestRust(t *testing.T) {
 		"native":    {crate("", "addon", "", "") + files("server.js", listens) + nodeFiles("express"), []string{"detected Node.js"}},
 	})
 }
+
+func TestRustDefaultsAreChecked(t *testing.T) {
+	server := func(code string) string {
+		return files("Cargo.toml", "[package]\nname = 'shop'\n[dependencies]\naxum = '1'", "src/main.rs", "", "src/options.rs", code)
+	}
+	const (
+		listen = "#[arg(short, long, default_value = \"127.0.0.1:8080\")]\npub listen: SocketAddr,\n"
+		data   = "#[clap(\nlong,\nenv = \"SHOP_DATA\",\ndefault_value = \"./state\"\n)]\ndata_dir: PathBuf,\n"
+	)
+	checkCases(t, map[string]productionCase{
+		"address":            {server(listen), []string{"to: bin/shop --listen 0.0.0.0:$PORT\n"}},
+		"after the fix":      {server(listen) + files("kontiki.yaml", "build: {start: 'bin/shop -l 0.0.0.0:$PORT'}"), []string{"!warning"}},
+		"host and port":      {server("#[arg(long, default_value_t = Ipv4Addr::LOCALHOST)]\nhost: Ipv4Addr,\n#[arg(long = \"http\", default_value_t = 3000)]\nport: u16,"), []string{"to: bin/shop --host 0.0.0.0 --http $PORT\n"}},
+		"reads PORT":         {server("#[arg(long, env, default_value_t = 3000)]\nport: u16,"), []string{"!warning"}},
+		"configured port":    {server("#[arg(long, default_value_t = 3000)]\nport: u16,") + files("kontiki.yaml", "port: 3000"), []string{"!warning"}},
+		"builder":            {server("const ADDR: &str = \"localhost:81\";\nArg::new(\"bind\")\n.env(\"BIND\")\n.default_value(ADDR);"), []string{"to: BIND=0.0.0.0:$PORT bin/shop\n"}},
+		"constant":           {server(`const LISTEN_ADDR: &str = "127.0.0.1:8080";`), []string{"src/options.rs listens only on the loopback address"}},
+		"another server":     {server(`const SMTP_HOST: &str = "localhost";`), []string{"!warning"}},
+		"data":               {server(data), []string{"unless SHOP_DATA is set, no volume keeps the application's files in /app/state", "!VOLUME"}},
+		"data on a volume":   {server(data) + files("kontiki.yaml", `volumes: ["state:/app/state"]`), []string{"!warning"}},
+		"data in /var":       {server(`static DATA_DIR: &str = "/var/lib/shop";`), []string{"set DATA_DIR in src/options.rs to /data"}},
+		"name of a database": {server(`const DATABASE: &str = "shop"; const STORE_PATH: &str = "/api/store";`), []string{"!warning"}},
+	})
+}

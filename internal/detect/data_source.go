@@ -62,8 +62,10 @@ func (p *project) searchSources() {
 	p.noteDefaultSecrets(sources)
 	p.reportMissingSettings(sources, names)
 	p.reportIgnoredSettings(sources)
+	p.reportIgnoredModule(sources)
 	p.reportProxyDownloads(sources)
 	p.reportLocalURLs(sources)
+	p.reportRustListener(sources)
 	p.reportListener(sources)
 	p.findPrograms(sources)
 	if p.reportLocalDatabase(sources); is("Django") {
@@ -78,6 +80,7 @@ func (p *project) searchSources() {
 		p.addStore(store{what: sqliteData, dir: path.Dir(names[committed]), file: path.Base(names[committed]), setting: "the database's path", hasCode: true})
 	}
 	p.findUploads(sources)
+	p.findRustData(sources)
 	if p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
 		warned := len(p.warnings)
 		if committed < 0 {
@@ -112,7 +115,7 @@ func (p *project) readSources(names []string) (sources []sourceFile) {
 	for _, name := range names[:min(len(names), maxSearchedFiles)] {
 		var text strings.Builder
 		for line := range strings.Lines(string(p.head(name, 64<<10))) {
-			if line = strings.TrimSpace(line); line != "" && !strings.ContainsAny(line[:1], "#/*") {
+			if line = strings.TrimSpace(line); line != "" && (!strings.ContainsAny(line[:1], "#/*") || strings.HasPrefix(line, "#[") && extension(name) == ".rs") {
 				text.WriteString(line + "\n")
 			}
 		}

@@ -160,3 +160,40 @@ func (p *project) reportIgnoredSettings(sources []sourceFile) {
 		}
 	}
 }
+
+// reportIgnoredModule warns about a Python module that the code always imports, Git ignores and the source lacks. An indented import
+// is usually optional.
+func (p *project) reportIgnoredModule(sources []sourceFile) {
+	ignored := findAll(`^(?:\*\*?/|/)?([\w/*]*\w\*?\.py)[ \t]*$`, p.read(".gitignore"))
+	for _, s := range sources {
+		if ignored == nil || extension(s.name) != ".py" {
+			continue
+		}
+		text, dir := string(p.head(s.name, 64<<10)), path.Dir(s.name)
+		modules := findAll(`DJANGO_SETTINGS_MODULE["']\s*,\s*["']([\w.]+)`, s.text)
+		if _, set := p.spec.Env["DJANGO_SETTINGS_MODULE"]; set {
+			modules = nil
+		}
+		for _, m := range regexp.MustCompile(`(?m)^(?:from (\.?[\w.]*) )?import ([\w.]+|[*(])`).FindAllStringSubmatch(text, 50) {
+			modules = append(modules, m[1], strings.TrimSuffix(m[1], ".")+"."+m[2])
+		}
+		for _, module := range modules {
+			file := strings.ReplaceAll(strings.TrimLeft(module, "."), ".", "/")
+			places := []string{path.Join(dir, file), file, path.Join(path.Dir(dir), file), path.Join("src", file)}
+			if file == "secrets" && strings.Contains(text, "token_") || // the standard library's module
+				slices.ContainsFunc(places, func(name string) bool { return p.has(name+".py") || p.hasDir(name) }) {
+				continue
+			}
+			for _, name := range places {
+				if p.hasDir(path.Dir(name)) && !p.has(path.Dir(name)+".py") && slices.ContainsFunc(ignored[:min(len(ignored), 20)], func(pattern string) bool {
+					whole, _ := path.Match(pattern, name+".py")
+					base, _ := path.Match(pattern, path.Base(name)+".py")
+					return whole || base
+				}) {
+					p.warn("%s imports %s.py, which Git ignores and the source lacks, so the import fails. Create the file, read its secrets from variables, and remove it from .gitignore", s.name, name)
+					return
+				}
+			}
+		}
+	}
+}

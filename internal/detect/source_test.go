@@ -180,3 +180,17 @@ func TestNoPackageManagerIsBetweenTheStopSignalAndTheProgram(t *testing.T) {
 		"its variables":     {nodeFiles("", "start", "node a.js $npm_package_version") + procfile, []string{`"exec npm start"`}},
 	})
 }
+
+func TestIgnoredPythonModulesGetAWarning(t *testing.T) {
+	ignored := files(".gitignore", "local_settings.py\n/config.py\nshop/settings.py")
+	settings := func(text string) string { return djangoFiles + ignored + files("shop/settings.py", text) }
+	checkCases(t, map[string]productionCase{
+		"relative":        {settings("from .local_settings import *"), []string{"shop/settings.py imports shop/local_settings.py, which Git ignores"}},
+		"from a package":  {settings("from shop import local_settings"), []string{"imports shop/local_settings.py"}},
+		"optional":        {settings("try:\n    from .local_settings import *\nexcept ImportError:\n    pass"), []string{"!Git ignores"}},
+		"settings module": {djangoFiles + ignored, []string{"manage.py imports shop/settings.py"}},
+		"Flask":           {flaskWith("import config") + ignored, []string{"app.py imports config.py"}},
+		"tracked":         {flaskWith("import config") + ignored + files("config.py", ""), []string{"!Git ignores"}},
+		"of a dependency": {flaskWith("from decouple import config\nimport logging.config") + ignored, []string{"!Git ignores"}},
+	})
+}
