@@ -35,6 +35,9 @@ func (p *project) findDjangoData(root string, files []string) {
 		}
 		settings += text + "\n"
 	}
+	if dir, _ := djangoPath(base, find(`^STATIC_ROOT\s*=(.*)`, settings)); within(dir, "..") {
+		p.warn("STATIC_ROOT is outside the application's directory, so the image lacks the collected files. Set it to a directory such as BASE_DIR / \"staticfiles\"")
+	}
 	_, databases, _ := strings.Cut(settings, "DATABASES")
 	const server = `backends\.(postg|mysql|oracle)`
 	// Code above the setting may name a server only to parse DATABASE_URL.
@@ -51,7 +54,7 @@ func (p *project) findDjangoData(root string, files []string) {
 	}
 	// A volume pins the project to a node, so it requires a sign that files are stored.
 	if !p.mentions(`(?:File|Image)Field\(|default_storage|FileSystemStorage`, path.Join(root, "*/models.py"), path.Join(root, "*/models/*.py"), path.Join(root, "*/*/models.py"),
-		path.Join(root, "*/views.py")) && find(`["'](wagtail|ckeditor_uploader|filer|oscar)\b`, settings) == "" {
+		path.Join(root, "*/apps/*/models.py"), path.Join(root, "*/views.py")) && find(`["'](wagtail|ckeditor_uploader|filer|oscar)\b`, settings) == "" {
 		return
 	}
 	if value := find(`^MEDIA_ROOT\s*=(.*)`, settings); value == "" {
@@ -78,8 +81,8 @@ func djangoPath(base, expression string) (name, variable string) {
 			parts = append(parts, token[1:len(token)-1])
 		case token == "BASE_DIR", token == "BASE_DIR.joinpath":
 			parts = append(parts, base)
-		case token == "BASE_DIR.parent":
-			parts = append(parts, base, "..")
+		case strings.ReplaceAll(token, ".parent", "") == "BASE_DIR":
+			parts = append(parts, base, strings.Repeat("../", strings.Count(token, ".")))
 		case !slices.Contains([]string{"os.path.join", "str", "Path", "default"}, token):
 			return "", ""
 		}

@@ -49,6 +49,9 @@ func (p *project) django(manage string, uses func(string) bool) {
 	}
 	served := file(cmp.Or(find(settingsModule, p.read(wsgi)), module))
 	p.checkDjangoSettings(served + ".py")
+	if production := find(settingsModule, p.read(wsgi)); module != "" && production != "" && production != module {
+		p.requireVariable("DJANGO_SETTINGS_MODULE", "set it to "+production+", or the build and migrations use "+module+", the default in "+manage)
+	}
 	if choices := p.glob(served + "/[a-z]*.py"); choices != nil && strings.TrimSpace(p.read(served+"/__init__.py")) == "" {
 		p.requireVariable("DJANGO_SETTINGS_MODULE", "the default, "+served+", has no settings, so set it to the module for production, and add the project's domains to its ALLOWED_HOSTS")
 	}
@@ -65,12 +68,22 @@ func (p *project) django(manage string, uses func(string) bool) {
 // checkDjangoSettings warns about the development values of startproject. It judges only settings that are assigned once.
 func (p *project) checkDjangoSettings(name string) {
 	text := p.read(name)
+	// A module for production usually extends a shared one, whose values apply unless it assigns them again.
+	if shared := find(`^from [\w.]*\.(base|common|defaults?) import \*`, text); shared != "" {
+		for _, setting := range []string{"DEBUG", "ALLOWED_HOSTS"} {
+			if assigned := `^([ \t]*` + setting + `\b.*)`; find(assigned, text) == "" {
+				text += "\n" + strings.Join(findAll(assigned, p.read(path.Join(path.Dir(name), shared+".py"))), "\n")
+			}
+		}
+	}
 	constant := func(setting, value string) bool {
 		return len(findAll(`^[ \t]*(`+setting+`)\b`, text)) == 1 && find(`^(`+setting+`)\s*=\s*`+value+`[ \t]*(?:#.*)?$`, text) != "" &&
 			find(`^[ \t]*(from \S*local\S* import \*|django(?:_on)?_heroku\.settings)`, text) == ""
 	}
 	if constant("DEBUG", "True") {
 		p.warn("%s sets DEBUG = True, so error pages show source code and settings to visitors. Set DEBUG = False", name)
+	} else if variable := find(`^DEBUG\s*=.*?(?:getenv|environ\.get|\benv(?:\.\w+)?|\bconfig)\(\s*["'](\w+)["'],\s*(?:default=)?["']?(?:True|true|1)\b`, text); variable != "" {
+		p.requireVariable(variable, "it enables DEBUG by default, so turn it off, or error pages show source code and settings to visitors")
 	}
 	const otherHosts = `\[(?:\s*["'](?:\.?localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]|[\w.-]*\.(?:herokuapp\.com|railway\.app|pythonanywhere\.com|onrender\.com|vercel\.app|fly\.dev))["']\s*,?)*\s*\]`
 	if constant("ALLOWED_HOSTS", otherHosts) {

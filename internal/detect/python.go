@@ -104,8 +104,9 @@ var pythonSupport = map[string]string{
 
 // pinnedPython requests an older version than the default if the project pins a package that predates it.
 func (p *project) pinnedPython() (r request) {
-	file := p.first("requirements.txt", "pyproject.toml")
-	for _, pin := range findAll(`^(?:[ \t]*["'])?([\w-]+==\d{1,4}(?:\.\d{1,4}){0,2})`, strings.ToLower(p.read(file))) {
+	file := p.first("requirements.txt", "requirements/production.txt", "requirements/prod.txt", "pyproject.toml")
+	scratch := project{tree: p.tree, dir: p.dir} // the installer is not chosen yet, so no manifest is recorded
+	for _, pin := range findAll(`^(?:[ \t]*["'])?([\w-]+==\d{1,4}(?:\.\d{1,4}){0,2})`, strings.ToLower(scratch.requirements(file))) {
 		name, version, _ := strings.Cut(pin, "==")
 		i := slices.IndexFunc(strings.Fields(pythonSupport[strings.TrimSuffix(strings.ReplaceAll(name, "_", "-"), "-binary")]), func(first string) bool {
 			return slices.Compare(numbers(version), numbers(first)) < 0

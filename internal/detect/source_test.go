@@ -194,3 +194,23 @@ func TestIgnoredPythonModulesGetAWarning(t *testing.T) {
 		"of a dependency": {flaskWith("from decouple import config\nimport logging.config") + ignored, []string{"!Git ignores"}},
 	})
 }
+
+func TestDjangoSettingsInSeveralModules(t *testing.T) {
+	split := func(base, production string) string {
+		return files("manage.py", `setdefault("DJANGO_SETTINGS_MODULE", "shop.settings.dev")`, "shop/wsgi.py", `setdefault("DJANGO_SETTINGS_MODULE", "shop.settings.live")`,
+			"requirements/production.txt", "-r common.txt", "requirements/common.txt", "django\npillow==9.4.0", "shop/settings/dev.py", "",
+			"shop/settings/base.py", "BASE_DIR = Path(__file__).parent.parent\n"+base, "shop/settings/live.py", "from .base import *\n"+production)
+	}
+	checkCases(t, map[string]productionCase{
+		"included pins":    {split("", ""), []string{"FROM python:3.11-slim", "COPY requirements/common.txt"}},
+		"two defaults":     {split("", ""), []string{"set it to shop.settings.live, or the build and migrations use shop.settings.dev"}},
+		"inherited":        {split("DEBUG = True\nALLOWED_HOSTS = []", ""), []string{"sets DEBUG = True", "status 400"}},
+		"assigned again":   {split("DEBUG = True\nALLOWED_HOSTS = []", "DEBUG = False\nALLOWED_HOSTS += ['a.example']"), []string{"!DEBUG", "!status 400"}},
+		"default of DEBUG": {split(`DEBUG = env.bool("SHOP_DEBUG", default=True)`, ""), []string{"the variable SHOP_DEBUG is required"}},
+		"safe default":     {split(`DEBUG = env.bool("SHOP_DEBUG", default=False)`, ""), []string{"!SHOP_DEBUG"}},
+		"default secret":   {split(`SECRET_KEY = config("SECRET_KEY", default="abc")`, ""), []string{"can read: SECRET_KEY;"}},
+		"static files":     {split(`STATIC_ROOT = BASE_DIR.parent.parent / "static"`, ""), []string{"STATIC_ROOT is outside"}},
+		"in the project":   {split(`STATIC_ROOT = BASE_DIR.parent / "static"`, ""), []string{"!STATIC_ROOT is outside"}},
+		"uploads":          {split(`MEDIA_ROOT = BASE_DIR.parent.parent / "media"`, "") + files("shop/apps/a/models.py", "FileField()"), []string{"keeps the uploaded files in /media"}},
+	})
+}
