@@ -105,6 +105,11 @@ func (p *project) findRailsData(uses func(string) bool) {
 		}
 	}
 	service := find(`^[ \t]*config\.active_storage\.service\s*=.*?(?::|["'])([a-z_]+)`, p.read("config/environments/production.rb"))
+	if storage := p.read("config/storage.yml"); service != "" && storage != "" && find(`^(["']?`+service+`["']?:|<%|<<)`, storage) == "" &&
+		p.mentions(`^\s*has_(?:one|many)_attached\b`, "app/models/*.rb") {
+		p.warn("production uses the Active Storage service %s, which config/storage.yml does not define, so the application does not start. "+
+			"Define it there, or set config.active_storage.service to :local in config/environments/production.rb", service)
+	}
 	// Every new application configures Active Storage, but only one that uses it has its tables.
 	if service == "" || !p.mentions(`active_storage_blobs`, "db/schema.rb", "db/structure.sql", "db/migrate/*active_storage*") {
 		return

@@ -41,6 +41,7 @@ type sourceFile struct{ name, text string }
 // searchSources looks in the code for what the manifests do not show: the variables that it requires, and where it keeps its data.
 func (p *project) searchSources() {
 	if p.output != "" {
+		p.reportLocalSiteURL()
 		if p.hasDir("src") && p.has("package.json") {
 			p.reportLocalURLs(p.readSources(slices.DeleteFunc(p.nearestFiles(), func(name string) bool { return !within(name, "src") })))
 		}
@@ -79,6 +80,8 @@ func (p *project) searchSources() {
 	if committed >= 0 {
 		p.addStore(store{what: sqliteData, dir: path.Dir(names[committed]), file: path.Base(names[committed]), setting: "the database's path", hasCode: true})
 	}
+	p.reportWrittenEnvFile(sources)
+	p.noteTableCommand(sources)
 	p.findUploads(sources)
 	p.findRustData(sources)
 	if p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {

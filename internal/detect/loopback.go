@@ -72,6 +72,20 @@ func (p *project) reportLocalURLs(sources []sourceFile) {
 	}
 }
 
+// reportLocalSiteURL warns about a generator that is configured with an address on localhost, which it writes into links and feeds.
+func (p *project) reportLocalSiteURL() {
+	const setting = `(?i)^[ \t]*(?:site|url|site_?url|base_?url)[ \t]*[:=][ \t]*["']?(https?://(?:localhost|127\.0\.0\.1)(?::\d+)?)/?["']?,?[ \t]*$`
+	if build := strings.Join(p.build, " ") + p.settings.Command + p.read("package.json"); find(`(--(?:site|baseURL)\b|jekyll.*--config)`, build) != "" {
+		return
+	}
+	for _, name := range p.glob("astro.config.*", "docusaurus.config.*", "gatsby-config.*", "_config.yml", "hugo.toml", "config.toml") {
+		if url := find(setting, p.read(name)); url != "" {
+			p.warn("%s sets the site's address to %s, so absolute links, feeds and the sitemap point there. Change it to the project's URL", name, url)
+			return
+		}
+	}
+}
+
 // reportListener warns about a Go or Rust program that shows no sign of reading PORT, and has another address or default port anywhere in its code.
 // That port is not used, because it may belong to another listener.
 func (p *project) reportListener(sources []sourceFile) {

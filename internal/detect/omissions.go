@@ -197,3 +197,41 @@ func (p *project) reportIgnoredModule(sources []sourceFile) {
 		}
 	}
 }
+
+// reportWrittenEnvFile warns about code that saves its settings in .env, as installers do.
+func (p *project) reportWrittenEnvFile(sources []sourceFile) {
+	for _, s := range sources {
+		if strings.Contains(s.text, ".env") && !isToolConfig(s.name) &&
+			slices.ContainsFunc(findAll(fileWrite, s.text), func(call string) bool { return find(`^[^,]*(["'/]\.env["'])`, call) != "" }) {
+			p.warn("%s writes .env, which is lost when the container is replaced, so an installer would be open to visitors again. "+
+				"After the setup, save the file with kontiki exec and pass it to kontiki deploy with --env-file", s.name)
+			return
+		}
+	}
+}
+
+// noteTableCommand names the command of a Flask application whose tables nothing else creates.
+func (p *project) noteTableCommand(sources []sourceFile) {
+	const command = `^@app\.cli\.command\((?:(?:name=)?["']([\w-]+)["'])?.*\n(?:@.*\n)*def (\w+).*\n(?:(?:[ \t].*)?\n)*`
+	if p.release != "" || len(p.spec.Container.Release) > 0 || p.hasDir("migrations") {
+		return
+	}
+	name, file := "", ""
+	for _, s := range sources {
+		if extension(s.name) != ".py" || !strings.Contains(s.text, ".create_all(") {
+			continue
+		}
+		text, commands := p.read(s.name)+"\n", regexp.MustCompile("(?m)"+command)
+		for _, m := range commands.FindAllStringSubmatch(text, 20) {
+			if name == "" && strings.Contains(m[0], ".create_all(") {
+				name, file = cmp.Or(m[1], strings.ReplaceAll(m[2], "_", "-")), s.name
+			}
+		}
+		if strings.Contains(commands.ReplaceAllString(text, ""), ".create_all(") {
+			return
+		}
+	}
+	if name != "" {
+		p.because("only the command \"flask %s\" (%s) creates the database's tables; for a new database, run it once with kontiki exec", name, file)
+	}
+}

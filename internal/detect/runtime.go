@@ -152,6 +152,10 @@ func (p *project) reportConfiguredPort() {
 			port = find(`^(?:\t|  )"?port"?: *(\d{4})\b`, text)
 		}
 	}
+	if port == "" && strings.HasPrefix(p.start, "bin/") {
+		name = "config.json"
+		port = find(`(?i)"(?:server|http|listen)_?port": *"?:?(\d{2,5})\b`, p.read(name))
+	}
 	if port != "" && port != strconv.Itoa(defaultPort) {
 		p.warn(portWarning, name, port, defaultPort, port)
 	}

@@ -214,3 +214,24 @@ func TestDjangoSettingsInSeveralModules(t *testing.T) {
 		"uploads":          {split(`MEDIA_ROOT = BASE_DIR.parent.parent / "media"`, "") + files("shop/apps/a/models.py", "FileField()"), []string{"keeps the uploaded files in /media"}},
 	})
 }
+
+func TestUnfinishedSetupIsReported(t *testing.T) {
+	storage := func(services string) string {
+		return railsFiles + files("config/environments/production.rb", "config.active_storage.service = :cloud", "config/storage.yml", services, "app/models/a.rb", "has_one_attached :b")
+	}
+	astro := func(site string) string {
+		return nodeFiles("astro", "build", "astro build") + files("astro.config.mjs", "  site: "+site+",")
+	}
+	const command = "@app.cli.command()\ndef init_db():\n\n    db.create_all()\n"
+	checkCases(t, map[string]productionCase{
+		"undefined service":   {storage("local:\n  service: Disk\n# cloud:"), []string{"service cloud, which config/storage.yml does not define"}},
+		"defined service":     {storage("cloud:\n  service: S3"), []string{"!does not define"}},
+		"site on localhost":   {astro("'http://localhost:4321/'"), []string{"astro.config.mjs sets the site's address to http://localhost:4321,"}},
+		"site from variable":  {astro("process.env.URL ?? 'http://localhost:4321/'"), []string{"!warning"}},
+		"installer":           {files("index.php", "file_put_contents(__DIR__ . '/.env', $settings);"), []string{"index.php writes .env"}},
+		"only reads .env":     {files("index.php", "fopen('.env', 'r');"), []string{"!writes .env"}},
+		"tables by a command": {flaskWith(command), []string{`"flask init-db" (app.py)`}},
+		"tables at startup":   {flaskWith(command + "with app.app_context():\n    db.create_all()"), []string{"!flask init-db"}},
+		"port in JSON":        {files("go.mod", "module a", "main.go", "package main", "config.json", `{"db_port": 5432, "http_port": ":9000"}`), []string{"config.json sets port 9000"}},
+	})
+}
