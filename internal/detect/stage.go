@@ -3,11 +3,13 @@ package detect
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -77,4 +79,33 @@ func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 		}
 	}
 	return warnings
+}
+
+// SourceWarnings compares a Dockerfile with the tree that it builds. It reports files that the build lacks, and uploads that no volume keeps.
+func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
+	p := project{tree: &limitedTree{tree: tree}, dir: cmp.Or(spec.Build.Context, "."), spec: spec}
+	copied := findAll(`^[ \t]*COPY[ \t]+(?:--(?:chown|chmod|link)\S*[ \t]+)*(?:\./)?(\w[\w.-]*)[/ \t]`, dockerfile)
+	if i := slices.IndexFunc(copied, func(name string) bool { return p.stat(name) == nil }); i >= 0 && p.tree.err == nil {
+		p.warn("the Dockerfile copies %s, which is not in the source, so a build that includes that step fails. Create it first, "+
+			"select another Dockerfile with build.dockerfile, or %s", errs.Clip(copied[i]), useAuto)
+	}
+	stage := ParseStage(dockerfile, spec.Build.Target)
+	kept := stage.volumes
+	if !bareImage.MatchString(stage.base) || spec.Container.ImageVolumes == fsm.ImageVolumesFresh || len(mountedPaths(spec)) > 0 || strings.Contains(strings.Join(kept, ""), "$") {
+		return p.warnings
+	}
+	if strings.Contains(stage.base, "node") {
+		p.runtimeImage = "node:"
+	}
+	search := p
+	search.findUploads(p.readSources(p.nearestFiles()))
+	for _, s := range search.stores {
+		// The application's directory in the image is unknown, so a volume counts if it has the name of any part of the path.
+		dir := relative(appDir, s.dir)
+		if s.unless == "" && !slices.ContainsFunc(kept, func(volume string) bool { return slices.Contains(strings.Split(s.dir, "/"), path.Base(volume)) }) {
+			p.warn("no volume keeps %s (%s), so uploads are lost when the container is replaced. Add its path in the container to volumes in kontiki.yaml", dir, s.setting)
+			break
+		}
+	}
+	return p.warnings
 }

@@ -3,6 +3,7 @@ package detect
 import (
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"kontiki/fsm"
 )
@@ -39,4 +40,20 @@ func FuzzParseStage(f *testing.F) {
 			t.Errorf("got %+v", s)
 		}
 	})
+}
+
+func TestDockerfileIsComparedWithItsSource(t *testing.T) {
+	tree := fstest.MapFS{"app.js": {Data: []byte("const uploadDir = 'public/uploads'")}}
+	for dockerfile, want := range map[string]string{
+		"FROM nginx\nCOPY --chown=1 out/${TARGETARCH}/shop /": "copies out, which is not in the source",
+		"FROM nginx\nCOPY --from=build out /":                 "",
+		"FROM nginx\nCOPY ./app.js /\nCOPY yarn.lock* /":      "",
+		"FROM node:24\nVOLUME /srv/shop/data":                 "no volume keeps public/uploads (",
+		"FROM node:24\nVOLUME /srv/shop/public/uploads/":      "",
+	} {
+		got := strings.Join(SourceWarnings(dockerfile, tree, fsm.DefaultSpec()), "\n")
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%q: got %q, want %q", dockerfile, got, want)
+		}
+	}
 }
