@@ -131,6 +131,8 @@ func (u *user) finishOperations() {
 	w.until(patience, "the database runs", w.engines.databaseDown)
 	w.until(patience, "each shared folder is on one node", w.foldersAsCommitted) // before a deployment places its services again
 	u.deployUntilLive("last")
+	u.submit(fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"}) // the first start fails if a broken image went live while stopped
+	w.until(patience, "every operation has ended", w.operating)
 	w.until(patience+crashLoopMemory(w.latest()), "exactly the live services run", w.servicesAsCommitted)
 	w.until(patience, "each shared folder is on one node", w.foldersAsCommitted)
 	u.submit(fsm.SnapshotCreate{Project: "shop"})

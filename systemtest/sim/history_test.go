@@ -32,6 +32,9 @@ type history struct {
 	requests map[string]fsm.Body // the clients' commands, by their encoding
 	story    []string            // events in order
 	summary  []string            // those that a failure prints: commands, faults and outcomes
+
+	instances map[string][]fsm.Instance // the last ones of each deployment that has been active
+	away      map[string]bool           // whether each node was unreachable when it was last in the cluster
 }
 
 // logEvent adds a line to the story and the log.
@@ -76,7 +79,7 @@ func (b *history) events() []string {
 
 func newBook(t *testing.T) *history {
 	return &history{t: t, disks: map[string]*disk{}, entries: map[uint64]string{}, hashes: map[uint64]string{}, applied: map[string][]uint64{},
-		requests: map[string]fsm.Body{}}
+		requests: map[string]fsm.Body{}, instances: map[string][]fsm.Instance{}, away: map[string]bool{}}
 }
 
 // checker wraps a node's state machine and checks the invariants with every entry.
@@ -144,6 +147,7 @@ func (b *history) leading(index uint64) bool {
 // Earlier and later releases are ignored.
 func (w *checker) serving() {
 	s := w.State()
+	w.b.noteInstances(s)
 	for n := range s.Nodes() {
 		if n.State == fsm.NodeLost && n.ModifyIndex == s.Index {
 			w.process.tally.count("nodes lost")
@@ -160,13 +164,36 @@ func (w *checker) serving() {
 		// any service that was restored with its project.
 		p := s.Project(d.Project)
 		restarting := d.HasVolumes() && (p.Restore != nil || len(p.VolumeGenerations) > 0) || d.CreateIndex == p.CreateIndex && d.StartedIndex == d.CreateIndex
-		if len(d.Instances) == 0 && !d.Stopped && !restarting {
+		// Removing an unreachable node removes its instances before they can be replaced.
+		if len(d.Instances) == 0 && !d.Stopped && !restarting && !w.b.lostWithNodes(s, d) {
 			w.b.t.Errorf("at index %d nobody serves %s, the active deployment of %s", s.Index, d.ID, d.Project)
 		}
 		for _, i := range d.Instances {
 			if !d.IsImage() && !w.b.disks[i.Node].serves(d) { // the engines check containers
 				w.b.t.Errorf("at index %d %s does not have %s, the active deployment of %s", s.Index, i.Node, d.ID, d.Project)
 			}
+		}
+	}
+}
+
+// lostWithNodes reports whether the last instances of a deployment were on nodes that were down when they left the cluster.
+func (b *history) lostWithNodes(s *fsm.State, d *fsm.Deployment) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	last := b.instances[d.ID]
+	return len(last) > 0 && !slices.ContainsFunc(last, func(i fsm.Instance) bool { return !s.Removed(i.Node) || !b.away[i.Node] })
+}
+
+// noteInstances records what lostWithNodes requires.
+func (b *history) noteInstances(s *fsm.State) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for n := range s.Nodes() {
+		b.away[n.ID] = n.State == fsm.NodeAway || n.State == fsm.NodeLost
+	}
+	for d := range s.DeploymentsIn(fsm.StatusActive) {
+		if len(d.Instances) > 0 {
+			b.instances[d.ID] = d.Instances
 		}
 	}
 }

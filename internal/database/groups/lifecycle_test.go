@@ -298,6 +298,16 @@ func TestAnUpdateReplacesThePrimaryLast(t *testing.T) {
 	}
 }
 
+func TestAnUpdateDoesNotPromoteAMemberThatItSkips(t *testing.T) {
+	c := failedOver(t, 3)
+	c.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeAway})
+	c.Advance(c.Create(), replicated("1", "2"), func(w *fsm.Deployment, r fsm.StepReport) bool {
+		return w.Phase == fsm.PhaseCopyingFiles && r.Node == "n2"
+	})
+	c.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeReady})
+	c.wantWishes(nil, "{[n2 n3] []}")
+}
+
 func TestDeploymentsSucceedWhileAMemberIsDown(t *testing.T) {
 	c := failedOver(t, 3)
 	id := c.Create()

@@ -22,7 +22,12 @@ func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placemen
 	}
 	if next != nil { // the members change only between deployments
 		if order := s.UpdateOrder(next); len(order) == 1 {
-			w.Leave = order
+			for _, m := range g.Members {
+				// A member that the update skips gets its container afterwards, without a switchover.
+				if m.Node == order[0] || !slices.Contains(next.Targets, m.Node) {
+					w.Leave = append(w.Leave, m.Node)
+				}
+			}
 		}
 		return w
 	}
