@@ -56,9 +56,12 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 			out = append(out, "volume "+r.Name+": "+warning)
 		}
 	}
-	v := s.LatestSnapshot(p.Name, r.Name, r.Node)
-	if v != nil && slices.ContainsFunc(v.Bases, func(b fsm.DatabaseBase) bool { return b.Volume == r.Name }) {
-		out = append(out, "volume "+r.Name+": the WAL archive may have later commits, which are not replayed automatically. Before the database gets traffic, "+
+	switch v := s.LatestSnapshot(p.Name, r.Name, r.Node); {
+	case v == nil:
+	case !source.Backup && v.Number == source.Snapshot && len(s.PlanReplays(v, []string{r.Name})) > 0:
+		out = append(out, "volume "+r.Name+": its database is rolled forward to the last archived commit, so it can be newer than the other volumes")
+	case slices.ContainsFunc(v.Bases, func(b fsm.DatabaseBase) bool { return b.Volume == r.Name }):
+		out = append(out, "volume "+r.Name+": the WAL archive may have later commits, which are not replayed. Before the database gets traffic, "+
 			"find the end of its previous range with kontiki db status "+p.Name+", and recover it with kontiki db restore")
 	}
 	return out

@@ -28,7 +28,7 @@ type Failover struct {
 	To         string        `json:"to"`
 	Volumes    []string      `json:"volumes"`
 	Snapshot   uint64        `json:"snapshot"`
-	SnapshotAt Time          `json:"snapshot_at"` // later writes are lost
+	SnapshotAt Time          `json:"snapshot_at"` // later writes are lost, unless they are replayed
 	Automatic  bool          `json:"automatic,omitempty"`
 	Phase      FailoverPhase `json:"phase"`
 	Error      string        `json:"error,omitempty"`       // why it failed or was canceled
@@ -39,6 +39,7 @@ type Failover struct {
 	Returned bool `json:"returned,omitempty"`
 	// Details is set from Level9 on, if there is something to report.
 	Details *FailoverDetails `json:"details,omitempty"`
+	Replays []Replay         `json:"replays,omitempty" level:"9,optional"`
 }
 
 // FailoverDetails describes what a failover leaves out, apart from the writes after its snapshot.
@@ -47,12 +48,15 @@ type FailoverDetails struct {
 	Remaining []string `json:"remaining,omitempty"` // see FailoverPlan.Remaining
 }
 
-// Warnings returns the warnings of the failover's plan.
-func (f *Failover) Warnings() []string {
-	if f.Details == nil {
-		return nil
+// Warnings returns the results of a complete failover's replays, followed by the warnings of its plan.
+func (f *Failover) Warnings() (out []string) {
+	for i := 0; i < len(f.Replays) && f.Phase == FailoverComplete; i++ {
+		out = append(out, f.Replays[i].Result())
 	}
-	return f.Details.Warnings
+	if f.Details != nil {
+		out = append(out, f.Details.Warnings...)
+	}
+	return out
 }
 
 // Active reports whether the failover is in progress. f may be nil.
@@ -87,6 +91,8 @@ type FailoverReport struct {
 	Project string `cbor:"project"`
 	ID      string `cbor:"id"`
 	Error   string `cbor:"error,omitempty"`
+	// Replays has the result of each of Failover.Replays.
+	Replays []Replay `cbor:"replays,omitempty" level:"9,optional"`
 }
 
 // Kind implements Body.
@@ -129,7 +135,7 @@ func applyFailoverStart(t *tx, _ Command, b FailoverStart) (any, error) {
 	t.preemptRecovery(p.Name)
 	t.claimVolumes(p.Name, plan.Volumes, plan.To)
 	f := Failover{ID: b.ID, From: b.From, To: plan.To, Volumes: plan.Volumes, Snapshot: plan.Snapshot.Number, SnapshotAt: plan.Snapshot.Instant(),
-		Automatic: b.Expired != 0, Phase: FailoverStaging, RenewIndex: lease.RenewIndex, CreatedAt: t.now}
+		Automatic: b.Expired != 0, Phase: FailoverStaging, RenewIndex: lease.RenewIndex, CreatedAt: t.now, Replays: plan.Replays}
 	if warnings := plan.Warnings(); len(warnings) > 0 && t.has(feature.OutageNotices) {
 		f.Details = &FailoverDetails{warnings, plan.Remaining}
 	}
@@ -188,7 +194,10 @@ func applyFailoverReport(t *tx, _ Command, b FailoverReport) (any, error) {
 		return nil, errs.New(errs.StaleReport, "the failover of project %q is not in progress", clip(b.Project))
 	}
 	f := *p.Failover
-	f.FinishedAt = t.now
+	if !validReplays(f.Replays, b.Replays) {
+		return nil, errs.New(errs.BadCommand, "invalid status report for a failover")
+	}
+	f.FinishedAt, f.Replays = t.now, b.Replays
 	switch canceled := s.CheckFailover(p); {
 	case canceled != "":
 		f.Phase, f.Error = FailoverCanceled, canceled
@@ -219,10 +228,12 @@ func applyFailoverReport(t *tx, _ Command, b FailoverReport) (any, error) {
 // AlertFailedOver is the kind of the alert for a failover that has completed.
 const AlertFailedOver = "failed_over"
 
+const failoverTime = "2006-01-02 15:04:05 UTC"
+
 // Summary describes a complete failover of a project and the data that it lost, and says how to recover that data.
 func (f *Failover) Summary(project string) (message, hint string) {
 	message = fmt.Sprintf("project %s failed over from node %s to node %s with snapshot %d, which was %s old; writes after %s were lost", project, f.From, f.To,
-		f.Snapshot, Millis(max(f.CreatedAt-f.SnapshotAt, 0)).Std().Round(time.Second), f.SnapshotAt.Std().UTC().Format("2006-01-02 15:04:05 UTC"))
+		f.Snapshot, Millis(max(f.CreatedAt-f.SnapshotAt, 0)).Std().Round(time.Second), f.SnapshotAt.Std().UTC().Format(failoverTime))
 	return strings.Join(append([]string{message}, f.Warnings()...), "; "),
 		fmt.Sprintf("the data from before the failover is still on node %s; see kontiki volume list %s", f.From, project)
 }

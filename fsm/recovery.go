@@ -149,6 +149,9 @@ func (s *State) PlanRecovery(p *Project, missing VolumeRecord) (plan RecoveryPla
 			r.Volumes = append(r.Volumes, x.Name)
 		}
 	}
+	if v := s.VolumeSnapshot(p.Name, r.Snapshot); v != nil {
+		r.Replays = s.PlanReplays(v, r.Volumes)
+	}
 	if s.Node(missing.Node) != nil {
 		plan.Nodes = []string{missing.Node}
 		return plan, s.checkReady(missing.Node)

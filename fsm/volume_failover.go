@@ -23,6 +23,8 @@ type FailoverPlan struct {
 	Unmanaged []string `json:"unmanaged,omitempty"`
 	// Snapshot is the newest snapshot in the current lineage of all the volumes that has a copy on another ready node or in S3.
 	Snapshot *VolumeSnapshot `json:"snapshot,omitempty"`
+	// Replays lists the databases that are rolled forward from Snapshot. It is empty if a user has selected an older snapshot.
+	Replays []Replay `json:"replays,omitempty"`
 	// Skipped and Migration are as in SnapshotChoice.
 	Skipped   []SkippedSnapshot `json:"skipped,omitempty"`
 	Migration uint64            `json:"migration,omitempty"`
@@ -69,6 +71,9 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 	choice, err := s.failoverSnapshot(f, snapshot)
 	if f.Snapshot, f.Skipped, f.Migration, f.Refused = choice.Snapshot, choice.Skipped, choice.Migration, err; err != nil {
 		return f
+	}
+	if len(f.Snapshot.Bases) > 0 && f.Snapshot == s.chooseForFailover(f, f.Volumes, 0).Snapshot {
+		f.Replays = s.PlanReplays(f.Snapshot, f.Volumes)
 	}
 	f.misdated = s.Has(feature.Uptime) && f.Snapshot.CreateIndex < lease.RenewIndex && f.Snapshot.Instant().Ahead(lease.RenewedAt)
 	if f.To, f.Refused = s.failoverTarget(p, f, to); f.Refused == nil {

@@ -23,5 +23,8 @@ func (n *Node) openArchive() {
 		}
 		return client.Archiver(), nil
 	}
-	n.snapshots.Databases = &snapshotter.Databases{Archive: n.archive, Stages: n.containers}
+	n.snapshots.Databases = &snapshotter.Databases{Archive: n.archive, Stages: n.containers, FetchImage: func(ctx context.Context, w *fsm.Deployment) error {
+		_, err := n.agent.PrepareRun(ctx, w) // the agent is created later
+		return err
+	}}
 }

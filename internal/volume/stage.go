@@ -23,8 +23,8 @@ const (
 	stageEmpty   = "empty-"  // followed by a volume's name; exists if Switch found that volume's staged directory empty
 )
 
-// lockStage waits until no other process uses the staging directory, such as the helper of a node that was killed.
-func lockStage(dir string) (*os.File, error) {
+// LockStage waits until no other process uses the staging directory, such as the helper of a node that was killed.
+func LockStage(dir string) (*os.File, error) {
 	f, err := os.Open(dir)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func stagedVersion(dir string) (string, error) {
 // now, or "" if there is none. Unless that is the requested version, it then applies the archive that open returns. If
 // incremental is true, the archive contains the changes since the staged version. The data is durable when Stage returns.
 func Stage(dir, version string, open func(staged string) (archive io.Reader, incremental bool, err error)) error {
-	lock, err := lockStage(dir)
+	lock, err := LockStage(dir)
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ var ErrNotStaged = errors.New("the volume data to restore is not in the staging 
 // absent until it is called again, but never has partial data. Once it has succeeded, further calls change nothing.
 // If a directory has lost its data since an earlier call, Switch returns ErrNotStaged, and Stage writes the version again.
 func Switch(dir, version string, targets map[string]string) error {
-	lock, err := lockStage(dir)
+	lock, err := LockStage(dir)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func rename(from, to string) error {
 
 // Discard empties a staging directory.
 func Discard(dir string) error {
-	lock, err := lockStage(dir)
+	lock, err := LockStage(dir)
 	if err != nil {
 		return err
 	}

@@ -224,6 +224,9 @@ func (c *Cluster) restoredOn(t *testing.T, o Options, file, key string, envs [][
 	t.Cleanup(func() { next.End(t) })
 	for i, env := range envs {
 		name := fmt.Sprint("restored", i+1)
+		if c.Nodes[0].Name == "restored1" { // the backup has that ID
+			name += "b"
+		}
 		n := next.AddNode(t, filepath.Join(RunDir(t), name), name)
 		n.Env = env
 		next.placeOn(n, o.Hosts[i])

@@ -291,7 +291,7 @@ func (r *run) observeFailovers() (found bool) {
 		}
 		a := f.application
 		f.applied, found = true, true
-		r.record("# %s failed over %v from %s to %s, and lost the writes after %s", a.name, f.Volumes, f.From, f.To, instant(f.SnapshotAt))
+		r.record("# %s failed over %v from %s to %s, and lost the writes after %s %q", a.name, f.Volumes, f.From, f.To, instant(f.SnapshotAt), f.Warnings())
 		if (victim == nil || victim.Name != f.From) && !r.stalledRecently(f.From) {
 			r.t.Fatalf("%s failed over from %s, which had no fault", a.name, f.From)
 		}
@@ -302,7 +302,7 @@ func (r *run) observeFailovers() (found bool) {
 			r.t.Fatalf("no alert reports the failover of %s: %+v", a.name, alerts.Items)
 		}
 		for _, volume := range f.Volumes {
-			a.storeIn(volume).failOver(instant(f.SnapshotAt), instant(f.CreatedAt), instant(f.FinishedAt), now())
+			a.storeIn(volume).failOver(instant(f.LostAfter(volume)), instant(f.CreatedAt), instant(f.FinishedAt), now())
 		}
 	}
 	return found

@@ -5,6 +5,7 @@ package volume
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -29,7 +30,8 @@ func (a archived) awaitCopy(location, at string) {
 func (a archived) owner() *harness.Node { return a.Node(a.Process(a.t, "db").Node) }
 
 // The node is killed during a base backup and during a recovery. The database is then restored from an ordinary snapshot and from a
-// backup, neither of which has paused it. Finally the cluster is lost, and its successor recovers the WAL in S3.
+// backup, neither of which has paused it. Finally the cluster is lost twice. Its successor recovers the WAL in S3 on request if the
+// backup is the newest copy, and automatically if a snapshot is.
 func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 	t.Parallel()
 	if !harness.InNamespace(t) {
@@ -94,6 +96,15 @@ func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 		t.Errorf("the restored cluster has deleted objects of %q", former)
 	}
 
+	backup = a.BackUp(t)
+	a.CLI(t, "volume", "snapshot", "shop")
+	a.AwaitS3(t, "shop")
+	a.awaitCopy("S3", a.insert(41, 50))
+	a.Nodes[0].Kill(t)
+	a.Restore(t, backup[0], backup[2], nil)
+	harness.ImportImage(t, a.Engines[0], "postgres", archivedImage)
+	a.wantOrders("shop", "{[1,11),[21,51)}")
+
 	a.CLI(t, "projects", "delete", "shop", "--yes")
 	harness.Await(t, "the project's WAL is removed", time.Minute, func() error {
 		if left, err := os.ReadDir(a.Nodes[0].Data("wal")); err != nil || len(left) > 0 {
@@ -103,13 +114,17 @@ func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 	})
 }
 
-// A database is moved, and its new node is lost. The commits after its last snapshot are recovered from the WAL on another node.
+// A database is moved, and its new node is lost. The failover recovers the commits after its last snapshot from the WAL on the other nodes,
+// although its target is killed during the replay. In a second failover, the replay fails, and the commits are recovered on request.
 func TestPointInTimeRecoveryAfterAMoveAndAFailover(t *testing.T) {
 	t.Parallel()
 	if !harness.InNamespace(t) {
 		return
 	}
-	a := startArchived(t, harness.SeparateHosts(t, 3))
+	const replayPoint = "snapshot.replay.started"
+	o := harness.SeparateHosts(t, 3)
+	o.Unprivileged, o.Env = false, func(n *harness.Node) []string { return n.FaultEnv(t, map[string]string{replayPoint: "kill"}) }
+	a := startArchived(t, o)
 	a.create()
 	first := a.owner()
 	second, third := a.Others(first)[0], a.Others(first)[1]
@@ -125,14 +140,58 @@ func TestPointInTimeRecoveryAfterAMoveAndAFailover(t *testing.T) {
 	second.Kill(t)
 	a.SetNodeTimeouts(t, "3s", "5s")
 	a.AwaitState(t, second, fsm.NodeLost)
-	a.CLI(t, "node", "failover", second.Name, "--yes")
-	a.wantOrders("shop", "{[1,21)}")
+	harness.WantText(t, a.messages("node", "failover", second.Name, "--dry-run"), "forward to its last archived commit")
+	third.Arm(t, replayPoint)
+	if _, err := a.Client(t).StartFailover(t.Context(), "shop", api.StartFailover{From: second.Name, To: third.Name, Confirm: second.Name}); err != nil {
+		t.Fatal(err)
+	}
+	third.AwaitFired(t, replayPoint)
+	<-third.Ended
+	third.Start(t)
+	a.wantOrders("shop", "{[1,31)}")
+	harness.WantText(t, a.messages("status", "shop"), "was rolled forward")
 	if status := a.CLI(t, "db", "status", "shop"); !strings.Contains(status, "the node is lost") {
 		t.Errorf("the status is\n%s", status)
 	}
-	a.CLI(t, "db", "restore", "shop", "--at", lastCommit, "--switch", "--yes")
-	a.wantOrders("shop", "{[1,31)}")
 	a.wantRecovered(beforeMove, "{[1,11)}")
+
+	second.Start(t)
+	a.AwaitReady(t, second)
+	a.awaitStatus("a range after the failover", func(r api.DatabaseRecovery) bool { return len(r.Ranges) == 3 })
+	lastCommit = a.insert(31, 40)
+	a.awaitCopy("node "+first.Name, lastCommit)
+	a.awaitCopy("node "+second.Name, lastCommit)
+	third.Kill(t)
+	a.AwaitState(t, third, fsm.NodeLost)
+	repair := damageWAL(t, first, second)
+	harness.WantText(t, a.messages("node", "failover", third.Name, "--yes"), "was not rolled forward", "no intact copy")
+	a.wantOrders("shop", "{[1,31)}")
+	repair()
+	a.CLI(t, "db", "restore", "shop", "--at", lastCommit, "--switch", "--yes")
+	a.wantOrders("shop", "{[1,41)}")
+}
+
+// damageWAL changes the last byte of every segment on the nodes, until the returned function is called.
+func damageWAL(t *testing.T, nodes ...*harness.Node) (repair func()) {
+	var files []string
+	for _, n := range nodes {
+		found, _ := filepath.Glob(n.Data("wal", "*", "*.wal")) // the pattern is valid
+		files = append(files, found...)
+	}
+	flip := func() {
+		for _, name := range files {
+			b, err := os.ReadFile(name)
+			if err == nil {
+				b[len(b)-1] ^= 1
+				err = os.WriteFile(name, b, 0o600)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	flip()
+	return flip
 }
 
 // A preview's empty database receives a copy of production's, which its application reads with the preview's own password.

@@ -35,7 +35,7 @@ func newNodeFailover(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "failover <node> [project]", Short: "Restart a lost node's stateful services on other nodes, from snapshots", Args: cobra.RangeArgs(1, 2),
 		Long: `Moves services with volumes from a lost node to other nodes, restoring each from its newest snapshot. Everything written after that snapshot
-is lost. The command shows the age of each snapshot and asks for confirmation.
+is lost, except the commits that PostgreSQL has archived. The command shows the age of each snapshot and asks for confirmation.
 
 Make sure that the node's machine is off. A node that is only cut off from the cluster keeps running these services, unless they have
 automatic failover. If the node returns, it stops them and keeps their data as stale volumes.
@@ -133,6 +133,9 @@ func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm
 			continue
 		}
 		f.app.Say("Project %s failed over to node %s from snapshot %d", p.Project, result.To, result.Snapshot)
+		for _, r := range result.Replays {
+			f.app.Notice("Project %s: %s", p.Project, strings.TrimPrefix(r.Result(), "however, "))
+		}
 		done = append(done, result)
 		if len(p.Remaining) > 0 {
 			failed = errors.Join(failed, errs.New(errs.Conflict, "project %s still has volumes on node %s: %s", p.Project, p.From, strings.Join(p.Remaining, ", ")).
@@ -190,6 +193,9 @@ func renderFailover(node string, plans []fsm.FailoverPlan) string {
 		}
 		lines = append(lines, fmt.Sprintf("  ~ %s: restore %s on node %s from snapshot %d, created at %s (%s)", p.Project, strings.Join(p.Volumes, ", "), p.To,
 			p.Snapshot.Number, p.Snapshot.Instant().Std().Local().Format(time.DateTime), cli.Age(p.Snapshot.Instant())))
+		for _, r := range p.Replays {
+			lines = append(lines, "    ~ roll the database in volume "+r.Volume+" forward to its last archived commit")
+		}
 		for _, warning := range p.Warnings() {
 			lines = append(lines, "    ! "+warning)
 		}

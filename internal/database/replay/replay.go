@@ -26,6 +26,13 @@ func Run(ctx context.Context, root, request string, program []string, stdin io.R
 	if err := json.Unmarshal([]byte(request), &r); err != nil {
 		return 0, fmt.Errorf("invalid request: %w", err)
 	}
+	if !r.Inspect { // if the node is killed, its next attempt must wait for this process
+		lock, err := volume.LockStage(filepath.Dir(root))
+		if err != nil {
+			return 0, err
+		}
+		defer lock.Close()
+	}
 	if err := os.Chmod(root, 0o755); err != nil { // the owner of the data must reach it
 		return 0, err
 	}

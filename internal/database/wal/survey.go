@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 
-	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/database/spool"
 	"kontiki/internal/volume/remote"
@@ -43,7 +42,7 @@ func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) surv
 	v.listings, v.failures = make([]listing, len(v.stores)), make([]error, len(v.stores))
 	var wg sync.WaitGroup
 	for i, from := range v.stores {
-		if n, isNode := from.(nodeStore); isNode && n.node != a.Node && s.Node(n.node).State == fsm.NodeLost {
+		if n, isNode := from.(nodeStore); isNode && n.node != a.Node && (s.Node(n.node).State == fsm.NodeLost || p.Failover.Active() && p.Failover.From == n.node) {
 			v.failures[i] = errors.New("the node is lost")
 		} else {
 			wg.Go(func() { v.listings[i], v.failures[i] = from.list(ctx, listTimeout) })
@@ -86,50 +85,4 @@ func (v survey) unread() string {
 		}
 	}
 	return strings.Join(slices.Compact(parts), "")
-}
-
-// Recovery is the WAL that rolls a base forward to a time.
-type Recovery struct {
-	Base  Base
-	Files []spool.File // the last one is a segment of the timeline to follow
-	// Read returns one of the files in the format of a spool, from the first store that has an intact copy.
-	Read func(ctx context.Context, f spool.File) ([]byte, error)
-}
-
-// Recovery locates the WAL for a pending snapshot of a point in time.
-func (a *Archive) Recovery(ctx context.Context, project string, target fsm.PointInTime) (Recovery, error) {
-	key, err := a.Key(ctx, project)
-	s := a.Replica.State()
-	p := s.Project(project)
-	if err != nil {
-		return Recovery{}, err
-	} else if p == nil {
-		return Recovery{}, fsm.NotFound("project", project)
-	}
-	db, err := s.Database(p, target.Service, fsm.EnginePostgres)
-	if err != nil {
-		return Recovery{}, err
-	}
-	v := a.survey(ctx, s, p)
-	all := v.reaches(db)
-	i := slices.IndexFunc(all, func(r reach) bool { return r.Snapshot == target.Base && r.covers(target.Time) })
-	if i < 0 {
-		return Recovery{}, v.outOfRange(p, db, target.Time)
-	}
-	return Recovery{Base: all[i].Base, Files: all[i].files(target.Time), Read: func(ctx context.Context, f spool.File) (content []byte, failed error) {
-		for i, from := range v.stores {
-			if _, has := slices.BinarySearchFunc(v.listings[i].Files, f, spool.Compare); !has {
-				continue
-			}
-			sealed, err := from.get(ctx, f)
-			if err == nil {
-				if content, err = key.Open(f.String(), sealed); err == nil {
-					return content, nil
-				}
-			}
-			failed = errors.Join(failed, fmt.Errorf("%s: %w", from, err))
-		}
-		return nil, errs.New(errs.Unavailable, "no intact copy of WAL file %s is available: %w", f.PostgresName(), failed).
-			WithHint("start the nodes that have a copy, or choose an earlier time")
-	}}, nil
 }

@@ -2,6 +2,7 @@ package snapshotter
 
 import (
 	"context"
+	"errors"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -18,10 +19,12 @@ func (m *Snapshotter) failOver(ctx context.Context, s *fsm.State, p *fsm.Project
 	work, cancel := m.while(ctx, current)
 	defer cancel()
 	var err error = errs.New(errs.Conflict, "the failover was canceled")
+	var replays []fsm.Replay
 	if v := s.VolumeSnapshot(p.Name, f.Snapshot); v != nil && current(s) {
-		err = m.withStage(work, p.Name, f.ID, f.Volumes, func(w *stageWriter) error {
+		err = m.withStage(work, p.Name, f.ID, f.Volumes, func(w *stageWriter) (err error) {
 			w.Prepare(work)
-			return w.replace(work, v)
+			replays, err = w.replaceWithLatest(work, v, f.Replays)
+			return err
 		})
 	}
 	if ctx.Err() != nil {
@@ -30,8 +33,30 @@ func (m *Snapshotter) failOver(ctx context.Context, s *fsm.State, p *fsm.Project
 	if err := fault.Point("failover.report.before"); err != nil {
 		return err
 	}
-	if _, err := m.commit(ctx, fsm.FailoverReport{Project: p.Name, ID: f.ID, Error: describe(err)}); err != nil {
+	if _, err := m.commit(ctx, fsm.FailoverReport{Project: p.Name, ID: f.ID, Error: describe(err), Replays: replays}); err != nil {
 		return err
 	}
 	return fault.Point("failover.report.after")
+}
+
+// replaceWithLatest switches the volumes to a snapshot whose databases have been rolled forward. The services are down meanwhile, so it uses
+// the snapshot alone if that fails.
+func (w *stageWriter) replaceWithLatest(ctx context.Context, v *fsm.VolumeSnapshot, planned []fsm.Replay) (results []fsm.Replay, err error) {
+	if len(planned) == 0 {
+		return nil, w.replace(ctx, v)
+	}
+	stage := func() (err error) {
+		results, err = w.stageLatest(ctx, v, planned, true)
+		return err
+	}
+	if err = retryScan(stage); err == nil {
+		err = w.switchOrRestage(ctx, stagedRoot(v, planned), w.volumes, stage)
+	}
+	if _, failed := errors.AsType[replayError](err); !failed {
+		return results, err
+	}
+	for _, r := range planned {
+		results = append(results, fsm.Replay{Volume: r.Volume, Error: describe(err)})
+	}
+	return results, w.replace(ctx, v)
 }

@@ -21,6 +21,8 @@ import (
 type Databases struct {
 	Archive *wal.Archive
 	Stages  engine.StageReader
+	// FetchImage puts a workload's image on this node.
+	FetchImage func(context.Context, *fsm.Deployment) error
 }
 
 // baseBackups are the databases that one scan copies without pausing them. The slices have one entry for each.

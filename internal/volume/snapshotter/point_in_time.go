@@ -1,24 +1,17 @@
 package snapshotter
 
 import (
-	"archive/tar"
-	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/fault"
 	"kontiki/internal/database/replay"
-	"kontiki/internal/database/wal"
 	"kontiki/internal/engine"
-	"kontiki/internal/volume"
 )
 
 // recoverDatabase is like scan for a snapshot of a point in time. It stages the base and its WAL, lets PostgreSQL replay that, and
@@ -49,14 +42,7 @@ func (m *Snapshotter) recoverDatabase(ctx context.Context, v *fsm.VolumeSnapshot
 		if err := w.stage(ctx, from); err != nil {
 			return err
 		}
-		err := w.Write(ctx, "wal", func(string) (func(io.Writer) error, bool) {
-			return func(to io.Writer) error { return writeWAL(ctx, r, to) }, true
-		})
-		if err != nil {
-			return err
-		}
-		request := replay.Request{Volume: r.Base.Volume, Position: r.Base.Position, Time: int64(target.Time), Clone: target.Clone, Rename: v.Volumes[0]}
-		if err := m.replay(ctx, db.Workload, stage, request); err != nil {
+		if err := w.replay(ctx, db.Workload, r, replay.Request{Clone: target.Clone, Rename: v.Volumes[0]}); err != nil {
 			return err
 		}
 		return m.Databases.Stages.ScanStage(ctx, stage, func(in io.Writer, out io.Reader, pause engine.Pause) error {
@@ -67,49 +53,6 @@ func (m *Snapshotter) recoverDatabase(ctx context.Context, v *fsm.VolumeSnapshot
 			return err
 		})
 	})
-}
-
-// writeWAL writes an incremental archive that adds a recovery's spool to a stage.
-func writeWAL(ctx context.Context, r wal.Recovery, to io.Writer) error {
-	buffered := bufio.NewWriterSize(to, 256<<10)
-	out := volume.NewWriter(buffered)
-	header := func(kind byte, name string, size int) *tar.Header {
-		return &tar.Header{Typeflag: kind, Name: replay.SpoolDir + "/" + name, Mode: 0o755, Size: int64(size), Format: tar.FormatPAX, PAXRecords: map[string]string{}}
-	}
-	if err := out.Add(header(tar.TypeDir, "", 0), nil, nil); err != nil {
-		return err
-	}
-	for _, f := range r.Files {
-		content, err := r.Read(ctx, f)
-		if err != nil {
-			return err
-		}
-		err = out.Add(header(tar.TypeReg, f.String(), len(content)), []volume.Range{{Length: int64(len(content))}}, func(w io.Writer, _ volume.Range) error {
-			_, err := w.Write(content)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return errors.Join(out.Close(), buffered.Flush())
-}
-
-func (m *Snapshotter) replay(ctx context.Context, w *fsm.Deployment, stage engine.Stage, r replay.Request) (err error) {
-	process, err := m.Databases.Stages.StartOnStage(ctx, w, stage, api.ExecCommand{}, r.CommandLine)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, process.Close()) }()
-	if err := fault.Point("snapshot.replay.started"); err != nil {
-		return err
-	}
-	var stderr tail
-	code, err := process.Wait(ctx, io.Discard, &stderr)
-	if err == nil && code != 0 {
-		return errs.New(errs.Invalid, "failed to replay the WAL (exit code %d): %s", code, strings.TrimPrefix(stderr.masked(nil), "kontiki: "))
-	}
-	return err
 }
 
 // Inspect starts psql on a temporary copy of a database in a snapshot. c has psql's arguments.
@@ -138,7 +81,7 @@ func (m *Snapshotter) Inspect(ctx context.Context, w *fsm.Deployment, number uin
 		return nil, err
 	}
 	p := &inspection{release: func() { writer.Close(); m.stages.Store(stage, true) }}
-	if err = (&stageWriter{StageWriter: writer, m: m, project: w.Project, volumes: []string{base.Volume}}).stage(ctx, v); err == nil {
+	if err = (&stageWriter{StageWriter: writer, m: m, project: w.Project, id: stage.ID, volumes: []string{base.Volume}}).stage(ctx, v); err == nil {
 		p.Process, err = m.Databases.Stages.StartOnStage(ctx, w, stage, c, replay.Request{Volume: base.Volume, Inspect: true, Args: c.Args}.CommandLine)
 	}
 	if err != nil {

@@ -3,6 +3,8 @@ package snapshotter
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -100,7 +102,11 @@ func (w *stageWriter) stageRestore(ctx context.Context, s *fsm.State, p *fsm.Pro
 	if err != nil {
 		return err
 	}
-	return w.stage(ctx, v)
+	_, err = w.stageLatest(ctx, v, p.Restore.Replays, false)
+	if failed, ok := errors.AsType[replayError](err); ok {
+		return fmt.Errorf("failed to roll the database forward: %w; to start without its later commits, run: kontiki volume restore %s --snapshot %d", failed.error, p.Name, v.Number)
+	}
+	return err
 }
 
 // stageBackup writes the backup data that a project's restore reads to the stage.
@@ -118,7 +124,7 @@ func (w *stageWriter) stageBackup(ctx context.Context, p *fsm.Project) error {
 func (w *stageWriter) switchRestore(ctx context.Context, s *fsm.State, p *fsm.Project) error {
 	r, root := p.Restore, p.Restore.Root
 	if v, err := s.RestoreData(p); err == nil { // the switch does not need another project's snapshot to exist
-		root = v.Root
+		root = stagedRoot(v, r.Replays)
 	}
 	return w.switchOrRestage(ctx, root, r.Targets(), func() error { return w.stageRestore(ctx, s, p) })
 }

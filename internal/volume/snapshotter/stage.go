@@ -17,6 +17,7 @@ type stageWriter struct {
 	engine.StageWriter
 	m       *Snapshotter
 	project string
+	id      string
 	volumes []string // their names in the snapshot
 	// delta, if not nil, has been loaded in advance for the snapshot with the root deltaBase.
 	delta     *snapshot.Delta
@@ -32,7 +33,7 @@ func (m *Snapshotter) withStage(ctx context.Context, project, id string, volumes
 	}
 	defer m.stages.Store(stage, true)
 	defer w.Close()
-	return use(&stageWriter{StageWriter: w, m: m, project: project, volumes: volumes})
+	return use(&stageWriter{StageWriter: w, m: m, project: project, id: id, volumes: volumes})
 }
 
 // stageVersion identifies staged data.

@@ -1,0 +1,74 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"kontiki/errs"
+)
+
+// Replay says that a failover or an automatic restore rolls the database in a volume forward from its snapshot, with archived WAL.
+type Replay struct {
+	Volume string `json:"volume"`
+	// Until is the time of the last commit that a complete failover has replayed, or 0 if it has found none.
+	Until Time   `json:"until,omitzero"`
+	Error string `json:"error,omitempty"` // why a failover has used the snapshot's data instead
+}
+
+// PlanReplays returns the databases among the volumes that a recovery from v rolls forward.
+func (s *State) PlanReplays(v *VolumeSnapshot, volumes []string) (out []Replay) {
+	for _, b := range v.Bases {
+		shared := slices.ContainsFunc(v.Bases, func(o DatabaseBase) bool { return o != b && o.Volume == b.Volume })
+		if _, err := s.DatabaseIn(v, b.Volume); err == nil && slices.Contains(volumes, b.Volume) && !shared && !s.replacedSince(v, b.Volume) {
+			out = append(out, Replay{Volume: b.Volume})
+		}
+	}
+	return out
+}
+
+// DatabaseIn returns the live database of which a snapshot has a base in the volume.
+func (s *State) DatabaseIn(v *VolumeSnapshot, volume string) (Database, error) {
+	if p := s.Project(v.Project); p != nil {
+		for _, db := range s.Databases(p) {
+			if b, found := s.Base(v, db.Workload); found && b.Volume == volume && db.Engine == EnginePostgres {
+				return db, nil
+			}
+		}
+	}
+	return Database{}, errs.New(errs.Conflict, "no PostgreSQL service of project %q uses volume %s", v.Project, volume)
+}
+
+// replacedSince reports whether a volume's data may have been replaced after v. The WAL that follows v then leads to commits that a user
+// has discarded.
+func (s *State) replacedSince(v *VolumeSnapshot, volume string) bool {
+	restored := func(r VolumeRecord) bool { return r.Name == volume && r.Base >= v.Number }
+	return slices.ContainsFunc(s.Project(v.Project).Volumes, restored) || slices.ContainsFunc(s.VolumeSnapshots(v.Project), func(o *VolumeSnapshot) bool {
+		return o.Number >= v.Number && o.Recovered == nil && slices.Contains(o.Discarded, volume)
+	})
+}
+
+// LostAfter returns the time after which a complete failover has lost the writes to a volume.
+func (f *Failover) LostAfter(volume string) Time {
+	if i := slices.IndexFunc(f.Replays, func(r Replay) bool { return r.Volume == volume }); i >= 0 {
+		return max(f.SnapshotAt, f.Replays[i].Until)
+	}
+	return f.SnapshotAt
+}
+
+// Result describes the replay of a complete failover.
+func (r Replay) Result() string {
+	switch {
+	case r.Error != "":
+		return fmt.Sprintf("the database in volume %s was not rolled forward, but kontiki db restore may still recover its later commits: %s", r.Volume, r.Error)
+	case r.Until == 0:
+		return fmt.Sprintf("the WAL archive has no later commits of the database in volume %s", r.Volume)
+	}
+	return fmt.Sprintf("however, the database in volume %s was rolled forward, and has its commits until %s", r.Volume, r.Until.Std().UTC().Format(failoverTime))
+}
+
+// validReplays reports whether a node's report has the results of the planned replays, or none.
+func validReplays(planned, reported []Replay) bool {
+	return len(reported) == 0 || slices.EqualFunc(planned, reported, func(a, b Replay) bool {
+		return a.Volume == b.Volume && b.Until >= 0 && len(b.Error) <= MaxSnapshotError && Printable(b.Error)
+	})
+}

@@ -1,0 +1,91 @@
+package fsm_test
+
+import (
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+)
+
+// archivedLog is a cluster whose project "db" runs PostgreSQL with a WAL archive on n1.
+type archivedLog struct{ snapshotLog }
+
+func newArchivedLog(t *testing.T) archivedLog {
+	l := archivedLog{newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)}
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	spec := fsm.DefaultSpec()
+	spec.Snapshots.Every = 60_000
+	spec.Container.Volumes, spec.Container.Postgres = []fsm.Volume{{Name: "data", Path: "/data"}}, fsm.PostgresArchived
+	l.DeployImage(t, "db", "n1", spec)
+	return l
+}
+
+// base creates a snapshot that can be rolled forward, with a copy on n3.
+func (l archivedLog) base() uint64 {
+	l.Must(l.t, fsm.SnapshotCreate{Project: "db"})
+	ref := l.State().VolumeSnapshot("db", l.project().LastSnapshot).Ref()
+	l.Must(l.t, fsm.SnapshotReport{Ref: ref, Root: "sha256:" + strings.Repeat("a", 64), Bases: []fsm.DatabaseBase{{Volume: "data", Archive: "a", Timeline: 1, Time: 100}}},
+		fsm.SnapshotCopy{Ref: ref, Node: "n3"})
+	return ref.Number
+}
+
+func (l archivedLog) wantReplay(selected, snapshot uint64, want bool) {
+	l.t.Helper()
+	plan := l.State().PlanFailover(l.project(), "n1", "", selected)
+	if plan.Snapshot == nil || plan.Snapshot.Number != snapshot || (len(plan.Replays) == 1) != want {
+		l.t.Errorf("the plan has the replays %v of %+v (%v); want snapshot %d, replayed: %t", plan.Replays, plan.Snapshot, plan.Refused, snapshot, want)
+	}
+}
+
+// restore restores a snapshot. The snapshot of the replaced data ends with the given error.
+func (l archivedLog) restore(number uint64, failure string) {
+	l.Must(l.t, fsm.RestoreStart{ID: fsm.NewID(), Project: "db", Snapshot: number})
+	for r := l.project().Restore; r.Active(); r = l.project().Restore {
+		if r.Phase == fsm.RestoreSnapshotting {
+			l.finish(0, failure)
+		}
+		l.Must(l.t, fsm.RestoreReport{Project: "db", ID: r.ID, Phase: r.Phase, Existing: r.Volumes})
+	}
+}
+
+func TestOnlyTheNewestSnapshotIsRolledForward(t *testing.T) {
+	l := newArchivedLog(t)
+	older, newer := l.base(), l.base()
+	l.wantReplay(0, newer, true)
+	l.wantReplay(newer, newer, true)
+	l.wantReplay(older, older, false)
+}
+
+func TestAFailoverDoesNotReplayCommitsThatARestoreDiscarded(t *testing.T) {
+	for _, failure := range []string{"", "no room"} {
+		l := newArchivedLog(t)
+		older, restored := l.base(), l.base()
+		l.restore(restored, failure)
+		l.wantReplay(0, restored, false)
+		l.Must(t, fsm.SnapshotDelete{Project: "db", Number: restored})
+		l.wantReplay(0, older, false)
+	}
+}
+
+func TestAFailoverReportsItsReplay(t *testing.T) {
+	for want, result := range map[string]fsm.Replay{
+		"rolled forward, and has its commits until 2096": {Until: 4e12},
+		"was not rolled forward":                         {Error: "no intact copy"},
+		"has no later commits":                           {},
+	} {
+		l := newArchivedLog(t)
+		l.base()
+		start := manualFailover()
+		l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, start)
+		report := fsm.FailoverReport{Project: "db", ID: start.ID, Replays: []fsm.Replay{result}}
+		if l.Try(report) == nil {
+			t.Error("the result for another volume is accepted")
+		}
+		report.Replays[0].Volume = "data"
+		l.Must(t, report)
+		f := l.project().Failover
+		if alert := l.State().OpenAlert(fsm.AlertFailedOver, "db"); !strings.Contains(alert.Message, want) || f.LostAfter("data") != max(f.SnapshotAt, result.Until) {
+			t.Errorf("the alert is %q, and the writes after %v are lost", alert.Message, f.LostAfter("data"))
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/database/spool"
+)
+
+// Recovery is the WAL that rolls a base forward to a time.
+type Recovery struct {
+	Base  Base
+	Time  fsm.Time
+	Files []spool.File // the last one is a segment of the timeline to follow
+	// Read returns one of the files in the format of a spool, from the first store that has an intact copy.
+	Read func(ctx context.Context, f spool.File) ([]byte, error)
+}
+
+// Recovery locates the WAL for a pending snapshot of a point in time.
+func (a *Archive) Recovery(ctx context.Context, project string, target fsm.PointInTime) (Recovery, error) {
+	s := a.Replica.State()
+	p := s.Project(project)
+	if p == nil {
+		return Recovery{}, fsm.NotFound("project", project)
+	}
+	db, err := s.Database(p, target.Service, fsm.EnginePostgres)
+	if err != nil {
+		return Recovery{}, err
+	}
+	v := a.survey(ctx, s, p)
+	all := v.reaches(db)
+	i := slices.IndexFunc(all, func(r reach) bool { return r.Snapshot == target.Base && r.covers(target.Time) })
+	if i < 0 {
+		return Recovery{}, v.outOfRange(p, db, target.Time)
+	}
+	return a.recovery(ctx, project, v, all[i], target.Time)
+}
+
+// Latest locates all WAL that can be replayed on a snapshot's base of a database. Time is 0 if none of it has a later commit. unread is
+// set if S3 may have more. Nodes that do not respond are ignored, because a recovery follows the loss of some.
+func (a *Archive) Latest(ctx context.Context, from *fsm.VolumeSnapshot, db fsm.Database) (r Recovery, unread, err error) {
+	s := a.Replica.State()
+	p := s.Project(from.Project)
+	if p == nil {
+		return r, nil, fsm.NotFound("project", from.Project)
+	}
+	v := a.survey(ctx, s, p)
+	for i, from := range v.stores {
+		if _, isS3 := from.(s3Store); isS3 && v.failures[i] != nil {
+			unread = fmt.Errorf("failed to list the WAL in S3: %w", v.failures[i])
+		}
+	}
+	for _, x := range v.reaches(db) {
+		if x.Snapshot == from.Number && x.until > x.Time {
+			r, err = a.recovery(ctx, p.Name, v, x, x.until)
+		}
+	}
+	return r, unread, err
+}
+
+func (a *Archive) recovery(ctx context.Context, project string, v survey, r reach, until fsm.Time) (Recovery, error) {
+	key, err := a.Key(ctx, project)
+	if err != nil {
+		return Recovery{}, err
+	}
+	return Recovery{Base: r.Base, Time: until, Files: r.files(until), Read: func(ctx context.Context, f spool.File) (content []byte, failed error) {
+		for i, from := range v.stores {
+			if _, has := slices.BinarySearchFunc(v.listings[i].Files, f, spool.Compare); !has {
+				continue
+			}
+			sealed, err := from.get(ctx, f)
+			if err == nil {
+				if content, err = key.Open(f.String(), sealed); err == nil {
+					return content, nil
+				}
+			}
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", from, err))
+		}
+		return nil, errs.New(errs.Unavailable, "no intact copy of WAL file %s is available: %w", f.PostgresName(), failed).
+			WithHint("start the nodes that have a copy, or choose an earlier time")
+	}}, nil
+}

@@ -1,0 +1,123 @@
+package snapshotter
+
+import (
+	"archive/tar"
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/database/replay"
+	"kontiki/internal/database/wal"
+	"kontiki/internal/engine"
+	"kontiki/internal/volume"
+)
+
+// stagedRoot returns what identifies a snapshot in a stage once stageLatest has finished.
+func stagedRoot(v *fsm.VolumeSnapshot, replays []fsm.Replay) string {
+	if len(replays) == 0 {
+		return v.Root
+	}
+	return v.Root + "+wal"
+}
+
+// stageLatest stages a snapshot, rolls the planned databases forward to their last archived commits, and returns the results. If S3 cannot be
+// listed, it fails unless partial is set and the nodes have later WAL.
+func (w *stageWriter) stageLatest(ctx context.Context, v *fsm.VolumeSnapshot, planned []fsm.Replay, partial bool) (done []fsm.Replay, err error) {
+	if err := w.stage(ctx, v); err != nil || len(planned) == 0 {
+		return nil, err
+	}
+	for _, r := range planned {
+		if r.Until, err = w.rollForward(ctx, v, r.Volume, partial); err != nil {
+			return nil, replayError{err}
+		}
+		done = append(done, r)
+	}
+	// An empty archive makes the result durable, and marks it as complete.
+	return done, w.Write(ctx, stageVersion(stagedRoot(v, planned), w.volumes), func(string) (func(io.Writer) error, bool) {
+		return func(to io.Writer) error { return volume.NewWriter(to).Close() }, true
+	})
+}
+
+// replayError is a failure after which the snapshot can still be restored without the later commits.
+type replayError struct{ error }
+
+func (e replayError) Unwrap() error { return e.error }
+
+func (w *stageWriter) rollForward(ctx context.Context, v *fsm.VolumeSnapshot, name string, partial bool) (fsm.Time, error) {
+	db, err := w.m.Replica.State().DatabaseIn(v, name)
+	if err != nil {
+		return 0, err
+	}
+	if w.m.Databases == nil {
+		return 0, errs.New(errs.NoEngine, "node %s cannot run databases", w.m.Node)
+	}
+	r, unread, err := w.m.Databases.Archive.Latest(ctx, v, db)
+	switch {
+	case err != nil:
+		return 0, err
+	case r.Time == 0 || unread != nil && !partial:
+		return 0, unread
+	}
+	if err := w.m.Databases.FetchImage(ctx, db.Workload); err != nil {
+		return 0, err
+	}
+	w.m.Logger.Info("rolling a database forward", "project", w.project, "volume", name, "snapshot", v.Number, "until", r.Time.Std(), "files", len(r.Files))
+	return r.Time, w.replay(ctx, db.Workload, r, replay.Request{Rename: name})
+}
+
+// replay adds a recovery's WAL to its staged base, and lets PostgreSQL replay it. request has the options for the result.
+func (w *stageWriter) replay(ctx context.Context, database *fsm.Deployment, r wal.Recovery, request replay.Request) (err error) {
+	err = w.Write(ctx, "wal "+r.Base.Volume, func(string) (func(io.Writer) error, bool) {
+		return func(to io.Writer) error { return writeWAL(ctx, r, to) }, true
+	})
+	if err != nil {
+		return err
+	}
+	request.Volume, request.Position, request.Time = r.Base.Volume, r.Base.Position, int64(r.Time)
+	process, err := w.m.Databases.Stages.StartOnStage(ctx, database, engine.Stage{Project: w.project, ID: w.id}, api.ExecCommand{}, request.CommandLine)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, process.Close()) }()
+	if err := fault.Point("snapshot.replay.started"); err != nil {
+		return err
+	}
+	var stderr tail
+	code, err := process.Wait(ctx, io.Discard, &stderr)
+	if err == nil && code != 0 {
+		return errs.New(errs.Invalid, "failed to replay the WAL (exit code %d): %s", code, strings.TrimPrefix(stderr.masked(nil), "kontiki: "))
+	}
+	return err
+}
+
+// writeWAL writes an incremental archive that adds a recovery's spool to a stage.
+func writeWAL(ctx context.Context, r wal.Recovery, to io.Writer) error {
+	buffered := bufio.NewWriterSize(to, 256<<10)
+	out := volume.NewWriter(buffered)
+	header := func(kind byte, name string, size int) *tar.Header {
+		return &tar.Header{Typeflag: kind, Name: replay.SpoolDir + "/" + name, Mode: 0o755, Size: int64(size), Format: tar.FormatPAX, PAXRecords: map[string]string{}}
+	}
+	if err := out.Add(header(tar.TypeDir, "", 0), nil, nil); err != nil {
+		return err
+	}
+	for _, f := range r.Files {
+		content, err := r.Read(ctx, f)
+		if err != nil {
+			return err
+		}
+		err = out.Add(header(tar.TypeReg, f.String(), len(content)), []volume.Range{{Length: int64(len(content))}}, func(w io.Writer, _ volume.Range) error {
+			_, err := w.Write(content)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return errors.Join(out.Close(), buffered.Flush())
+}
