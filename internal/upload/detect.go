@@ -151,6 +151,7 @@ func (c *Content) warnOfDockerfile(folder *source.Folder, spec fsm.Spec) {
 	if c.dockerfile != "" && !c.Inherits && c.Live.Kind == "" {
 		text, _ := fs.ReadFile(folder, c.dockerfile) // checkDockerfile reports an error
 		c.Warnings = append(c.Warnings, detect.ParseStage(string(text), spec.Build.Target).Warnings(spec)...)
+		c.Warnings = append(c.Warnings, detect.SourceWarnings(string(text), folder, spec)...)
 	}
 }
 
