@@ -415,6 +415,7 @@ func TestStaleVolumeIsRestoredFromItsSnapshot(t *testing.T) {
 
 func TestFailoverAfterARecoveryOnAnotherNode(t *testing.T) {
 	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	l.SetSnapshotsTo(t, "s3://bucket")
 	b, catalog := l.exportAndDelete(), catalogOf(1000, 2000, 3000)
 	catalog.Snapshots[1].Node, catalog.Snapshots[2].Node = "removed", "removed" // the volume was on n1 before
 	b.Project.Volumes, b.Snapshots = []fsm.VolumeRecord{{Name: "data", Node: "removed"}}, &catalog
@@ -506,6 +507,7 @@ func TestAcceptEmptyWaitsForAFailover(t *testing.T) {
 
 func TestImportDoesNotExtendTheLineageOfExistingData(t *testing.T) {
 	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	l.SetSnapshotsTo(t, "s3://bucket")
 	catalog := catalogOf(1000, 2000, 3000, 4000, 5000)
 	catalog.Snapshots[0].Discarded = []string{"data"}
 	first := catalog

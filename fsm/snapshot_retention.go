@@ -40,6 +40,9 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 			}
 			continue
 		}
+		// A copy in a bucket that is no longer configured may still be needed, but displaces no other snapshot.
+		marked := t.state().WithS3Status(v)
+		counts := len(v.Copies) > 0 || marked.inS3()
 		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
 		if v.Restorable() || t.state().Repairable(v) {
 			now := t.retentionTime(v)
@@ -48,29 +51,31 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 				x := &periods[i]
 				if at := int64(v.FinishedAt) / int64(x.length); v.Trigger == SnapshotSchedule && at != x.last {
 					keep = keep || int64(now)/int64(x.length)-at < int64(promised)
-					if v.Restorable() {
+					if counts {
 						keep = keep || x.left > 0
 						x.left, x.last = x.left-1, at
 					}
 				}
 			}
 		}
-		if v.Restorable() { // only snapshots that can be restored count toward the limits
+		if counts { // only snapshots that can be restored count toward the limits
 			seen[v.Trigger]++
+		}
+		if v.Restorable() {
 			for _, b := range v.Bases {
 				if !slices.Contains(v.Discarded, b.Volume) {
-					keep, based[b.Volume] = keep || !based[b.Volume], true
+					keep, based[b.Volume] = keep || !based[b.Volume], based[b.Volume] || counts
 				}
 			}
 			for _, name := range v.Volumes {
 				if slices.Contains(v.Discarded, name) { // it must not displace the snapshot that a recovery would choose
 					keep = keep || !stored[name] && !discarded[name]
-					discarded[name] = true
+					discarded[name] = discarded[name] || counts
 					continue
 				}
-				keep = keep || !stored[name] || v.Replicated() && !replicated[name] || usesS3 && v.S3 != "" && !inS3[name]
+				keep = keep || !stored[name] || marked.Replicated() && !replicated[name] || usesS3 && v.S3 != "" && !inS3[name]
 				inS3[name] = inS3[name] || v.S3 != ""
-				stored[name], replicated[name] = true, replicated[name] || v.Replicated()
+				stored[name], replicated[name] = stored[name] || counts, replicated[name] || marked.Replicated()
 			}
 		}
 		if !keep && !t.state().recoversFrom(v) {

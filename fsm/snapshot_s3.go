@@ -109,6 +109,19 @@ func (t *tx) newGeneration(cmd Command) string {
 // bucket may be gone without notice.
 func (s *State) KeptInS3(v *VolumeSnapshot) bool { return v.S3 != "" && s.Settings().SnapshotsTo != "" }
 
+// WithS3Status returns v, or a copy of it with S3Unconfigured set, which must not be stored. v may be nil.
+func (s *State) WithS3Status(v *VolumeSnapshot) *VolumeSnapshot {
+	if v == nil || v.S3 == "" || s.KeptInS3(v) || !s.Has(feature.UnconfiguredS3) {
+		return v
+	}
+	marked := *v
+	marked.S3Unconfigured = true
+	return &marked
+}
+
+// inS3 reports whether S3 has a copy that can be relied on.
+func (v *VolumeSnapshot) inS3() bool { return v.S3 != "" && !v.S3Unconfigured }
+
 // S3Endpoint returns the URL of the S3 service for backups and snapshots, or "" if none is configured.
 func (s *State) S3Endpoint() string { return s.s3Endpoint(s.Settings().BackupSettings) }
 

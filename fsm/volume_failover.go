@@ -159,10 +159,12 @@ func (s *State) failoverVolumes(p *Project, node string) (names []string) {
 	return slices.Compact(names)
 }
 
-// chooseForFailover chooses among the snapshots that can be read without the plan's node.
+// chooseForFailover chooses among the snapshots that can be read without the plan's node. A bucket that is no longer configured
+// is tried only for the snapshot that a user has named.
 func (s *State) chooseForFailover(f FailoverPlan, volumes []string, number uint64) SnapshotChoice {
 	return s.ChooseSnapshot(SnapshotQuery{Project: f.Project, Volumes: volumes, Node: f.From, Number: number, Available: func(v *VolumeSnapshot) bool {
-		return v.S3 != "" || slices.ContainsFunc(v.Copies, func(n string) bool { return n != f.From && s.isReady(n) })
+		return s.WithS3Status(v).inS3() || v.S3 != "" && v.Number == number ||
+			slices.ContainsFunc(v.Copies, func(n string) bool { return n != f.From && s.isReady(n) })
 	}})
 }
 

@@ -6,7 +6,7 @@ import "slices"
 // Copies on lost nodes do not count, and are omitted from the result.
 func (s *State) LatestReplicatedSnapshot(project, volume, node string) *VolumeSnapshot {
 	surviving := func(old *VolumeSnapshot) *VolumeSnapshot {
-		v := *old
+		v := *s.WithS3Status(old)
 		if v.Node != node { // see VolumeRecord.Base
 			v.Origin, v.Node = v.CreatedOn(), node
 		}

@@ -59,6 +59,8 @@ type VolumeSnapshot struct {
 	Damaged []string `json:"damaged,omitempty" level:"9,optional"`
 	// S3 is the s3:// URL of the directory that has a verified copy, or "".
 	S3 string `json:"s3,omitempty"`
+	// S3Unconfigured is set in responses if that copy does not count, because snapshots_to is unset; see State.WithS3Status.
+	S3Unconfigured bool `json:"s3_unconfigured,omitempty" cbor:"-"`
 	// Discarded lists the volumes whose data in the snapshot is not in their current lineage, sorted; see State.ChooseSnapshot.
 	Discarded []string `json:"discarded,omitempty" level:"9,optional"`
 	// Generations is set for a snapshot of stale volumes, and identifies each of them; see StaleVolumeSnapshot.
@@ -125,8 +127,11 @@ func (v *VolumeSnapshot) Restorable() bool { return len(v.Copies) > 0 || v.S3 !=
 
 // Locations lists where the copies are, for display: the nodes, followed by "S3".
 func (v *VolumeSnapshot) Locations() []string {
-	if v.S3 == "" {
+	switch {
+	case v.S3 == "":
 		return v.Copies
+	case v.S3Unconfigured:
+		return append(slices.Clone(v.Copies), "S3 (not configured)")
 	}
 	return append(slices.Clone(v.Copies), "S3")
 }
@@ -139,7 +144,7 @@ func (v *VolumeSnapshot) Abandoned() bool { return v.Attempts > maxSnapshotAttem
 
 // Replicated reports whether S3 or a node other than the volumes' node has a copy.
 func (v *VolumeSnapshot) Replicated() bool {
-	return v.S3 != "" || slices.ContainsFunc(v.Copies, func(n string) bool { return n != v.Node })
+	return v.inS3() || slices.ContainsFunc(v.Copies, func(n string) bool { return n != v.Node })
 }
 
 // VolumeSnapshots returns the snapshots of a project, oldest first, or those of all projects if project is "".

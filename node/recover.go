@@ -111,7 +111,7 @@ func previewRecovery(ctx context.Context, o RecoverOptions) (r Recovery, lc loca
 // describeRecovery summarises the data that survives on this node and the kept ones, and the data that is lost with the others.
 func describeRecovery(s *fsm.State, self string, kept ...string) Recovery {
 	r := Recovery{Node: self, Kept: kept, At: s.LogTime, Missing: []string{}, Leave: []string{}, Volumes: []LostVolumes{}}
-	r.S3 = s.Cluster() != nil && s.Cluster().Generation != ""
+	r.S3 = s.Settings().SnapshotsTo != ""
 	stays := func(node string) bool { return node == self || slices.Contains(kept, node) }
 	lost := func(holders []string) bool { return len(holders) > 0 && !slices.ContainsFunc(holders, stays) }
 	for b := range s.Blobs() {
@@ -120,7 +120,7 @@ func describeRecovery(s *fsm.State, self string, kept ...string) Recovery {
 		}
 	}
 	for _, v := range s.VolumeSnapshots("") {
-		if v.S3 == "" && lost(v.Copies) {
+		if !s.KeptInS3(v) && lost(v.Copies) {
 			r.LostSnapshots++
 		}
 	}

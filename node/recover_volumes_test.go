@@ -81,8 +81,12 @@ func TestRecoverCountsLostSnapshots(t *testing.T) {
 	log.Must(t, fsm.SnapshotCopy{Ref: snapshot(), Node: "n1"})
 	log.Must(t, fsm.SnapshotS3Copy{Ref: snapshot(), S3: "s3://bucket/shop"})
 	log.Must(t, fsm.SnapshotCreate{Project: "shop"}) // a pending one has no data to lose
-	if alone, both := describeRecovery(log.State(), "n1"), describeRecovery(log.State(), "n1", "n2"); alone.LostSnapshots != 1 || both.LostSnapshots != 0 {
-		t.Errorf("%d snapshots are lost without n2 and %d with it, want 1 and 0", alone.LostSnapshots, both.LostSnapshots)
+	for i, url := range []string{"s3://bucket", ""} {
+		log.SetSnapshotsTo(t, url)
+		alone, both := describeRecovery(log.State(), "n1"), describeRecovery(log.State(), "n1", "n2")
+		if alone.LostSnapshots != 1+i || both.LostSnapshots != 0 || alone.S3 != (url != "") {
+			t.Errorf("snapshots_to=%s: the recovery is %+v without n2, and %+v with it", url, alone, both)
+		}
 	}
 }
 

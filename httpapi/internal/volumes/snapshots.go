@@ -30,7 +30,7 @@ func snapshotsOf(state *fsm.State, project string, numbers []uint64) api.Snapsho
 		}
 		for _, v := range state.VolumeSnapshots(project) {
 			if numbers == nil || slices.Contains(numbers, v.Number) {
-				out.Items = append(out.Items, *v)
+				out.Items = append(out.Items, *state.WithS3Status(v))
 			}
 		}
 	}

@@ -87,7 +87,7 @@ func (s *Handlers) replyVolumes(c *rest.Call, state *fsm.State) error {
 func (s *Handlers) describeVolume(state *fsm.State, p *fsm.Project, r fsm.VolumeRecord) api.Volume {
 	v := api.Volume{Project: p.Name, Name: r.Name, Node: r.Node, Path: r.Path, Status: api.VolumeUnused, Needed: state.VolumeInUse(p.Name, r.Name), Reason: r.Missing, MissingAt: r.MissingAt}
 	v.Services, v.ReplicatedSnapshot = state.VolumeServices(p, r.Name), state.LatestReplicatedSnapshot(p.Name, r.Name, r.Node)
-	if v.Snapshot = state.LatestSnapshot(p.Name, r.Name, r.Node); v.Snapshot != nil {
+	if v.Snapshot = state.WithS3Status(state.LatestSnapshot(p.Name, r.Name, r.Node)); v.Snapshot != nil {
 		v.Size = v.Snapshot.Size
 		if size, known := v.Snapshot.Sizes[r.Name]; known {
 			v.Size = size

@@ -66,6 +66,7 @@ const (
 	Lineage            Feature = 9 // a recovery chooses among the snapshots of the current data
 	Recovery           Feature = 9 // one workflow restores backups and snapshots
 	UnchangedSnapshots Feature = 9 // snapshots of unchanged data share their root
+	UnconfiguredS3     Feature = 9 // retention and failovers do not rely on copies in S3 while snapshots_to is unset
 	DamageReports      Feature = 9 // damaged copies of snapshots are recorded
 	OutageNotices      Feature = 9 // notifications of failovers, and of deployments that do not run
 	Uptime             Feature = 9 // retention counts the cluster's uptime
