@@ -15,6 +15,8 @@ type Snapshots struct {
 	// S3 reports whether snapshots are also stored in S3, and UploadError is why that currently fails.
 	S3          bool   `json:"s3,omitempty"`
 	UploadError string `json:"upload_error,omitempty"`
+	// ConditionalDelete reports whether a snapshot's deletion accepts its create_index. It is false until the cluster's upgrade is finished.
+	ConditionalDelete bool `json:"conditional_delete,omitempty"`
 }
 
 // CreateSnapshot is the request to snapshot a project's volumes.

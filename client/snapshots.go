@@ -34,5 +34,15 @@ func (c *Client) RestoreSnapshot(ctx context.Context, project string, number uin
 
 // DeleteSnapshot permanently deletes a snapshot from all nodes.
 func (c *Client) DeleteSnapshot(ctx context.Context, project string, number uint64) error {
-	return c.remove(ctx, snapshotPath(project, number))
+	return c.DeleteSnapshotAsListed(ctx, project, number, 0)
+}
+
+// DeleteSnapshotAsListed is like DeleteSnapshot, but fails with errs.Conflict if createIndex is neither 0 nor the snapshot's. A new
+// project reuses the numbers of a deleted one with the same name. See api.Snapshots.ConditionalDelete.
+func (c *Client) DeleteSnapshotAsListed(ctx context.Context, project string, number, createIndex uint64) error {
+	query := url.Values{}
+	if createIndex != 0 {
+		query.Set("create_index", strconv.FormatUint(createIndex, 10))
+	}
+	return c.do(ctx, call{method: http.MethodDelete, path: snapshotPath(project, number), query: query, header: keyHeader(ctx)}, nil)
 }

@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
+	"kontiki/fsm"
 )
 
 // respondingNode returns the environment for a node that responds with the value or the error that respond returns.
@@ -60,6 +61,20 @@ func TestVolumeImportSuggestsOnlyItsOwnFlags(t *testing.T) {
 		code, _, problems := cmdline{args: strings.Fields("volume import shop data - --yes"), env: env}.run(t)
 		if code != cli.ExitCode(refusal) || !strings.Contains(problems, refusal.Message) || !strings.Contains(problems, want) || strings.Contains(problems, "--volume") {
 			t.Errorf("exit code %d, want %q in\n%s", code, want, problems)
+		}
+	}
+}
+
+func TestDeleteSnapshotNamesTheSnapshotThatWasShown(t *testing.T) {
+	for conditional, want := range map[bool]string{true: `received "create_index=70"`, false: `received ""`} {
+		env := respondingNode(t, func(r *http.Request) any {
+			if r.Method == http.MethodGet {
+				return api.Snapshots{Items: []fsm.VolumeSnapshot{{Number: 3, Indexes: fsm.Indexes{CreateIndex: 70}}}, ConditionalDelete: conditional}
+			}
+			return errs.New(errs.Conflict, "received %q", r.URL.RawQuery)
+		})
+		if _, _, problems := (cmdline{args: strings.Fields("volume delete-snapshot db 3"), env: env, in: "y\n", terminal: true}).run(t); !strings.Contains(problems, want) {
+			t.Errorf("%q is not in\n%s", want, problems)
 		}
 	}
 }

@@ -88,6 +88,8 @@ func (SnapshotCopy) Kind() Kind { return "snapshot.copy" }
 type SnapshotDelete struct {
 	Project string `cbor:"project"`
 	Number  uint64 `cbor:"number"`
+	// Index, if set, must be the snapshot's CreateIndex; see SnapshotRef.
+	Index uint64 `cbor:"index,omitempty" level:"9"`
 }
 
 // Kind implements Body.
@@ -345,6 +347,10 @@ func applySnapshotDelete(t *tx, _ Command, b SnapshotDelete) (any, error) {
 	v, err := t.state().FindSnapshot(b.Project, b.Number)
 	if err != nil {
 		return nil, err
+	}
+	if b.Index != 0 && b.Index != v.CreateIndex {
+		return nil, errs.New(errs.Conflict, "snapshot %d of project %q has been replaced since it was shown", v.Number, v.Project).
+			WithField("create_index").WithHint("list the snapshots with: kontiki volume snapshots %s", v.Project)
 	}
 	if t.state().Project(b.Project).Restore.uses(b.Number) {
 		return nil, errs.New(errs.Conflict, "snapshot %d is in use by a restore", b.Number).WithHint("wait for the restore to finish")

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"time"
@@ -25,6 +26,7 @@ type volumesPage struct {
 	ToMove      *movePlan  // nil unless the form is open
 	// ToRestore and ToDelete are the snapshot whose confirmation form is open.
 	ToRestore, ToDelete *fsm.VolumeSnapshot
+	ConditionalDelete   bool // see api.Snapshots
 }
 
 func volumesURL(v *request) string { return projectURL(v) + "/volumes" }
@@ -66,7 +68,7 @@ func projectVolumes(v *request) (view, error) {
 	slices.Reverse(snapshots.Items)
 	p := &volumesPage{Project: v.project(), Volumes: volumes.Items, Stale: volumes.Stale, Snapshots: snapshots.Items, Restore: snapshots.Restore,
 		Move: volumes.Move, Failover: project.Failover, MaxLoss: live.Spec.Failover.MaxLoss, UploadError: snapshots.UploadError,
-		Every: snapshots.Every, ByDefault: snapshots.Default}
+		Every: snapshots.Every, ByDefault: snapshots.Default, ConditionalDelete: snapshots.ConditionalDelete}
 	if q := v.URL.Query(); q.Get("move") != "" {
 		p.ToMove = v.planMove(q.Get("move"), q.Get("from"))
 	}
@@ -108,7 +110,11 @@ func deleteSnapshot(v *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return volumesURL(v), v.api.DeleteSnapshot(v.Context(), v.project(), number)
+	index, err := parseNumber("create_index", cmp.Or(v.PostForm.Get("create_index"), "0"))
+	if err != nil {
+		return "", err
+	}
+	return volumesURL(v), v.api.DeleteSnapshotAsListed(v.Context(), v.project(), number, index)
 }
 
 func restoreSnapshot(v *request) (string, error) {

@@ -3,6 +3,7 @@ package dashboard_test
 import (
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -122,4 +123,26 @@ func TestVolumesAreMoved(t *testing.T) {
 		t.Error("the move was not canceled")
 	}
 	wantNoText(t, page, c.text(t, viewer, page), "Moving", "Moved")
+}
+
+func TestOnlyTheSnapshotThatWasShownIsDeleted(t *testing.T) {
+	c := newServicesCluster(t)
+	const page, action = "/projects/db/volumes?delete=1", "/projects/db/snapshots/1/delete"
+	create := func() url.Values {
+		c.deployDatabase(t, "db")
+		c.Must(t, fsm.SnapshotCreate{Project: "db"})
+		index := fmt.Sprint(c.State().VolumeSnapshot("db", 1).CreateIndex)
+		_, body := c.get(t, page)
+		wantText(t, page, body, `name="create_index" value="`+index+`"`)
+		return url.Values{"create_index": {index}}
+	}
+	operator, outdated := c.cookie(t, c.tokenFor(t, fsm.Operator)), create()
+	c.Must(t, fsm.ProjectDelete{Name: "db"})
+	current := create()
+	_, body := c.submit(t, operator, page, action, outdated)
+	if wantText(t, "the response", body, "has been replaced since it was shown"); c.State().VolumeSnapshot("db", 1) == nil {
+		t.Fatal("the new project's snapshot was deleted")
+	}
+	res, body := c.submit(t, operator, page, action, current)
+	wantRedirect(t, "the deletion", res, body, "/projects/db/volumes")
 }

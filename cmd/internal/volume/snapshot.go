@@ -207,10 +207,13 @@ func newVolumeDeleteSnapshot(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := a.Confirm(yes, fmt.Sprintf("Permanently delete snapshot %d of %s?", number, args[0])); err != nil {
-				return err
+			var index uint64
+			if !yes {
+				if index, err = confirmSnapshotDelete(c.Context(), a, cl, args[0], number); err != nil {
+					return err
+				}
 			}
-			if err := cl.DeleteSnapshot(c.Context(), args[0], number); err != nil {
+			if err := cl.DeleteSnapshotAsListed(c.Context(), args[0], number, index); err != nil {
 				return err
 			}
 			return a.Result(map[string]uint64{"deleted": number}, "Deleted snapshot %d", number)
@@ -218,6 +221,23 @@ func newVolumeDeleteSnapshot(a *cli.App) *cobra.Command {
 	}
 	cli.AddYesFlag(c, &yes)
 	return c
+}
+
+// confirmSnapshotDelete shows a snapshot and asks whether to delete it. It returns its CreateIndex, or 0 if the cluster cannot check that.
+func confirmSnapshotDelete(ctx context.Context, a *cli.App, c *client.Client, project string, number uint64) (index uint64, err error) {
+	all, err := c.Snapshots(ctx, project)
+	if err != nil {
+		return 0, err
+	}
+	i := slices.IndexFunc(all.Items, func(s fsm.VolumeSnapshot) bool { return s.Number == number })
+	if i < 0 {
+		return 0, errs.New(errs.NotFound, "project %q has no snapshot %d", project, number).WithHint("list the snapshots with: kontiki volume snapshots %s", project)
+	}
+	s := all.Items[i]
+	if all.ConditionalDelete {
+		index = s.CreateIndex
+	}
+	return index, a.Confirm(false, fmt.Sprintf("Permanently delete snapshot %d of %s (%s, created %s)?", number, project, strings.Join(s.Volumes, ", "), cli.Age(s.CreatedAt)))
 }
 
 // DescribeSnapshot summarizes how well a volume is protected against the loss of its node.

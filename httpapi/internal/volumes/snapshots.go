@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"cmp"
+	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -10,11 +11,12 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
+	"kontiki/internal/base/feature"
 )
 
 // snapshotsOf returns a project's snapshots: those with the given numbers, or all if numbers is nil.
 func snapshotsOf(state *fsm.State, project string, numbers []uint64) api.Snapshots {
-	out := api.Snapshots{Items: []fsm.VolumeSnapshot{}}
+	out := api.Snapshots{Items: []fsm.VolumeSnapshot{}, ConditionalDelete: state.Has(feature.PlanDigests)}
 	if p := state.Project(project); p != nil {
 		if p.Restore != nil && p.Restore.Move == nil {
 			out.Restore = p.Restore
@@ -70,7 +72,11 @@ func (s *Handlers) DeleteSnapshot(c *rest.Call) error {
 	if err != nil {
 		return err
 	}
-	return c.Submit(fsm.SnapshotDelete{Project: c.Param("project"), Number: number})
+	index, err := c.Query.Number("create_index", 0, 1, math.MaxInt)
+	if err != nil {
+		return err
+	}
+	return c.Submit(fsm.SnapshotDelete{Project: c.Param("project"), Number: number, Index: uint64(index)})
 }
 
 func (s *Handlers) RestoreSnapshot(c *rest.Call, in api.RestoreSnapshot) error {

@@ -83,7 +83,7 @@ const (
 	StoppedJobs        Feature = 9 // stop and start accept the names of jobs
 	JobVolumes         Feature = 9 // a volume that only a job or a one-shot service mounts is in use, and a job's first run creates it on any available node
 	JobsAwaitRestore   Feature = 9 // job runs wait while a restore has stopped the project
-	PlanDigests        Feature = 9 // a rollback or the deletion of a project can be bound to the plan that was reviewed
+	PlanDigests        Feature = 9 // a rollback, a failover or the deletion of a project or snapshot can be bound to what was reviewed
 	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project
 	UnmanagedImport    Feature = 9 // a restored project's services with data in a host path or driver volume are stopped, and keep their node
 )
