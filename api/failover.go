@@ -24,4 +24,7 @@ type StartFailover struct {
 	To       string `json:"to,omitempty"`       // chosen automatically if empty
 	Snapshot uint64 `json:"snapshot,omitempty"` // default: the newest usable one
 	Confirm  string `json:"confirm"`            // must equal From, to confirm that the node is off
+	// PlanDigest, if set, is the digest of the plan that the caller reviewed. The request fails with errs.Conflict if the default plan
+	// now has another snapshot or other volumes.
+	PlanDigest string `json:"plan_digest,omitempty"`
 }

@@ -62,6 +62,8 @@ func (ProjectUpdate) Kind() Kind { return "project.update" }
 // From Level9 on, its volumes go to the trash.
 type ProjectDelete struct {
 	Name string `cbor:"name"`
+	// PlanDigest, if set, must be the project's State.DeletionDigest.
+	PlanDigest string `cbor:"plan_digest,omitempty" level:"9"`
 }
 
 // Kind implements Body.
@@ -188,6 +190,9 @@ func applyProjectDelete(t *tx, cmd Command, b ProjectDelete) (any, error) {
 	p := s.Project(b.Name)
 	if p == nil {
 		return nil, notFound("project", b.Name)
+	}
+	if b.PlanDigest != "" && b.PlanDigest != s.DeletionDigest(p) {
+		return nil, errs.New(errs.Conflict, "project %q has changed since the plan was shown", p.Name).WithField("plan_digest").WithHint("start the deletion again to see the new plan")
 	}
 	if parent, number := SplitPreviewName(b.Name); number != 0 {
 		return applyPreviewRemove(t, cmd, PreviewRemove{Project: parent, Number: number})

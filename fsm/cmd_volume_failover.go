@@ -78,6 +78,8 @@ type FailoverStart struct {
 	From     string `cbor:"from"`
 	To       string `cbor:"to,omitempty"`       // "" chooses a node
 	Snapshot uint64 `cbor:"snapshot,omitempty"` // 0 for the newest usable one
+	// PlanDigest, if set, must be the Digest of the default plan. The node may have returned and accepted writes while a user was deciding.
+	PlanDigest string `cbor:"plan_digest,omitempty" level:"9"`
 	// Expired is set by the leader for an automatic failover. It is the Lease.RenewIndex that it has seen unchanged for the
 	// duration of the lease plus LeaseMargin.
 	Expired uint64 `cbor:"expired,omitempty"`
@@ -120,6 +122,9 @@ func applyFailoverStart(t *tx, _ Command, b FailoverStart) (any, error) {
 		return nil, errs.New(errs.StaleReport, "cannot fail over from node %q: the node is active again and has renewed its failover lease", clip(b.From))
 	case plan.Refused != nil:
 		return nil, plan.Refused
+	case b.PlanDigest != "" && b.PlanDigest != s.PlanFailover(p, b.From, b.To, 0).Digest:
+		return nil, errs.New(errs.Conflict, "the failover plan of project %q has changed since it was shown", p.Name).
+			WithField("plan_digest").WithHint("start the failover again to see the new plan")
 	case b.Expired != 0:
 		if err := plan.CheckAutomatic(lease.RenewedAt); err != nil {
 			return nil, err

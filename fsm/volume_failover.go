@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
@@ -32,6 +34,9 @@ type FailoverPlan struct {
 	Lease     Millis            `json:"lease,omitempty"`    // duration of the lease that From holds; 0 if it holds none
 	// LeaseExpiry is when that lease expires, unless it is renewed.
 	LeaseExpiry Time `json:"lease_expiry,omitzero"`
+	// Digest identifies the volumes and the snapshot; see FailoverStart.PlanDigest. It is omitted if the snapshot was named, and
+	// until the cluster's upgrade is finished.
+	Digest string `json:"digest,omitempty"`
 	// Refused is why the project cannot fail over, even manually.
 	Refused *errs.Error `json:"refused,omitempty"`
 
@@ -74,6 +79,10 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 	}
 	if len(f.Snapshot.Bases) > 0 && f.Snapshot == s.chooseForFailover(f, f.Volumes, 0).Snapshot {
 		f.Replays = s.PlanReplays(f.Snapshot, f.Volumes)
+	}
+	if snapshot == 0 && s.Has(feature.PlanDigests) {
+		sum := sha256.Sum256(fmt.Appendln(nil, f.Snapshot.Ref(), f.Volumes))
+		f.Digest = hex.EncodeToString(sum[:16])
 	}
 	f.misdated = s.Has(feature.Uptime) && f.Snapshot.CreateIndex < lease.RenewIndex && f.Snapshot.Instant().Ahead(lease.RenewedAt)
 	if f.To, f.Refused = s.failoverTarget(p, f, to); f.Refused == nil {

@@ -355,3 +355,29 @@ func TestRollbackFollowsAFailover(t *testing.T) {
 		}
 	}
 }
+
+func TestAFailoverIsBoundToItsPlan(t *testing.T) {
+	l := newFailoverLog(t, false, false)
+	planned := func() fsm.FailoverStart {
+		b, plan := manualFailover(), l.State().PlanFailovers("n1")[0]
+		b.Snapshot, b.PlanDigest = plan.Snapshot.Number, plan.Digest
+		return b
+	}
+	if planned().PlanDigest != "" {
+		t.Error("a plan has a digest that the cluster cannot check")
+	}
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.SnapshotCreate{Project: "db"})
+	outdated := planned()
+	l.Must(t, fsm.SnapshotCopy{Ref: l.finish(0, ""), Node: "n3"}, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost})
+	l.refuse(errs.Conflict, outdated)
+	l.Must(t, planned())
+}
+
+func TestAProjectDeletionIsBoundToItsPlan(t *testing.T) {
+	l := newFailoverLog(t, false, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	outdated := l.State().DeletionDigest(l.project())
+	l.deployWithFailover(false, fsm.FailoverPolicy{})
+	l.refuse(errs.Conflict, fsm.ProjectDelete{Name: "db", PlanDigest: outdated})
+	l.Must(t, fsm.ProjectDelete{Name: "db", PlanDigest: l.State().DeletionDigest(l.project())})
+}

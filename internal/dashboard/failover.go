@@ -33,9 +33,7 @@ func startFailover(v *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	in := api.StartFailover{From: v.PathValue("node"), To: v.PostForm.Get("to"), Snapshot: snapshot, Confirm: v.PostForm.Get("confirm")}
-	if err := v.api.CheckFailoverSnapshot(v.Context(), v.project(), in); err != nil {
-		return "", err
-	}
+	in := api.StartFailover{From: v.PathValue("node"), To: v.PostForm.Get("to"), Snapshot: snapshot, Confirm: v.PostForm.Get("confirm"),
+		PlanDigest: v.PostForm.Get("plan_digest")}
 	return volumesURL(v), errOf(v.api.StartFailover(v.Context(), v.project(), in))
 }

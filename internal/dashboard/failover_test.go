@@ -40,13 +40,17 @@ func TestLostNodeOffersFailover(t *testing.T) {
 func TestAFailoverFormIsRefusedOnceThereIsANewerSnapshot(t *testing.T) {
 	c := newServicesCluster(t)
 	c.deployDatabase(t, "db")
+	var digests []string
 	for range 2 {
-		c.Must(t, fsm.SnapshotCreate{Project: "db"})
+		c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady}, fsm.SnapshotCreate{Project: "db"})
 		c.finishSnapshot(t, "db", "n2")
+		c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost, Reason: "no contact"})
+		digests = append(digests, c.State().PlanFailovers("n1")[0].Digest)
 	}
-	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost, Reason: "no contact"})
-	_, body := c.submit(t, c.cookie(t, c.tokenFor(t, fsm.Operator)), "/nodes/n1", "/nodes/n1/failover/db", url.Values{"confirm": {"n1"}, "snapshot": {"1"}})
-	if wantText(t, "the response", body, "it now uses snapshot 2 instead of 1"); c.State().Project("db").Failover != nil {
+	_, form := c.get(t, "/nodes/n1")
+	wantText(t, "the form", form, `name="plan_digest" value="`+digests[1]+`"`)
+	_, body := c.submit(t, c.cookie(t, c.tokenFor(t, fsm.Operator)), "/nodes/n1", "/nodes/n1/failover/db", url.Values{"confirm": {"n1"}, "snapshot": {"1"}, "plan_digest": {digests[0]}})
+	if wantText(t, "the response", body, "has changed since it was shown"); c.State().Project("db").Failover != nil {
 		t.Error("the failover has started")
 	}
 }

@@ -112,15 +112,11 @@ func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm
 	}
 	var started []fsm.FailoverPlan
 	for _, p := range plans {
-		var err error
 		in := api.StartFailover{From: p.From, To: p.To, Snapshot: p.Snapshot.Number, Confirm: p.From}
-		if !f.yes && f.query.Snapshot == 0 {
-			err = c.CheckFailoverSnapshot(ctx, p.Project, in)
+		if !f.yes {
+			in.PlanDigest = p.Digest
 		}
-		if err == nil {
-			_, err = c.StartFailover(ctx, p.Project, in)
-		}
-		if err != nil && !failedOverAutomatically(ctx, c, p) {
+		if _, err := c.StartFailover(ctx, p.Project, in); err != nil && !failedOverAutomatically(ctx, c, p) {
 			failed = errors.Join(failed, fmt.Errorf("failover of project %s failed: %w", p.Project, err))
 			continue
 		}

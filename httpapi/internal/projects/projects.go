@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
 	"kontiki/internal/base/input"
@@ -134,18 +133,5 @@ func (s *Handlers) UpdateProject(c *rest.Call, in api.ProjectUpdate) error {
 }
 
 func (s *Handlers) DeleteProject(c *rest.Call) error {
-	name := c.Param("project")
-	if reviewed := c.Query["plan_digest"]; reviewed != "" {
-		if err := c.CatchUp(); err != nil {
-			return err
-		}
-		if state := c.Replica.State(); state.Project(name) != nil && state.DeletionDigest(state.Project(name)) != reviewed {
-			changed := errs.New(errs.Conflict, "project %q has changed since the plan was shown", name).WithField("plan_digest").WithHint("start the deletion again to see the new plan")
-			if _, err := c.ReplayOr(changed, nil); err != nil { // an earlier attempt may have deleted a project of this name
-				return err
-			}
-			return c.Empty()
-		}
-	}
-	return c.Submit(fsm.ProjectDelete{Name: name})
+	return c.Submit(fsm.ProjectDelete{Name: c.Param("project"), PlanDigest: c.Query["plan_digest"]})
 }

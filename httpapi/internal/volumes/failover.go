@@ -51,7 +51,7 @@ func (s *Handlers) StartFailover(c *rest.Call, in api.StartFailover) error {
 	if p := state.Project(project); p != nil && in.To == "" {
 		in.To = s.scheduler(c, state).PlanFailover(p, in.From, "", in.Snapshot).To
 	}
-	if _, err := c.Propose(fsm.FailoverStart{ID: fsm.NewID(), Project: project, From: in.From, To: in.To, Snapshot: in.Snapshot}, c.Doc); err != nil {
+	if _, err := c.Propose(fsm.FailoverStart{ID: fsm.NewID(), Project: project, From: in.From, To: in.To, Snapshot: in.Snapshot, PlanDigest: in.PlanDigest}, c.Doc); err != nil {
 		return err
 	}
 	p := c.Replica.State().Project(project)
