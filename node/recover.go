@@ -57,7 +57,7 @@ type Recovery struct {
 	Copy    string            `json:"copy_path"` // path of the copy of the original log; "" before the recovery
 }
 
-// LostVolumes lists a project's volumes with data on a node that the recovery removes.
+// LostVolumes lists a project's volumes with data on a node that a recovery or restore removes.
 type LostVolumes struct {
 	Project string   `json:"project"`
 	Node    string   `json:"node"`

@@ -37,6 +37,8 @@ type RestoreOptions struct {
 	Imported func(api.ImportedSnapshots)
 	// Stopped, if not nil, is called with the services that are stopped because no backup has their data.
 	Stopped func([]UnmanagedService)
+	// Missing, if not nil, is called with the volumes in use that neither the backup nor an imported snapshot restores.
+	Missing func([]LostVolumes)
 }
 
 // restoreTimeout is the timeout for committing the first log entries of a restored cluster.
@@ -130,11 +132,31 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 	if err != nil {
 		return err
 	}
+	if o.Missing != nil {
+		o.Missing(volumesWithoutSource(machine.State()))
+	}
 	id.Started = true
 	if err := o.saveSettings(); err != nil {
 		return err
 	}
 	return cmp.Or(id.save(o.DataDir), fault.Point("restore.after"))
+}
+
+// volumesWithoutSource returns the missing volumes in use that nothing is going to restore.
+func volumesWithoutSource(s *fsm.State) (out []LostVolumes) {
+	for p := range s.Projects("") {
+		for _, r := range p.Volumes {
+			if r.Missing == "" || p.Restoring(r) || p.RecoverySnapshot(r) != 0 || !s.VolumeInUse(p.Name, r.Name) {
+				continue
+			}
+			i := slices.IndexFunc(out, func(v LostVolumes) bool { return v.Project == p.Name && v.Node == r.Node })
+			if i < 0 {
+				i, out = len(out), append(out, LostVolumes{Project: p.Name, Node: r.Node})
+			}
+			out[i].Names = append(out[i].Names, r.Name)
+		}
+	}
+	return out
 }
 
 // issue creates this node's certificate with the backup's CA.

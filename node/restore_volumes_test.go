@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -49,5 +50,21 @@ func TestARestoreStopsADatabaseInAHostPath(t *testing.T) {
 	stopped, err := commitRestore(t.Context(), log.Propose, log.State, id, backup.Manifest{})
 	if s := log.State(); err != nil || !slices.Equal(stopped, []UnmanagedService{{Project: "db", Node: "n1"}}) || !s.Deployment(deployment).Stopped || s.Node("n3") == nil {
 		t.Errorf("stopped %v: %v", stopped, err)
+	}
+}
+
+func TestARestoreNamesTheVolumesThatStayMissing(t *testing.T) {
+	log, spec, digest := fsmtest.NewReplicated(t, 1), fsm.DefaultSpec(), "sha256:"+strings.Repeat("b", 64)
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "files", Path: "/files"}}
+	for _, project := range []string{"backup", "neither", "snapshot"} {
+		log.DeployImage(t, project, "n1", spec)
+	}
+	m := backup.Manifest{Data: []backup.VolumeData{{Project: "backup", Node: "n1", Names: []string{"data", "files"}, Digest: digest, Size: 1}}}
+	id := identityOf(Config{ClusterAddr: "n3:1", APIAddr: "n3:2", IngressAddr: "n3:3"}, log.State().Cluster().ID, "n3", "")
+	log.Must(t, restoreCommands(log.State(), id, m)...)
+	log.Must(t, fsm.SnapshotsImport{Project: "snapshot", Key: fsm.Sealed{Key: "k1", Box: []byte("sealed")}, Last: 1, Recover: true,
+		Snapshots: []fsm.VolumeSnapshot{{Number: 1, Node: "n1", Volumes: []string{"data"}, Root: digest, S3: "s3://bucket/snapshot"}}})
+	if got := fmt.Sprint(volumesWithoutSource(log.State())); got != "[{neither n1 [data files]} {snapshot n1 [files]}]" {
+		t.Errorf("got %s", got)
 	}
 }

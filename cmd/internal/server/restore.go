@@ -4,6 +4,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -82,9 +83,10 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 	owner := r.node.Owner()
 	var imported *api.ImportedSnapshots
 	var stopped []node.UnmanagedService
+	var missing []node.LostVolumes
 	m, err := node.Restore(ctx, node.RestoreOptions{Config: cfg, NodeID: r.node.Text("node"), With: with, Open: func() (io.ReadCloser, error) { return os.Open(file) },
 		S3AccessKey: r.s3AccessKey, S3Secret: strings.TrimSpace(s3Secret), NoSnapshots: r.noSnapshots, Generation: r.generation, Imported: func(x api.ImportedSnapshots) { imported = &x },
-		Stopped: func(x []node.UnmanagedService) { stopped = x }})
+		Stopped: func(x []node.UnmanagedService) { stopped = x }, Missing: func(x []node.LostVolumes) { missing = x }})
 	if err != nil {
 		return cli.ConfigError(err)
 	}
@@ -104,6 +106,9 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 		if stopped != nil {
 			out["unmanaged"] = stopped
 		}
+		if missing != nil {
+			out["missing_volumes"] = missing
+		}
 		return r.app.PrintJSON(out)
 	}
 	if err := backup.Show(r.app, file, m); err != nil {
@@ -118,6 +123,10 @@ restored cluster %s with node %s
   then, with an existing token: kontiki context set --server %s --ca %s --token-file -
   or, if you have none: kontiki token create <name> --data %s`, m.Cluster, id.NodeID, r.node.StartCommand(), server, id.Fingerprint, config.ShellQuote(cfg.DataDir))
 	sayHowToStart(r.app, stopped)
+	for _, v := range missing {
+		r.app.Warn(fmt.Sprintf("project %s: neither the backup nor an imported snapshot restores %s from node %s. The services that use this data stay down "+
+			"until you run kontiki volume restore %[1]s, or start them with empty volumes: kontiki volume accept-empty %[1]s", v.Project, strings.Join(v.Names, ", "), v.Node))
+	}
 	return nil
 }
 
