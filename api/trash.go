@@ -5,6 +5,8 @@ import "kontiki/fsm"
 // Trash lists deleted volume data that can still be recovered.
 type Trash struct {
 	Items []TrashEntry `json:"items"` // oldest first
+	// Limited is set if the caller has no role on the whole cluster, so Items omits any entries of other and deleted projects.
+	Limited bool `json:"limited,omitempty"`
 }
 
 // TrashEntry is the deleted data of one volume on one node.

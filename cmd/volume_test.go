@@ -78,3 +78,12 @@ func TestDeleteSnapshotNamesTheSnapshotThatWasShown(t *testing.T) {
 		}
 	}
 }
+
+func TestTrashListDoesNotCallAHiddenTrashEmpty(t *testing.T) {
+	for limited, want := range map[bool]string{true: "require a role on the whole cluster", false: "The trash is empty."} {
+		env := respondingNode(t, func(*http.Request) any { return api.Trash{Limited: limited} })
+		if _, out, problems := (cmdline{args: strings.Fields("volume trash list"), env: env}).run(t); !strings.Contains(out+problems, want) {
+			t.Errorf("%q is not in\n%s%s", want, out, problems)
+		}
+	}
+}

@@ -29,11 +29,11 @@ func TestProjectRightsDoNotReachADeletedNamesake(t *testing.T) {
 	operator := g.client(t, token.Secret, 0)
 
 	all, err := admin.Trash(ctx, "")
-	if err != nil || len(all.Items) != 2 || !all.Items[0].ProjectDeleted || all.Items[1].ProjectDeleted || !slices.Equal(all.Items[0].Variables, []string{"KEY"}) {
+	if err != nil || all.Limited || len(all.Items) != 2 || !all.Items[0].ProjectDeleted || all.Items[1].ProjectDeleted || !slices.Equal(all.Items[0].Variables, []string{"KEY"}) {
 		t.Fatalf("an admin sees %+v: %v", all, err)
 	}
 	old, own := all.Items[0].ID, all.Items[1].ID
-	if seen, err := operator.Trash(ctx, "shop"); err != nil || len(seen.Items) != 1 || seen.Items[0].ID != own {
+	if seen, err := operator.Trash(ctx, "shop"); err != nil || !seen.Limited || len(seen.Items) != 1 || seen.Items[0].ID != own {
 		t.Errorf("the project's operator sees %+v: %v", seen, err)
 	}
 	_, err = operator.RestoreTrash(ctx, "shop", api.TrashRestore{IDs: []string{own, old}})

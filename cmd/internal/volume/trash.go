@@ -67,6 +67,9 @@ func (t *trashCmd) list(ctx context.Context, c *client.Client, args []string) er
 		return err
 	case t.app.JSON:
 		return t.app.PrintJSON(trash)
+	case len(trash.Items) == 0 && trash.Limited:
+		t.app.Say("No trash entries are visible to you. Those of deleted projects require a role on the whole cluster.")
+		return nil
 	case len(trash.Items) == 0:
 		t.app.Say("The trash is empty.")
 		return nil

@@ -41,7 +41,7 @@ func (s *Handlers) ListTrash(c *rest.Call, state *fsm.State) error {
 
 // replyTrash responds with the entries of a project name, or of all projects for "".
 func replyTrash(c *rest.Call, state *fsm.State, project string) error {
-	out := api.Trash{Items: []api.TrashEntry{}}
+	out := api.Trash{Items: []api.TrashEntry{}, Limited: !c.Rights.Role("").Covers(fsm.Viewer)}
 	for _, e := range state.Trash() {
 		if (project == "" || e.Project == project) && mayAccess(c, state, e, fsm.Viewer) {
 			out.Items = append(out.Items, api.TrashEntry{TrashEntry: *e, ProjectDeleted: state.ProjectDeleted(e), Variables: slices.Sorted(maps.Keys(e.Env))})
