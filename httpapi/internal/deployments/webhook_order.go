@@ -26,13 +26,18 @@ func (s *Handlers) strayPush(c *rest.Call, hook *fsm.Hook, push forge.Push) (str
 		return "", err
 	}
 	foreign, last := !push.IsFor(hook.Git.URL), lastCommit(c.Replica.State(), push.Project)
+	var stray string
+	if foreign {
+		stray = "the push belongs to " + errs.Clip(push.Repository) + ", which is not the webhook's repository"
+	}
+	if s.BranchHead == nil {
+		return stray, nil
+	}
 	for foreign || push.Before != "" && last != "" && last != push.Before && last != push.Commit {
 		head, err := s.branchHead(c, hook.Git, push)
 		switch {
 		case foreign && head != push.Commit:
-			return "the push belongs to " + errs.Clip(push.Repository) + ", which is not the webhook's repository", nil
-		case s.BranchHead == nil:
-			return "", nil
+			return stray, nil
 		case err != nil: // the clone may succeed later, for example after a rate limit
 			return "", errs.New(errs.Unavailable, "cannot check that the push is the newest of its branch: %w", err).WithHint("redeliver it when the repository can be read")
 		case head != push.Commit && head != push.Before: // a replica of the git server may not have the push yet
@@ -48,9 +53,6 @@ func (s *Handlers) strayPush(c *rest.Call, hook *fsm.Hook, push forge.Push) (str
 }
 
 func (s *Handlers) branchHead(c *rest.Call, g fsm.Git, push forge.Push) (string, error) {
-	if s.BranchHead == nil {
-		return "", errs.New(errs.GitFailed, "this node cannot read git repositories")
-	}
 	ctx, cancel := context.WithTimeout(c.Request.Context(), branchHeadTimeout)
 	defer cancel()
 	g.Ref = push.Ref

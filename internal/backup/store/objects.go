@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"kontiki/errs"
+	"kontiki/internal/base/watchdog"
 )
 
 // Bucket is a Store in an S3-compatible service, whose files can also be read and listed.
@@ -100,10 +101,12 @@ func (b *bucket) List(ctx context.Context, dir string, idle time.Duration) ([]En
 var errRepeats = errors.New("failed to list S3 objects: the service keeps returning the same page of results")
 
 func (b *bucket) list(ctx context.Context, idle time.Duration, options minio.ListObjectsOptions) (out []Entry, err error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	stalled := time.AfterFunc(idle, func() { cancel(fmt.Errorf("no response for %s", idle)) })
-	defer stalled.Stop()
+	ctx, dog := watchdog.New(ctx, idle)
+	defer func() {
+		if dog.Stop(); err != nil && dog.Expired() {
+			err = fmt.Errorf("no response for %s", idle)
+		}
+	}()
 	seen, repeats := map[string]bool{}, 0
 	for o := range b.client.ListObjectsIter(ctx, b.name, options) {
 		name, isDir := strings.CutSuffix(strings.TrimPrefix(o.Key, options.Prefix), "/")
@@ -115,7 +118,7 @@ func (b *bucket) list(ctx context.Context, idle time.Duration, options minio.Lis
 				return nil, errRepeats
 			}
 		case name != "":
-			stalled.Reset(idle)
+			dog.Reset()
 			out = append(out, Entry{Name: name, Dir: isDir, Size: o.Size, Modified: o.LastModified, Archived: o.StorageClass == "GLACIER" || o.StorageClass == "DEEP_ARCHIVE"})
 		}
 		seen[o.Key] = true

@@ -25,7 +25,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"kontiki/errs"
-	"kontiki/internal/engine"
+	"kontiki/internal/base/watchdog"
 )
 
 const (
@@ -60,7 +60,7 @@ func (b *Builder) solve(ctx context.Context, req Request, tree *buildContext, ou
 	}
 	defer conn.Close()
 	parent := ctx
-	ctx, dog := engine.NewWatchdog(ctx, req.IdleTimeout)
+	ctx, dog := watchdog.New(ctx, req.IdleTimeout)
 	stop := dog.Stop
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -179,7 +179,7 @@ func sshKey(key string) (session.Attachable, error) {
 
 // follow forwards the build's status until it ends. The watchdog runs only while the engine loads files, because only
 // then does the engine report progress continuously.
-func follow(ctx context.Context, conn *grpc.ClientConn, id string, output *buildOutput, dog *engine.Watchdog) {
+func follow(ctx context.Context, conn *grpc.ClientConn, id string, output *buildOutput, dog *watchdog.Watchdog) {
 	for {
 		stream, err := control.NewControlClient(conn).Status(ctx, &control.StatusRequest{Ref: id})
 		for err == nil {

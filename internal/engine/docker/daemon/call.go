@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"kontiki/errs"
-	"kontiki/internal/engine"
+	"kontiki/internal/base/watchdog"
 )
 
 // CallWithin runs one engine call with a timeout. The error wraps the engine's and has the code DockerTimeout, DiskFull or
@@ -141,8 +141,8 @@ func ReadMessages(r io.Reader, each func(Message)) error {
 }
 
 // Transfer runs a call that times out only if it stops making progress. It returns the same error codes as call.
-func (cli *Client) Transfer(ctx context.Context, action string, f func(context.Context, *engine.Watchdog) error) error {
-	watched, dog := engine.NewWatchdog(ctx, cli.Limits.Idle)
+func (cli *Client) Transfer(ctx context.Context, action string, f func(context.Context, *watchdog.Watchdog) error) error {
+	watched, dog := watchdog.New(ctx, cli.Limits.Idle)
 	defer dog.Stop()
 	err := f(watched, dog)
 	if err != nil && dog.Expired() {

@@ -15,6 +15,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/watchdog"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/secret/credential"
@@ -170,7 +171,7 @@ func (st *Store) pull(ctx context.Context, named engine.ImageName, exact, shown 
 	if err := fault.Point("docker.pull.before"); err != nil {
 		return img, err
 	}
-	err = st.Transfer(ctx, "pull "+exact, func(ctx context.Context, dog *engine.Watchdog) error {
+	err = st.Transfer(ctx, "pull "+exact, func(ctx context.Context, dog *watchdog.Watchdog) error {
 		r, err := st.API.ImagePull(ctx, exact, image.PullOptions{RegistryAuth: shown})
 		if err != nil {
 			return err

@@ -17,6 +17,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/iofunc"
+	"kontiki/internal/base/watchdog"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/buildkit"
 	"kontiki/internal/engine/docker/daemon"
@@ -127,7 +128,7 @@ func (st *Store) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error 
 		return err
 	}
 	var written error // an error from w is not an engine error
-	err = st.Transfer(ctx, "save image "+id, func(ctx context.Context, dog *engine.Watchdog) error {
+	err = st.Transfer(ctx, "save image "+id, func(ctx context.Context, dog *watchdog.Watchdog) error {
 		r, err := st.API.ImageSave(ctx, []string{id})
 		if err != nil {
 			return err
@@ -209,7 +210,7 @@ func (st *Store) load(ctx context.Context, archive io.Reader, name string) (load
 		}
 		return n, err
 	})
-	err = st.Transfer(ctx, "load an image", func(ctx context.Context, dog *engine.Watchdog) error {
+	err = st.Transfer(ctx, "load an image", func(ctx context.Context, dog *watchdog.Watchdog) error {
 		res, err := st.API.ImageLoad(ctx, dog.Reader(source), client.ImageLoadWithQuiet(true))
 		if err != nil {
 			return err

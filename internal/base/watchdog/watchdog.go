@@ -1,4 +1,5 @@
-package engine
+// Package watchdog provides an idle timeout for long operations.
+package watchdog
 
 import (
 	"context"
@@ -17,8 +18,8 @@ type Watchdog struct {
 	expired atomic.Bool
 }
 
-// NewWatchdog returns a context that is canceled if Reset is not called within the limit. The caller must call Stop.
-func NewWatchdog(ctx context.Context, limit time.Duration) (context.Context, *Watchdog) {
+// New returns a context that is canceled if Reset is not called within the limit. The caller must call Stop.
+func New(ctx context.Context, limit time.Duration) (context.Context, *Watchdog) {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &Watchdog{limit: limit, cancel: cancel}
 	w.timer = time.AfterFunc(limit, func() {
