@@ -67,7 +67,8 @@ type TrashEvent string
 const (
 	TrashMeasured TrashEvent = "measured"
 	TrashExpired  TrashEvent = "expired"
-	TrashGone     TrashEvent = "gone" // the node has purged the data, or never had it
+	TrashMissing  TrashEvent = "missing" // the node cannot find the data
+	TrashGone     TrashEvent = "gone"    // the node has purged the data
 )
 
 // TrashReport is a node's report about one of its entries.
@@ -241,13 +242,16 @@ func applyTrashReport(t *tx, _ Command, b TrashReport) (any, error) {
 	}
 	e := *old
 	switch {
-	case b.Event == TrashGone:
+	case b.Event == TrashGone, b.Event == TrashMissing && !e.Recorded:
 		erase(t, tableTrash, old)
 		t.dropGeneration(old)
 		return nil, nil
+	case b.Event == TrashMissing && !e.Measured && !e.Missing:
+		e.Missing = true
+		t.startRetention(&e)
 	case b.Event == TrashMeasured && !e.Measured:
 		// The data of a node that was down could not be exported, so its retention starts now.
-		e.Size, e.Measured = max(b.Size, 0), true
+		e.Size, e.Measured, e.Missing = max(b.Size, 0), true, false
 		t.startRetention(&e)
 	case b.Event == TrashExpired && t.state().TrashExpired(old, t.now):
 		t.purgeTrash(e)

@@ -60,6 +60,8 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 			return nil, nil, TrashEntryNotFound(id)
 		case e.Purging:
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s is being purged", id)
+		case e.Missing:
+			return nil, nil, e.MissingError()
 		case !s.staying(e.Node):
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s is on node %s, which is being removed", id, e.Node).WithHint("download its files: kontiki volume trash export %s", id)
 		case slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.is(e.Name, e.Node) }):
@@ -98,6 +100,13 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 		}
 	}
 	return entries, replaced, nil
+}
+
+// MissingError returns the error for a restore of an entry whose node cannot find the data.
+func (e *TrashEntry) MissingError() error {
+	return errs.New(errs.Conflict, "cannot restore trash entry %s: its Docker volume is no longer on node %s", e.ID, e.Node).
+		WithHint("if Docker's disk is not mounted, mount it, restart Docker and try again in a minute. If the volume was removed, for example by "+
+			"docker volume prune, restore a backup instead, and remove the entry: kontiki volume trash purge %s", e.ID)
 }
 
 // conflictingVariables returns the sorted names of the entries' variables that have been set again since the deletion.

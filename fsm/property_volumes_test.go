@@ -38,7 +38,7 @@ func (w *world) volumeData() Body {
 		NodeStatus{ID: node, State: NodeReady}, NodeStatus{ID: node, State: rapid.SampledFrom([]NodeState{NodeReady, NodeLost}).Draw(w.T, "state")},
 	}
 	if e := pick(w, "trash entry", slices.Values(s.Trash())); e != nil {
-		event := rapid.SampledFrom([]TrashEvent{TrashMeasured, TrashExpired, TrashGone}).Draw(w.T, "event")
+		event := rapid.SampledFrom([]TrashEvent{TrashMeasured, TrashExpired, TrashMissing, TrashGone}).Draw(w.T, "event")
 		all = append(all, TrashRestore{Project: e.Project, IDs: []string{e.ID}}, TrashRestore{Project: e.Project, IDs: []string{e.ID}},
 			TrashPurge{Project: e.Project, ID: e.ID}, TrashExport{Project: e.Project, ID: e.ID}, TrashReport{ID: e.ID, Event: event})
 	}

@@ -38,6 +38,10 @@ type TrashEntry struct {
 	DeletedAt Time  `json:"deleted_at"`
 	ExpiresAt Time  `json:"expires_at"`
 	Purging   bool  `json:"purging,omitempty"` // the node has yet to remove the data
+	// Missing is set while the node cannot find data that the project had. The data may return, for example with a disk.
+	Missing bool `json:"missing,omitempty"`
+	// Recorded is set if the project listed the data as a volume or a stale volume. Other entries may never have had any.
+	Recorded bool `json:"-" cbor:"recorded,omitempty"`
 	// Env holds the variables that the project had when it was deleted, because its data may be useless without them.
 	Env map[string]Sealed `json:"-" cbor:"env,omitempty"`
 	// SnapshotKey and LastSnapshot are those of the deleted project. A backup finds its project's later snapshots by that key.
@@ -114,7 +118,7 @@ func (t *tx) addTrash(e TrashEntry) {
 func (t *tx) trashRecord(p *Project, r VolumeRecord, reason string) {
 	e := TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: r.Name, Node: r.Node, Generation: p.VolumeGeneration(r.Name, r.Node), Path: r.Path, Reason: reason}
 	if p.volume(r.Name, r.Node) >= 0 { // other data of that name may be from another image
-		e.WrittenBy = p.VolumeWriters[r.Name]
+		e.WrittenBy, e.Recorded = p.VolumeWriters[r.Name], true
 	}
 	if v := t.state().LatestSnapshot(p.Name, r.Name, r.Node); v != nil {
 		e.Size = v.Sizes[r.Name]
@@ -164,7 +168,7 @@ func (t *tx) trashProject(p *Project) {
 		t.trashRecord(p, r, TrashedWithProject)
 	}
 	for _, v := range p.StaleVolumes {
-		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: "stale volume: " + v.Reason, Purging: v.Deleting})
+		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: "stale volume: " + v.Reason, Purging: v.Deleting, Recorded: true})
 	}
 	for _, old := range t.state().trashOf(p.Name) {
 		if e := *old; e.ProjectIndex == p.CreateIndex && !e.Purging {

@@ -86,7 +86,10 @@ func (t *trashCmd) list(ctx context.Context, c *client.Client, args []string) er
 }
 
 func trashSize(e api.TrashEntry) string {
-	if !e.Measured && e.Size == 0 {
+	switch {
+	case e.Missing:
+		return "missing"
+	case !e.Measured && e.Size == 0:
 		return "unknown"
 	}
 	return cli.Size(e.Size)

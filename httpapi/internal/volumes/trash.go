@@ -90,8 +90,7 @@ func (s *Handlers) checkTrashData(c *rest.Call, ids []string) error {
 			continue
 		}
 		if _, err := s.VolumeReader.Size(ctx, e.Project, e.Name, e.Node, e.Generation); errs.CodeOf(err) == errs.NotFound {
-			return errs.New(errs.Conflict, "cannot restore trash entry %s: its Docker volume is no longer on node %s", id, e.Node).
-				WithHint("it was removed outside Kontiki, for example by docker volume prune. Restore a backup instead, and remove the entry: kontiki volume trash purge %s", id)
+			return e.MissingError()
 		}
 	}
 	return nil

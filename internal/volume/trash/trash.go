@@ -27,6 +27,8 @@ type Trash struct {
 	Peers   peer.Members
 	Engine  engine.VolumeData // nil if the node has no engine
 	Logger  *slog.Logger
+
+	searched time.Time // when the node last looked for the data of missing entries
 }
 
 const (
@@ -55,9 +57,12 @@ func (t *Trash) Run(ctx context.Context) {
 
 // pass does the next step for each of the node's entries. An entry that fails does not hold up the others.
 func (t *Trash) pass(ctx context.Context) (failed error) {
-	s := t.Replica.State()
+	s, search := t.Replica.State(), time.Since(t.searched) >= expiryInterval
+	if search {
+		t.searched = time.Now()
+	}
 	for _, e := range s.Trash() {
-		if e.Node != t.Node || e.Measured && !e.Purging && !s.TrashExpired(e, fsm.Now()) {
+		if e.Node != t.Node || (e.Measured || e.Missing && !search) && !e.Purging && !s.TrashExpired(e, fsm.Now()) {
 			continue
 		}
 		// Catch up first, because a Docker volume's name can be used again once its entry is gone.
@@ -81,8 +86,13 @@ func (t *Trash) step(ctx context.Context, e *fsm.TrashEntry) (err error) {
 		report.Event, err = fsm.TrashGone, t.purge(ctx, e)
 	case !e.Measured:
 		usage, failed := t.Engine.MeasureVolume(ctx, refOf(e))
-		if report.Event, report.Size, err = fsm.TrashMeasured, usage.Bytes, failed; errs.CodeOf(err) == errs.NotFound {
-			report.Event, err = fsm.TrashGone, nil
+		switch {
+		case errs.CodeOf(failed) != errs.NotFound:
+			report.Event, report.Size, err = fsm.TrashMeasured, usage.Bytes, failed
+		case !e.Missing:
+			report.Event = fsm.TrashMissing
+		case !t.Replica.State().TrashExpired(e, fsm.Now()):
+			return nil
 		}
 	}
 	if err != nil {

@@ -1,0 +1,71 @@
+package trash
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/engine"
+	"kontiki/internal/volume"
+)
+
+// unmountedDisk is an engine that has no volumes.
+type unmountedDisk struct{ equalVolumes }
+
+func (unmountedDisk) MeasureVolume(context.Context, engine.VolumeRef) (volume.Usage, error) {
+	return volume.Usage{}, errs.New(errs.NotFound, "no such volume")
+}
+
+// deleteWhileUnmounted deletes a project whose node sees no volumes. It returns the node's trash and the project's entry.
+func deleteWhileUnmounted(t *testing.T) (*fsmtest.Log, *Trash, *fsm.TrashEntry) {
+	log, spec := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}), fsm.DefaultSpec()
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	log.DeployImage(t, "shop", "n1", spec)
+	log.Must(t, fsm.ProjectDelete{Name: "shop"}, fsm.TrashAdd{Project: "shop", Name: "unrecorded", Node: "n1", Reason: "test"})
+	bin := &Trash{Node: "n1", Replica: log.FSM, CatchUp: func(context.Context) error { return nil }, Propose: log.Propose, Engine: unmountedDisk{}}
+	passAfter(t, bin, 0)
+	passAfter(t, bin, expiryInterval)
+	entries := log.State().Trash()
+	if len(entries) != 1 || entries[0].Name != "data" || !entries[0].Missing {
+		t.Fatalf("the trash has %+v", entries)
+	}
+	return log, bin, entries[0]
+}
+
+func passAfter(t *testing.T, bin *Trash, delay time.Duration) {
+	t.Helper()
+	time.Sleep(delay)
+	if err := bin.pass(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestAnEntryIsRestoredWhenItsDiskReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, bin, e := deleteWhileUnmounted(t)
+		restore := fsm.TrashRestore{Project: "shop", IDs: []string{e.ID}}
+		if err := log.Try(restore); errs.CodeOf(err) != errs.Conflict {
+			t.Fatalf("a restore without the data: %v", err)
+		}
+		bin.Engine = equalVolumes{}
+		passAfter(t, bin, expiryInterval)
+		log.Must(t, restore)
+	})
+}
+
+func TestAMissingEntryExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, bin, _ := deleteWhileUnmounted(t)
+		log.Must(t, fsm.ClusterUptime{Uptime: fsm.Millis(fsm.TrashRetention.Milliseconds()) + fsm.UptimeStep})
+		passAfter(t, bin, fsm.TrashRetention)
+		passAfter(t, bin, 0)
+		if entries := log.State().Trash(); len(entries) > 0 {
+			t.Errorf("the trash has %+v", entries[0])
+		}
+	})
+}
