@@ -59,7 +59,7 @@ func (o View) snapshotProblem(p *fsm.Project, node string) (api.Alert, bool) {
 			return api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_failing", Message: fmt.Sprintf("snapshots of project %s are failing on node %s: %s", p.Name, node, v.Error)}, true
 		}
 		newest = newest && v.Status == fsm.SnapshotFailed
-		if v.Replicated() || alone && len(v.Copies) > 0 {
+		if o.State.WithS3Status(v).Replicated() || alone && len(v.Copies) > 0 {
 			since, age = v.CreatedAt, o.State.UptimeSince(v.Uptime)
 			break
 		}

@@ -185,7 +185,7 @@ func (w *world) volumesAsCommitted() string {
 		}
 	}
 	for _, t := range s.Trash() {
-		if t.Purging || !t.Measured || e.volume(t.Node, t.Name, t.Generation) == nil {
+		if exists := e.volume(t.Node, t.Name, t.Generation) != nil; t.Purging || t.Measured != exists || t.Missing == exists {
 			return fmt.Sprintf("the trash has %+v", t)
 		}
 	}
