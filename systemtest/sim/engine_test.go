@@ -149,7 +149,8 @@ func (e nodeEngine) run(ctx context.Context, d *fsm.Deployment, task bool) error
 	}
 	var c *container
 	err := e.do(ctx, func() error {
-		if old := e.container(e.n.id, containerID(d.ID)); old != nil && !old.started.IsZero() && (task || old.running() || old.finished()) {
+		if old := e.container(e.n.id, containerID(d.ID)); old != nil && !old.started.IsZero() && (task || old.running() || old.finished()) &&
+			(!d.Replicated() || old.mounts[0].Generation == e.n.fsm.State().Project(d.Project).VolumeGeneration(old.mounts[0].Name, e.n.id)) {
 			return nil
 		}
 		c = e.create(containerID(d.ID), d)
