@@ -7,8 +7,11 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -71,6 +74,31 @@ func TestKillAtEveryFaultPoint(t *testing.T) {
 		t.Logf("%s: %d commits, epoch %d", test.point, c.requireNoLoss(), c.group().Epoch)
 	}
 	c.finish()
+}
+
+func TestAStopLetsARewindFinish(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	const point = "postgres.rewind.before"
+	c := startCluster(t, unpack(t))
+	epoch := c.group().Epoch
+	p, a, b := c.roles()
+	c.cut(p, a, b)
+	p.writeUnreplicated()
+	c.kill(p)
+	c.awaitFailover(epoch)
+	p.fault = point + "=hold"
+	c.heal()
+	c.await("the former primary rewinds", func(*fsm.DatabaseGroup) bool { return p.fired(point) })
+	must(t, p.cmd.Process.Signal(syscall.SIGTERM))
+	fired, _ := filepath.Glob(filepath.Dir(p.volumes) + "/*/faults/" + point + ".fired") // the pattern is valid
+	must(t, os.WriteFile(strings.TrimSuffix(fired[0], "fired")+"release", nil, 0o644))
+	<-p.exited
+	c.start(p)
+	if c.finish(); c.group().Named > 3 {
+		t.Errorf("the member was replaced: %s", c.describe())
+	}
 }
 
 // TestWeakenedProtocolsLoseCommits shows that the rounds would notice a flaw. Forged reports get past Apply.

@@ -326,7 +326,11 @@ func (m *member) rewind(ctx context.Context, address string) error {
 	if err := fault.Point("postgres.rewind.before"); err != nil {
 		return err
 	}
-	out, err := m.children.run(ctx, m.program("pg_rewind"), "--target-pgdata", m.data, "--source-server", m.conninfo(address)+libpqOptions+" dbname=postgres options='-c jit=off'", "--no-ensure-shutdown")
+	// An interrupted rewind destroys the data, and an update stops the former primary just when it may be rewinding.
+	finish, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(rewindStop, cancel) })()
+	out, err := m.children.run(finish, m.program("pg_rewind"), "--target-pgdata", m.data, "--source-server", m.conninfo(address)+libpqOptions+" dbname=postgres options='-c jit=off'", "--no-ensure-shutdown")
 	switch {
 	case err != nil && strings.HasPrefix(out, "pg_rewind: error: connection to server"): // nothing has changed
 		return errors.Join(err, m.save(func(st *state) { st.Changing = "" }))
