@@ -68,7 +68,7 @@ var volumeRoutes = []Route{
 		Summary: "Returns the failover plan for a node: where its stateful services would restart, and from which snapshots. Changes nothing."},
 	{Name: "StartFailover", Method: "POST", Path: "/api/projects/:project/failover", Role: fsm.Operator, Write: true,
 		Request: of[StartFailover](), Response: of[fsm.Failover](), Commands: []string{"node failover"},
-		Summary: "Restarts the project's stateful services on another node, from a snapshot. Data written after the snapshot is lost. The failed node must be powered off. Set the confirm field to the name of that node."},
+		Summary: "Restarts the project's stateful services on another node, from a snapshot. Data written after the snapshot is lost, except the commits that PostgreSQL has archived. The failed node must be powered off. Set the confirm field to the name of that node."},
 	{Name: "RestoreProject", Method: "POST", Path: "/api/projects/:project/restore", Role: fsm.Admin, Write: true,
 		Media: []string{ContentTypeTar}, Response: of[ImportedProject](), Commands: []string{"projects restore"},
 		Summary: "Creates a project from a backup. The request body is the project's data, extracted from the backup by the CLI."},

@@ -106,7 +106,7 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 func (e *TrashEntry) MissingError() error {
 	return errs.New(errs.Conflict, "cannot restore trash entry %s: its Docker volume is no longer on node %s", e.ID, e.Node).
 		WithHint("if Docker's disk is not mounted, mount it, restart Docker and try again in a minute. If the volume was removed, for example by "+
-			"docker volume prune, restore a backup instead, and remove the entry: kontiki volume trash purge %s", e.ID)
+			"docker volume prune, restore the other entries by ID and this volume from a backup, and remove the entry: kontiki volume trash purge %s", e.ID)
 }
 
 // conflictingVariables returns the sorted names of the entries' variables that have been set again since the deletion.

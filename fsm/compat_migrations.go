@@ -86,7 +86,7 @@ func (t *tx) adoptLineages() {
 				discarded = with(discarded, name)
 			}
 		}
-		t.putDiscarded(v, discarded)
+		t.putLineage(v, discarded, v.Forked)
 	}
 }
 

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"fmt"
 	"slices"
 
 	"kontiki/errs"
@@ -12,7 +11,7 @@ type Replay struct {
 	Volume string `json:"volume"`
 	// Until is the time of the last commit that a complete failover has replayed, or 0 if it has found none.
 	Until Time   `json:"until,omitzero"`
-	Error string `json:"error,omitempty"` // why a failover has used the snapshot's data instead
+	Error string `json:"error,omitempty"` // why it has left out commits that may have been archived
 }
 
 // PlanReplays returns the databases among the volumes that a recovery from v rolls forward.
@@ -38,13 +37,14 @@ func (s *State) DatabaseIn(v *VolumeSnapshot, volume string) (Database, error) {
 	return Database{}, errs.New(errs.Conflict, "no PostgreSQL service of project %q uses volume %s", v.Project, volume)
 }
 
-// replacedSince reports whether a volume's data may have been replaced after v. The WAL that follows v then leads to commits that a user
-// has discarded.
+func (v *VolumeSnapshot) hasBase(volume string) bool {
+	return slices.ContainsFunc(v.Bases, func(b DatabaseBase) bool { return b.Volume == volume })
+}
+
+// replacedSince reports whether a volume's data was replaced after v. A snapshot that was imported afterwards has no mark.
 func (s *State) replacedSince(v *VolumeSnapshot, volume string) bool {
-	restored := func(r VolumeRecord) bool { return r.Name == volume && r.Base >= v.Number }
-	return slices.ContainsFunc(s.Project(v.Project).Volumes, restored) || slices.ContainsFunc(s.VolumeSnapshots(v.Project), func(o *VolumeSnapshot) bool {
-		return o.Number >= v.Number && o.Recovered == nil && slices.Contains(o.Discarded, volume)
-	})
+	return slices.Contains(v.Forked, volume) || slices.Contains(v.Discarded, volume) ||
+		slices.ContainsFunc(s.Project(v.Project).Volumes, func(r VolumeRecord) bool { return r.Name == volume && r.Base > v.Number })
 }
 
 // LostAfter returns the time after which a complete failover has lost the writes to a volume.
@@ -57,13 +57,17 @@ func (f *Failover) LostAfter(volume string) Time {
 
 // Result describes the replay of a complete failover.
 func (r Replay) Result() string {
+	text := "the database in volume " + r.Volume + " was not rolled forward"
 	switch {
-	case r.Error != "":
-		return fmt.Sprintf("the database in volume %s was not rolled forward, but kontiki db restore may still recover its later commits: %s", r.Volume, r.Error)
-	case r.Until == 0:
-		return fmt.Sprintf("the WAL archive has no later commits of the database in volume %s", r.Volume)
+	case r.Until != 0:
+		text = "however, the database in volume " + r.Volume + " was rolled forward, and has its commits until " + r.Until.Std().UTC().Format(failoverTime)
+	case r.Error == "":
+		text += ", because no later commit was found"
 	}
-	return fmt.Sprintf("however, the database in volume %s was rolled forward, and has its commits until %s", r.Volume, r.Until.Std().UTC().Format(failoverTime))
+	if r.Error != "" {
+		text += "; later commits may exist (see kontiki db status): " + r.Error
+	}
+	return text
 }
 
 // validReplays reports whether a node's report has the results of the planned replays, or none.

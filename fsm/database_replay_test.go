@@ -62,6 +62,10 @@ func TestAFailoverDoesNotReplayCommitsThatARestoreDiscarded(t *testing.T) {
 		older, restored := l.base(), l.base()
 		l.restore(restored, failure)
 		l.wantReplay(0, restored, false)
+		// A cluster that is restored from S3 has only the snapshot's own record.
+		if v := l.State().VolumeSnapshot("db", restored); len(newArchivedLog(t).State().PlanReplays(v, v.Volumes)) > 0 {
+			t.Errorf("the snapshot does not say that its WAL was discarded: %+v", v)
+		}
 		l.Must(t, fsm.SnapshotDelete{Project: "db", Number: restored})
 		l.wantReplay(0, older, false)
 	}
@@ -71,7 +75,7 @@ func TestAFailoverReportsItsReplay(t *testing.T) {
 	for want, result := range map[string]fsm.Replay{
 		"rolled forward, and has its commits until 2096": {Until: 4e12},
 		"was not rolled forward":                         {Error: "no intact copy"},
-		"has no later commits":                           {},
+		"no later commit was found":                      {},
 	} {
 		l := newArchivedLog(t)
 		l.base()
@@ -86,6 +90,9 @@ func TestAFailoverReportsItsReplay(t *testing.T) {
 		f := l.project().Failover
 		if alert := l.State().OpenAlert(fsm.AlertFailedOver, "db"); !strings.Contains(alert.Message, want) || f.LostAfter("data") != max(f.SnapshotAt, result.Until) {
 			t.Errorf("the alert is %q, and the writes after %v are lost", alert.Message, f.LostAfter("data"))
+		}
+		if v := l.State().VolumeSnapshot("db", f.Snapshot); len(l.State().PlanReplays(v, v.Volumes)) == 0 {
+			t.Error("a second failover would lose the commits that the first has replayed")
 		}
 	}
 }

@@ -139,8 +139,9 @@ func (s *State) migrationAfter(v *VolumeSnapshot) uint64 {
 }
 
 // forkLineage records that the data of volumes on the given node has been replaced with the snapshot base. base is 0 for data
-// from elsewhere, such as an archive. Volumes that change their owner must already be recorded on the new one.
-func (t *tx) forkLineage(project string, volumes []string, node string, base uint64) {
+// from elsewhere, such as an archive. Volumes that change their owner must already be recorded on the new one. replays lists the
+// databases that continue with their archived WAL.
+func (t *tx) forkLineage(project string, volumes []string, node string, base uint64, replays ...Replay) {
 	if !t.has(feature.Lineage) {
 		return
 	}
@@ -168,7 +169,10 @@ func (t *tx) forkLineage(project string, volumes []string, node string, base uin
 			case v.Number > base || !keepEarlier:
 				v.Discarded = with(v.Discarded, name)
 			}
-			t.putDiscarded(old, v.Discarded)
+			if v.hasBase(name) && !slices.ContainsFunc(replays, func(r Replay) bool { return r.Volume == name }) {
+				v.Forked = with(v.Forked, name)
+			}
+			t.putLineage(old, v.Discarded, v.Forked)
 		}
 	}
 }
@@ -196,7 +200,7 @@ func (t *tx) restoreLineage(before *Project, r Restore) {
 	if r.Source != "" {
 		base = 0
 	}
-	t.forkLineage(before.Name, r.Volumes, r.Node, base)
+	t.forkLineage(before.Name, r.Volumes, r.Node, base, r.Replays...)
 	// A recovery's snapshot is already the newest. A new node gets one of its own, but not while that would delay other services.
 	s := t.state()
 	p, v := s.Project(before.Name), s.VolumeSnapshot(before.Name, base)
@@ -205,12 +209,12 @@ func (t *tx) restoreLineage(before *Project, r Restore) {
 	}
 }
 
-func (t *tx) putDiscarded(old *VolumeSnapshot, volumes []string) {
-	if slices.Equal(old.Discarded, volumes) {
+func (t *tx) putLineage(old *VolumeSnapshot, discarded, forked []string) {
+	if slices.Equal(old.Discarded, discarded) && slices.Equal(old.Forked, forked) {
 		return
 	}
 	v := *old
-	if v.Discarded = volumes; len(volumes) == 0 {
+	if v.Discarded, v.Forked = discarded, forked; len(discarded) == 0 {
 		v.Discarded = nil
 	}
 	put(t, tableVolumeSnapshots, &v, &v.Indexes)
@@ -235,8 +239,11 @@ func (t *tx) importLineage(b SnapshotsImport, current bool) {
 		if v == nil {
 			continue
 		}
-		var discarded []string
+		var discarded, forked []string
 		for _, name := range v.Volumes {
+			if slices.Contains(v.Forked, name) || slices.Contains(entry.Forked, name) {
+				forked = with(forked, name)
+			}
 			recorded := func(match func(VolumeRecord) bool) bool {
 				return slices.ContainsFunc(records, func(r VolumeRecord) bool { return r.Name == name && match(r) })
 			}
@@ -250,7 +257,7 @@ func (t *tx) importLineage(b SnapshotsImport, current bool) {
 				discarded = with(discarded, name)
 			}
 		}
-		t.putDiscarded(v, discarded)
+		t.putLineage(v, discarded, forked)
 	}
 }
 

@@ -51,8 +51,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 				x := &periods[i]
 				if at := int64(v.FinishedAt) / int64(x.length); v.Trigger == SnapshotSchedule && at != x.last {
 					keep = keep || int64(now)/int64(x.length)-at < int64(promised)
-					if counts {
-						keep = keep || x.left > 0
+					if keep = keep || v.Restorable() && x.left > 0; counts {
 						x.left, x.last = x.left-1, at
 					}
 				}

@@ -94,6 +94,11 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 // Warnings describes what the failover would leave out, apart from the writes after its snapshot.
 func (f FailoverPlan) Warnings() []string {
 	warnings := SnapshotChoice{f.Snapshot, f.Skipped, f.Migration}.Warnings()
+	for _, name := range f.Volumes {
+		if f.Snapshot != nil && f.Snapshot.hasBase(name) && !slices.Contains(f.Replays, Replay{Volume: name}) {
+			warnings = append(warnings, "the database in volume "+name+" is not rolled forward from this snapshot; kontiki db status shows whether later commits can be recovered")
+		}
+	}
 	if len(f.Remaining) > 0 {
 		warnings = append(warnings, fmt.Sprintf("a separate failover is required for the other volumes on node %s: %s", f.From, strings.Join(f.Remaining, ", ")))
 	}

@@ -69,6 +69,8 @@ type VolumeSnapshot struct {
 	Shrunk []VolumeShrink `json:"shrunk,omitempty" level:"9,optional"`
 	// Bases lists the databases that were copied without a pause, and can be rolled forward from this snapshot.
 	Bases []DatabaseBase `json:"bases,omitempty" level:"9,optional"`
+	// Forked lists the volumes of Bases whose data has since been replaced, sorted. Their later WAL has commits that were discarded.
+	Forked []string `json:"forked,omitempty" level:"9,optional"`
 	// OtherS3 lists further directories in S3 that have had the snapshot. The WAL of its Bases is not copied between them.
 	OtherS3 []string `json:"other_s3,omitempty" level:"9,optional"`
 	// Recovered is set for a snapshot that holds a database as it was at an earlier time; see DatabaseRecover.

@@ -89,7 +89,11 @@ func (f *failoverCmd) run(ctx context.Context, node string) error {
 	})
 	done := []fsm.Failover{}
 	if len(usable) > 0 {
-		if err := f.app.Confirm(f.yes, fmt.Sprintf("Data written after these snapshots will be lost. Is node %s powered off?", node)); err != nil {
+		loss := "Data written after these snapshots will be lost"
+		if slices.ContainsFunc(usable, func(p fsm.FailoverPlan) bool { return len(p.Replays) > 0 }) {
+			loss += ", except for archived commits"
+		}
+		if err := f.app.Confirm(f.yes, fmt.Sprintf("%s. Is node %s powered off?", loss, node)); err != nil {
 			return err
 		}
 		done, err = f.execute(ctx, c, usable, plans.Wait.Std())

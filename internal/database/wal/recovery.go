@@ -18,6 +18,10 @@ type Recovery struct {
 	Files []spool.File // the last one is a segment of the timeline to follow
 	// Read returns one of the files in the format of a spool, from the first store that has an intact copy.
 	Read func(ctx context.Context, f spool.File) ([]byte, error)
+
+	// Archive.Latest sets these if there may be commits after Time.
+	Gap    bool  // later WAL exists, but cannot be replayed
+	Unread error // a node that is not lost, or a directory in S3 that has had the base, cannot be listed
 }
 
 // Recovery locates the WAL for a pending snapshot of a point in time.
@@ -40,26 +44,29 @@ func (a *Archive) Recovery(ctx context.Context, project string, target fsm.Point
 	return a.recovery(ctx, project, v, all[i], target.Time)
 }
 
-// Latest locates all WAL that can be replayed on a snapshot's base of a database. Time is 0 if none of it has a later commit. unread is
-// set if S3 may have more. Nodes that do not respond are ignored, because a recovery follows the loss of some.
-func (a *Archive) Latest(ctx context.Context, from *fsm.VolumeSnapshot, db fsm.Database) (r Recovery, unread, err error) {
+// Latest locates all WAL that can be replayed on a snapshot's base of a database. Time is 0 if none of it has a later commit.
+func (a *Archive) Latest(ctx context.Context, from *fsm.VolumeSnapshot, db fsm.Database) (r Recovery, err error) {
 	s := a.Replica.State()
 	p := s.Project(from.Project)
 	if p == nil {
-		return r, nil, fsm.NotFound("project", from.Project)
+		return r, fsm.NotFound("project", from.Project)
 	}
 	v := a.survey(ctx, s, p)
-	for i, from := range v.stores {
-		if _, isS3 := from.(s3Store); isS3 && v.failures[i] != nil {
-			unread = fmt.Errorf("failed to list the WAL in S3: %w", v.failures[i])
-		}
-	}
 	for _, x := range v.reaches(db) {
-		if x.Snapshot == from.Number && x.until > x.Time {
+		if x.Snapshot != from.Number {
+			continue
+		}
+		if x.until > x.Time {
 			r, err = a.recovery(ctx, p.Name, v, x, x.until)
 		}
+		r.Gap = x.broken
 	}
-	return r, unread, err
+	for i, failure := range v.failures {
+		if dir, isS3 := v.stores[i].(s3Store); failure != nil && failure != errLost && (!isS3 || slices.Contains(from.WALDirectories(), dir.url)) {
+			r.Unread = fmt.Errorf("failed to list the WAL (%s): %w", v.stores[i], failure)
+		}
+	}
+	return r, err
 }
 
 func (a *Archive) recovery(ctx context.Context, project string, v survey, r reach, until fsm.Time) (Recovery, error) {

@@ -48,7 +48,10 @@ type store interface {
 
 func readSealed(r io.Reader) ([]byte, error) { return io.ReadAll(io.LimitReader(r, maxSealed)) }
 
-type s3Store struct{ wal remote.WAL }
+type s3Store struct {
+	wal remote.WAL
+	url string
+}
 
 func (s3Store) String() string { return "S3" }
 
@@ -121,7 +124,7 @@ func (a *Archive) destinations(s *fsm.State, p *fsm.Project) (out []store) {
 		out = append(out, nodeStore{a, node, dirName(p)})
 	}
 	if url := remote.ProjectURL(s, p); url != "" {
-		out = append(out, s3Store{a.S3.WAL(url)})
+		out = append(out, s3Store{a.S3.WAL(url), url})
 	}
 	return out
 }

@@ -13,6 +13,8 @@ import (
 	"kontiki/internal/volume/remote"
 )
 
+var errLost = errors.New("the node is lost")
+
 // survey describes a project's WAL on all nodes and in S3.
 type survey struct {
 	state    *fsm.State
@@ -36,14 +38,14 @@ func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) surv
 	}
 	for _, url := range slices.Compact(slices.Sorted(slices.Values(urls))) {
 		if url != "" && s.Settings().BackupCredential != "" {
-			v.stores = append(v.stores, s3Store{a.S3.WAL(url)})
+			v.stores = append(v.stores, s3Store{a.S3.WAL(url), url})
 		}
 	}
 	v.listings, v.failures = make([]listing, len(v.stores)), make([]error, len(v.stores))
 	var wg sync.WaitGroup
 	for i, from := range v.stores {
 		if n, isNode := from.(nodeStore); isNode && n.node != a.Node && (s.Node(n.node).State == fsm.NodeLost || p.Failover.Active() && p.Failover.From == n.node) {
-			v.failures[i] = errors.New("the node is lost")
+			v.failures[i] = errLost
 		} else {
 			wg.Go(func() { v.listings[i], v.failures[i] = from.list(ctx, listTimeout) })
 		}

@@ -153,7 +153,7 @@ func fingerprint(s *fsm.State, p *fsm.Project) string {
 		fmt.Fprintln(sum, r.Name, r.Node)
 	}
 	for _, v := range s.VolumeSnapshots(p.Name) {
-		fmt.Fprintln(sum, v.Number, v.Status, v.S3, len(v.Copies) > 0, v.Discarded)
+		fmt.Fprintln(sum, v.Number, v.Status, v.S3, len(v.Copies) > 0, v.Discarded, v.Forked)
 	}
 	return string(sum.Sum(nil))
 }

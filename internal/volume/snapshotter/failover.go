@@ -3,6 +3,7 @@ package snapshotter
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -39,24 +40,28 @@ func (m *Snapshotter) failOver(ctx context.Context, s *fsm.State, p *fsm.Project
 	return fault.Point("failover.report.after")
 }
 
-// replaceWithLatest switches the volumes to a snapshot whose databases have been rolled forward. The services are down meanwhile, so it uses
-// the snapshot alone if that fails.
+// replaceWithLatest switches the volumes to a snapshot whose databases have been rolled forward. The services are down meanwhile, so a
+// database for which that fails keeps the snapshot's data.
 func (w *stageWriter) replaceWithLatest(ctx context.Context, v *fsm.VolumeSnapshot, planned []fsm.Replay) (results []fsm.Replay, err error) {
 	if len(planned) == 0 {
 		return nil, w.replace(ctx, v)
 	}
-	stage := func() (err error) {
-		results, err = w.stageLatest(ctx, v, planned, true)
-		return err
+	planned = slices.Clone(planned)
+	stage := func() error {
+		for {
+			err := retryScan(func() (err error) {
+				results, err = w.stageLatest(ctx, v, planned, true)
+				return err
+			})
+			failed, ok := errors.AsType[replayError](err)
+			if !ok {
+				return err
+			}
+			planned[failed.index].Error = describe(err)
+		}
 	}
-	if err = retryScan(stage); err == nil {
+	if err = stage(); err == nil {
 		err = w.switchOrRestage(ctx, stagedRoot(v, planned), w.volumes, stage)
 	}
-	if _, failed := errors.AsType[replayError](err); !failed {
-		return results, err
-	}
-	for _, r := range planned {
-		results = append(results, fsm.Replay{Volume: r.Volume, Error: describe(err)})
-	}
-	return results, w.replace(ctx, v)
+	return results, err
 }

@@ -3,9 +3,11 @@ package snapshotter
 import (
 	"archive/tar"
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 
 	"kontiki/api"
@@ -26,57 +28,73 @@ func stagedRoot(v *fsm.VolumeSnapshot, replays []fsm.Replay) string {
 	return v.Root + "+wal"
 }
 
-// stageLatest stages a snapshot, rolls the planned databases forward to their last archived commits, and returns the results. If S3 cannot be
-// listed, it fails unless partial is set and the nodes have later WAL.
-func (w *stageWriter) stageLatest(ctx context.Context, v *fsm.VolumeSnapshot, planned []fsm.Replay, partial bool) (done []fsm.Replay, err error) {
+// stageLatest stages a snapshot, rolls the planned databases forward to their last archived commits, and returns the results. It skips those
+// that have an error. If some WAL cannot be listed, it fails, unless partial is set.
+func (w *stageWriter) stageLatest(ctx context.Context, v *fsm.VolumeSnapshot, planned []fsm.Replay, partial bool) (results []fsm.Replay, err error) {
 	if err := w.stage(ctx, v); err != nil || len(planned) == 0 {
 		return nil, err
 	}
-	for _, r := range planned {
-		if r.Until, err = w.rollForward(ctx, v, r.Volume, partial); err != nil {
-			return nil, replayError{err}
+	results = slices.Clone(planned)
+	for i, r := range planned {
+		if r.Error != "" {
+			continue
 		}
-		done = append(done, r)
+		if err := w.rollForward(ctx, v, &results[i], partial); err != nil {
+			return nil, replayError{err, i}
+		}
 	}
 	// An empty archive makes the result durable, and marks it as complete.
-	return done, w.Write(ctx, stageVersion(stagedRoot(v, planned), w.volumes), func(string) (func(io.Writer) error, bool) {
-		return func(to io.Writer) error { return volume.NewWriter(to).Close() }, true
-	})
+	return results, w.amend(ctx, stageVersion(stagedRoot(v, planned), w.volumes), func(to io.Writer) error { return volume.NewWriter(to).Close() })
 }
 
-// replayError is a failure after which the snapshot can still be restored without the later commits.
-type replayError struct{ error }
+// replayError is a failure after which the snapshot can still be restored without the later commits of one database.
+type replayError struct {
+	error
+	index int // in the planned replays
+}
 
 func (e replayError) Unwrap() error { return e.error }
 
-func (w *stageWriter) rollForward(ctx context.Context, v *fsm.VolumeSnapshot, name string, partial bool) (fsm.Time, error) {
-	db, err := w.m.Replica.State().DatabaseIn(v, name)
+func (w *stageWriter) rollForward(ctx context.Context, v *fsm.VolumeSnapshot, result *fsm.Replay, partial bool) error {
+	db, err := w.m.Replica.State().DatabaseIn(v, result.Volume)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	if w.m.Databases == nil {
-		return 0, errs.New(errs.NoEngine, "node %s cannot run databases", w.m.Node)
+		return errs.New(errs.NoEngine, "node %s cannot run databases", w.m.Node)
 	}
-	r, unread, err := w.m.Databases.Archive.Latest(ctx, v, db)
-	switch {
-	case err != nil:
-		return 0, err
-	case r.Time == 0 || unread != nil && !partial:
-		return 0, unread
+	r, err := w.m.Databases.Archive.Latest(ctx, v, db)
+	if err != nil || r.Unread != nil && !partial {
+		return cmp.Or(err, r.Unread)
+	}
+	if result.Until, result.Error = r.Time, describe(r.Unread); r.Gap && r.Unread == nil {
+		result.Error = "the WAL archive has a gap"
+	}
+	if r.Time == 0 {
+		return nil
 	}
 	if err := w.m.Databases.FetchImage(ctx, db.Workload); err != nil {
-		return 0, err
+		return err
 	}
-	w.m.Logger.Info("rolling a database forward", "project", w.project, "volume", name, "snapshot", v.Number, "until", r.Time.Std(), "files", len(r.Files))
-	return r.Time, w.replay(ctx, db.Workload, r, replay.Request{Rename: name})
+	w.m.Logger.Info("rolling a database forward", "project", w.project, "volume", result.Volume, "snapshot", v.Number, "until", r.Time.Std(), "gap", r.Gap)
+	return w.replay(ctx, db.Workload, r, replay.Request{Rename: result.Volume})
+}
+
+// amend applies an incremental archive to the staged data. It fails if that is gone, for example after docker volume prune.
+func (w *stageWriter) amend(ctx context.Context, version string, archive func(io.Writer) error) error {
+	return w.Write(ctx, version, func(staged string) (func(io.Writer) error, bool) {
+		if staged == "" {
+			return func(io.Writer) error {
+				return errs.New(errs.Conflict, "the temporary copy of the data has been removed").WithHint("try again")
+			}, true
+		}
+		return archive, true
+	})
 }
 
 // replay adds a recovery's WAL to its staged base, and lets PostgreSQL replay it. request has the options for the result.
 func (w *stageWriter) replay(ctx context.Context, database *fsm.Deployment, r wal.Recovery, request replay.Request) (err error) {
-	err = w.Write(ctx, "wal "+r.Base.Volume, func(string) (func(io.Writer) error, bool) {
-		return func(to io.Writer) error { return writeWAL(ctx, r, to) }, true
-	})
-	if err != nil {
+	if err := w.amend(ctx, "wal "+r.Base.Volume, func(to io.Writer) error { return writeWAL(ctx, r, to) }); err != nil {
 		return err
 	}
 	request.Volume, request.Position, request.Time = r.Base.Volume, r.Base.Position, int64(r.Time)

@@ -104,7 +104,8 @@ func (w *stageWriter) stageRestore(ctx context.Context, s *fsm.State, p *fsm.Pro
 	}
 	_, err = w.stageLatest(ctx, v, p.Restore.Replays, false)
 	if failed, ok := errors.AsType[replayError](err); ok {
-		return fmt.Errorf("failed to roll the database forward: %w; to start without its later commits, run: kontiki volume restore %s --snapshot %d", failed.error, p.Name, v.Number)
+		return fmt.Errorf("failed to roll the database forward (to start it without its later commits, run `kontiki volume restore %s --snapshot %d --volume %s`): %w",
+			p.Name, v.Number, p.Restore.Replays[failed.index].Volume, failed.error)
 	}
 	return err
 }

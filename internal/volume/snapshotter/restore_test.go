@@ -2,6 +2,7 @@ package snapshotter
 
 import (
 	"context"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/engine"
+	"kontiki/internal/volume"
 )
 
 // busyEngine calls a function when it is asked whether volumes are in use.
@@ -72,5 +74,18 @@ func TestLostDataIsStagedAgain(t *testing.T) {
 		if err := w.switchOrRestage(t.Context(), "root", nil, func() error { p.staged++; return nil }); err != nil || p.staged != 1 {
 			t.Errorf("staged %d times: %v", p.staged, err)
 		}
+	}
+}
+
+// Write implements engine.StageWriter for a stage that has been removed.
+func (p *prunedStage) Write(_ context.Context, _ string, source volume.Source) error {
+	write, _ := source("")
+	return write(io.Discard)
+}
+
+func TestARemovedStageIsNotMarkedAsComplete(t *testing.T) {
+	w := &stageWriter{StageWriter: new(prunedStage)}
+	if err := w.amend(t.Context(), "complete", func(io.Writer) error { return nil }); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("got %v, want an error that is retried", err)
 	}
 }
