@@ -104,7 +104,7 @@ func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 	a.Restore(t, backup[0], backup[2], nil)
 	harness.ImportImage(t, a.Engines[0], "postgres", archivedImage)
 	a.wantOrders("shop", "{[1,11),[21,51)}")
-	a.awaitStatus("the node has WAL", func(r api.DatabaseRecovery) bool { return len(r.Copies) > 0 && r.Copies[0].Files > 0 })
+	a.awaitCopy("node "+a.Nodes[0].Name, a.insert(51, 60))
 
 	a.CLI(t, "projects", "delete", "shop", "--yes")
 	harness.Await(t, "the project's WAL is removed", time.Minute, func() error {
