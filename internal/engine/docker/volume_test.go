@@ -2,6 +2,7 @@ package docker
 
 import (
 	"errors"
+	"maps"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 func TestVolumesAreRemovedByProject(t *testing.T) {
@@ -60,6 +62,22 @@ func TestVolumesAreRemovedByProject(t *testing.T) {
 	}
 	if err := e.RemoveVolumes(t.Context(), "../x", all); errs.CodeOf(err) != errs.Invalid {
 		t.Errorf("a bad name: %v", err)
+	}
+}
+
+func TestSystemUnusedVolumeIsRecognizedAfterAnEngineRestart(t *testing.T) {
+	dockerd := dockertest.Start(t)
+	e := open(t, func(c *engine.Config) { c.Host = dockerd.Host })
+	d := &fsm.Deployment{ID: fsm.NewID(), Project: "shop"}
+	before, err := e.CreateVolume(t.Context(), d, "data", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dockerd.Stop()
+	dockerd.Restart(t)
+	eventually(t, "the engine responds", func() bool { return e.Ping(t.Context()) == nil })
+	if after, err := e.CreateVolume(t.Context(), d, "data", ""); err != nil || !maps.Equal(after.Labels, before.Labels) {
+		t.Errorf("the volume has the labels %v: %v", after.Labels, err)
 	}
 }
 

@@ -181,9 +181,14 @@ func (vm *Manager) Discard(ctx context.Context, volumes []inventory.Belonging) e
 
 // createDockerVolume creates a Docker volume unless it exists, and returns it. An existing volume keeps its labels.
 func (vm *Manager) createDockerVolume(ctx context.Context, name string, labels map[string]string) (volume.Volume, error) {
-	return daemon.Query(ctx, vm.Client, "create volume "+name, func(ctx context.Context) (volume.Volume, error) {
+	v, err := daemon.Query(ctx, vm.Client, "create volume "+name, func(ctx context.Context) (volume.Volume, error) {
 		return vm.API.VolumeCreate(ctx, volume.CreateOptions{Name: name, Labels: labels})
 	})
+	if err != nil || len(v.Labels) > 0 {
+		return v, err
+	}
+	// After a restart, the engine returns an existing volume without its labels and options until it has been inspected.
+	return vm.inspectVolume(ctx, name)
 }
 
 // OwnedVolumes lists this node's volumes, sorted by ID. It includes adopted anonymous volumes, because they hold the data;
