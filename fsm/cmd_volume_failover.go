@@ -3,7 +3,6 @@ package fsm
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"kontiki/errs"
@@ -237,10 +236,9 @@ const failoverTime = "2006-01-02 15:04:05 UTC"
 
 // Summary describes a complete failover of a project and the data that it lost, and says how to recover that data.
 func (f *Failover) Summary(project string) (message, hint string) {
-	message = fmt.Sprintf("project %s failed over from node %s to node %s with snapshot %d, which was %s old; writes after %s were lost", project, f.From, f.To,
-		f.Snapshot, Millis(max(f.CreatedAt-f.SnapshotAt, 0)).Std().Round(time.Second), f.SnapshotAt.Std().UTC().Format(failoverTime))
-	return strings.Join(append([]string{message}, f.Warnings()...), "; "),
-		fmt.Sprintf("the data from before the failover is still on node %s; see kontiki volume list %s", f.From, project)
+	message = fmt.Sprintf("project %s failed over from node %s to node %s with snapshot %d, which was %s old; %s", project, f.From, f.To,
+		f.Snapshot, Millis(max(f.CreatedAt-f.SnapshotAt, 0)).Std().Round(time.Second), f.Outcome(f.SnapshotAt.Std().UTC().Format(failoverTime)))
+	return message, fmt.Sprintf("the data from before the failover is still on node %s; see kontiki volume list %s", f.From, project)
 }
 
 // alertFailover raises the alert for a complete failover. It replaces that of the previous failover, so that each one is

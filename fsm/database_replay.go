@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 
 	"kontiki/errs"
 )
@@ -55,12 +56,24 @@ func (f *Failover) LostAfter(volume string) Time {
 	return f.SnapshotAt
 }
 
+// Outcome describes what a complete failover has lost, and its warnings. snapshotAt is SnapshotAt as the reader expects it.
+func (f *Failover) Outcome(snapshotAt string) string {
+	var parts []string
+	switch behind := slices.DeleteFunc(slices.Clone(f.Volumes), func(name string) bool { return f.LostAfter(name) > f.SnapshotAt }); {
+	case len(behind) == len(f.Volumes):
+		parts = []string{"writes after " + snapshotAt + " were lost"}
+	case len(behind) > 0:
+		parts = []string{"writes to " + strings.Join(behind, ", ") + " after " + snapshotAt + " were lost"}
+	}
+	return strings.Join(append(parts, f.Warnings()...), "; ")
+}
+
 // Result describes the replay of a complete failover.
 func (r Replay) Result() string {
 	text := "the database in volume " + r.Volume + " was not rolled forward"
 	switch {
 	case r.Until != 0:
-		text = "however, the database in volume " + r.Volume + " was rolled forward, and has its commits until " + r.Until.Std().UTC().Format(failoverTime)
+		text = "the database in volume " + r.Volume + " was rolled forward, and lost only the commits after " + r.Until.Std().UTC().Format(failoverTime)
 	case r.Error == "":
 		text += ", because no later commit was found"
 	}

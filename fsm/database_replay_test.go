@@ -73,9 +73,9 @@ func TestAFailoverDoesNotReplayCommitsThatARestoreDiscarded(t *testing.T) {
 
 func TestAFailoverReportsItsReplay(t *testing.T) {
 	for want, result := range map[string]fsm.Replay{
-		"rolled forward, and has its commits until 2096": {Until: 4e12},
-		"was not rolled forward":                         {Error: "no intact copy"},
-		"no later commit was found":                      {},
+		"old; the database in volume data was rolled forward, and lost only the commits after 2096": {Until: 4e12},
+		"was not rolled forward":    {Error: "no intact copy"},
+		"no later commit was found": {},
 	} {
 		l := newArchivedLog(t)
 		l.base()

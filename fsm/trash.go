@@ -17,6 +17,9 @@ const TrashRetention = 7 * 24 * time.Hour
 // TrashedWithProject is the Reason of the entries for the volumes that a project had when it was deleted.
 const TrashedWithProject = "the project was deleted"
 
+// TrashedStale begins the reason of a stale volume that was deleted with its project.
+const TrashedStale = "stale volume: "
+
 // TrashEntry is deleted volume data that is still on its node. Like a stale volume, it is set aside in the state alone: it is
 // one generation of a project's volume, which no container mounts. Entries outlive their project.
 type TrashEntry struct {
@@ -168,7 +171,7 @@ func (t *tx) trashProject(p *Project) {
 		t.trashRecord(p, r, TrashedWithProject)
 	}
 	for _, v := range p.StaleVolumes {
-		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: "stale volume: " + v.Reason, Purging: v.Deleting, Recorded: true})
+		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: TrashedStale + v.Reason, Purging: v.Deleting, Recorded: true})
 	}
 	for _, old := range t.state().trashOf(p.Name) {
 		if e := *old; e.ProjectIndex == p.CreateIndex && !e.Purging {

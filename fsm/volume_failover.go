@@ -19,6 +19,8 @@ type FailoverPlan struct {
 	To       string   `json:"to,omitempty"`
 	Volumes  []string `json:"volumes"`
 	Services []string `json:"services,omitempty"` // the running services that mount the volumes; "" for a single container
+	// Stopped is set if another service that mounts them is stopped, for example by a restore that the node's loss has interrupted.
+	Stopped bool `json:"stopped,omitempty"`
 	// Remaining lists the node's other volumes in use, which need another failover because the snapshot does not have them.
 	Remaining []string `json:"remaining,omitempty"`
 	// Unmanaged lists the paths at which those services also keep data in a host path or driver volume, which is not copied.
@@ -66,7 +68,7 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 		f.Volumes, f.Remaining = part, slices.DeleteFunc(f.Volumes, func(name string) bool { return slices.Contains(part, name) })
 	}
 	for _, w := range s.volumeUsers(p, f.Volumes) {
-		if !w.Stopped && !w.OneShot {
+		if f.Stopped = f.Stopped || w.Stopped && !w.OneShot; !w.Stopped && !w.OneShot {
 			f.Services = with(f.Services, w.Service)
 			if s.Has(feature.ReplacedData) {
 				f.Unmanaged = append(f.Unmanaged, w.UnmanagedPaths()...)
@@ -98,6 +100,9 @@ func (f FailoverPlan) Warnings() []string {
 		if f.Snapshot != nil && f.Snapshot.hasBase(name) && !slices.Contains(f.Replays, Replay{Volume: name}) {
 			warnings = append(warnings, "the database in volume "+name+" is not rolled forward from this snapshot; kontiki db status shows whether later commits can be recovered")
 		}
+	}
+	if f.Stopped {
+		warnings = append(warnings, "stopped services stay stopped; to start them, run: kontiki start "+f.Project)
 	}
 	if len(f.Remaining) > 0 {
 		warnings = append(warnings, fmt.Sprintf("a separate failover is required for the other volumes on node %s: %s", f.From, strings.Join(f.Remaining, ", ")))

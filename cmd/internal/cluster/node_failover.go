@@ -134,7 +134,7 @@ func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm
 		}
 		f.app.Say("Project %s failed over to node %s from snapshot %d", p.Project, result.To, result.Snapshot)
 		for _, r := range result.Replays {
-			f.app.Notice("Project %s: %s", p.Project, strings.TrimPrefix(r.Result(), "however, "))
+			f.app.Notice("Project %s: %s", p.Project, r.Result())
 		}
 		done = append(done, result)
 		if len(p.Remaining) > 0 {
@@ -215,8 +215,7 @@ func FailoverRows(p api.Project, live *fsm.Deployment) (rows [][]string) {
 	}
 	text := fmt.Sprintf("%s to %s from snapshot %d, %s: %s", f.From, f.To, f.Snapshot, cli.Age(f.CreatedAt), f.Phase)
 	if f.Phase == fsm.FailoverComplete {
-		text += "; writes after " + f.SnapshotAt.Std().Local().Format(time.DateTime) + " were lost"
-		text = strings.Join(append([]string{text}, f.Warnings()...), "; ")
+		text += "; " + f.Outcome(f.SnapshotAt.Std().Local().Format(time.DateTime))
 	} else if f.Error != "" {
 		text += ": " + f.Error
 	}

@@ -76,14 +76,15 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 	return nil
 }
 
-// warnOfTrash lists the project's volumes that are in the trash. Their data is usually newer than any backup or snapshot.
+// warnOfTrash lists the project's volumes that are in the trash. Their data is usually newer than any backup or snapshot,
+// except that of stale volumes.
 func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, project fsm.Project) error {
 	trash, err := c.Trash(ctx, project.Name)
 	if err != nil && errs.CodeOf(err) != errs.NotFound { // versions before 0.4.0 have no trash
 		return err
 	}
 	for _, e := range trash.Items {
-		if !e.Purging && slices.ContainsFunc(project.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name }) {
+		if !e.Purging && !e.Missing && !strings.HasPrefix(e.Reason, fsm.TrashedStale) && slices.ContainsFunc(project.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name }) {
 			p.app.Notice("warning: the restore skips the data of volume %s in the trash, which may be newer (node %s, deleted %s, expires %s)\n"+
 				"  to use that data, wait for the restore to finish, then run: kontiki stop %[5]s && kontiki volume trash restore %[6]s && kontiki start %[5]s",
 				e.Name, e.Node, e.DeletedAt.Std().UTC().Format(time.RFC3339), e.ExpiresAt.Std().UTC().Format(time.RFC3339), project.Name, e.ID)

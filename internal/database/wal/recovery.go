@@ -88,6 +88,6 @@ func (a *Archive) recovery(ctx context.Context, project string, v survey, r reac
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", from, err))
 		}
 		return nil, errs.New(errs.Unavailable, "no intact copy of WAL file %s is available: %w", f.PostgresName(), failed).
-			WithHint("start the nodes that have a copy, or choose an earlier time")
+			WithHint("make a node or bucket with a copy available, or recover an earlier time with kontiki db restore")
 	}}, nil
 }

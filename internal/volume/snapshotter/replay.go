@@ -94,7 +94,11 @@ func (w *stageWriter) amend(ctx context.Context, version string, archive func(io
 
 // replay adds a recovery's WAL to its staged base, and lets PostgreSQL replay it. request has the options for the result.
 func (w *stageWriter) replay(ctx context.Context, database *fsm.Deployment, r wal.Recovery, request replay.Request) (err error) {
-	if err := w.amend(ctx, "wal "+r.Base.Volume, func(to io.Writer) error { return writeWAL(ctx, r, to) }); err != nil {
+	var cause error
+	err = w.amend(ctx, "wal "+r.Base.Volume, func(to io.Writer) error { cause = writeWAL(ctx, r, to); return cause })
+	if errs.CodeOf(cause) == errs.Unavailable { // err also has the helper's complaint about the incomplete archive
+		return cause
+	} else if err != nil {
 		return err
 	}
 	request.Volume, request.Position, request.Time = r.Base.Volume, r.Base.Position, int64(r.Time)
