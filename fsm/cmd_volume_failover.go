@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -92,8 +93,8 @@ type FailoverReport struct {
 	Project string `cbor:"project"`
 	ID      string `cbor:"id"`
 	Error   string `cbor:"error,omitempty"`
-	// Replays has the result of each of Failover.Replays.
-	Replays []Replay `cbor:"replays,omitempty" level:"9,optional"`
+	// Replays has the result of each of Failover.Replays. It is a pointer, so that reports stay comparable.
+	Replays *[]Replay `cbor:"replays,omitempty" level:"9,optional"`
 }
 
 // Kind implements Body.
@@ -198,10 +199,11 @@ func applyFailoverReport(t *tx, _ Command, b FailoverReport) (any, error) {
 		return nil, errs.New(errs.StaleReport, "the failover of project %q is not in progress", clip(b.Project))
 	}
 	f := *p.Failover
-	if !validReplays(f.Replays, b.Replays) {
+	replays := *cmp.Or(b.Replays, new([]Replay))
+	if !validReplays(f.Replays, replays) {
 		return nil, errs.New(errs.BadCommand, "invalid status report for a failover")
 	}
-	f.FinishedAt, f.Replays = t.now, b.Replays
+	f.FinishedAt, f.Replays = t.now, replays
 	switch canceled := s.CheckFailover(p); {
 	case canceled != "":
 		f.Phase, f.Error = FailoverCanceled, canceled

@@ -81,11 +81,11 @@ func TestAFailoverReportsItsReplay(t *testing.T) {
 		l.base()
 		start := manualFailover()
 		l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, start)
-		report := fsm.FailoverReport{Project: "db", ID: start.ID, Replays: []fsm.Replay{result}}
+		report := fsm.FailoverReport{Project: "db", ID: start.ID, Replays: &[]fsm.Replay{result}}
 		if l.Try(report) == nil {
 			t.Error("the result for another volume is accepted")
 		}
-		report.Replays[0].Volume = "data"
+		(*report.Replays)[0].Volume = "data"
 		l.Must(t, report)
 		f := l.project().Failover
 		if alert := l.State().OpenAlert(fsm.AlertFailedOver, "db"); !strings.Contains(alert.Message, want) || f.LostAfter("data") != max(f.SnapshotAt, result.Until) {

@@ -34,7 +34,11 @@ func (m *Snapshotter) failOver(ctx context.Context, s *fsm.State, p *fsm.Project
 	if err := fault.Point("failover.report.before"); err != nil {
 		return err
 	}
-	if _, err := m.commit(ctx, fsm.FailoverReport{Project: p.Name, ID: f.ID, Error: describe(err), Replays: replays}); err != nil {
+	report := fsm.FailoverReport{Project: p.Name, ID: f.ID, Error: describe(err)}
+	if len(replays) > 0 {
+		report.Replays = &replays
+	}
+	if _, err := m.commit(ctx, report); err != nil {
 		return err
 	}
 	return fault.Point("failover.report.after")
