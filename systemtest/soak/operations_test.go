@@ -314,6 +314,11 @@ func (r *run) rollBackTo(a *application, number uint64, keepVariables bool) {
 	if keepVariables {
 		c.greeting = a.variable
 	}
+	if keepVariables && a.name != shop && a.live.version != 0 { // kontiki.yaml sets these variables
+		if c.tuning = a.live.tuning; a.name == notes {
+			c.version, c.fail = a.live.version, a.live.fail
+		}
+	}
 	c.web, c.workers, c.failover, c.database = a.live.web, a.live.workers, a.live.failover, a.live.database
 	r.gather(a, c)
 	if r.change(a, c, "rollback %s --to %d --keep-variables=%t --confirm-stateful --yes", a.name, number, keepVariables) {

@@ -1,5 +1,7 @@
 package soak
 
+import "slices"
+
 // releaseOperations run only in a soak test without a number of steps, so that the seed of TestSystemSoak keeps its steps.
 var releaseOperations = []operation{
 	{name: "promote", weight: 5, applies: func(a *application) bool { return running(a) && a.name == wiki }, run: promote,
@@ -21,7 +23,9 @@ func promote(r *run, a *application) {
 }
 
 func rollBackCode(r *run, a *application) {
-	if targets := r.rollbackTargets(a); r.possible(len(targets) > 0) {
+	// The wiki's variable ARCHIVE must match its volumes.
+	targets := slices.DeleteFunc(r.rollbackTargets(a), func(n uint64) bool { return a.name == wiki && a.deployments[n].archive != a.live.archive })
+	if r.possible(len(targets) > 0) {
 		r.rollBackTo(a, pick(r, targets), true)
 	}
 }
