@@ -166,6 +166,12 @@ func (b *bucket) RemoveWritten(ctx context.Context, name string) error {
 	return nil
 }
 
+// IsMissingBucket reports whether the service has responded that the bucket does not exist.
+func IsMissingBucket(err error) bool {
+	response, _ := errors.AsType[minio.ErrorResponse](err)
+	return response.Code == "NoSuchBucket"
+}
+
 // explain adds a hint to an error from the service.
 func (b *bucket) explain(what string, err error) error {
 	if err == nil || errors.Is(err, fault.ErrInjected) || errs.CodeOf(err) != errs.Internal {

@@ -62,7 +62,8 @@ func (a *Archive) Latest(ctx context.Context, from *fsm.VolumeSnapshot, db fsm.D
 		r.Gap = x.broken
 	}
 	for i, failure := range v.failures {
-		if dir, isS3 := v.stores[i].(s3Store); failure != nil && failure != errLost && (!isS3 || slices.Contains(from.WALDirectories(), dir.url)) {
+		dir, isS3 := v.stores[i].(s3Store)
+		if failure != nil && failure != errLost && (!isS3 || slices.Contains(from.WALDirectories(), dir.url) && !dir.wal.Deleted(failure)) {
 			r.Unread = fmt.Errorf("failed to list the WAL (%s): %w", v.stores[i], failure)
 		}
 	}

@@ -34,4 +34,6 @@ func TestLatestSaysWhetherThereMayBeLaterCommits(t *testing.T) {
 	want("until 201, gap true, unread false") // v has never been in S3
 	v = *c.State().VolumeSnapshot("shop", 1)
 	want("until 201, gap true, unread true")
+	c.down.Delete("S3")
+	want("until 201, gap true, unread false") // that bucket does not exist
 }

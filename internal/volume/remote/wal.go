@@ -57,6 +57,9 @@ func (w WAL) List(ctx context.Context, idle time.Duration) (names []string, err 
 	return names, err
 }
 
+// Deleted reports whether an error of List means that the directory's bucket no longer exists.
+func (WAL) Deleted(err error) bool { return store.IsMissingBucket(err) }
+
 // Read calls read with the content of a file.
 func (w WAL) Read(ctx context.Context, name string, read func(io.Reader) error) error {
 	dir, err := w.storage.open(ctx, w.url)

@@ -70,13 +70,16 @@ func (w *stageWriter) rollForward(ctx context.Context, v *fsm.VolumeSnapshot, re
 	if result.Until, result.Error = r.Time, describe(r.Unread); r.Gap && r.Unread == nil {
 		result.Error = "the WAL archive has a gap"
 	}
+	if result.Error != "" {
+		w.m.Logger.Warn("a database cannot be rolled forward completely", "project", w.project, "volume", result.Volume, "snapshot", v.Number, "error", result.Error)
+	}
 	if r.Time == 0 {
 		return nil
 	}
 	if err := w.m.Databases.FetchImage(ctx, db.Workload); err != nil {
 		return err
 	}
-	w.m.Logger.Info("rolling a database forward", "project", w.project, "volume", result.Volume, "snapshot", v.Number, "until", r.Time.Std(), "gap", r.Gap)
+	w.m.Logger.Info("rolling a database forward", "project", w.project, "volume", result.Volume, "snapshot", v.Number, "until", r.Time.Std())
 	return w.replay(ctx, db.Workload, r, replay.Request{Rename: result.Volume})
 }
 
