@@ -115,8 +115,12 @@ type postgres struct {
 	stop     func()
 }
 
+// newRoot returns a directory inside a stage of its own. A replay locks the stage, and l.dir is already locked.
 func (l *lab) newRoot() string {
-	return strings.TrimSpace(l.run("mktemp", "-d", "-p", l.dir))
+	stage := strings.TrimSpace(l.run("mktemp", "-d", "-p", l.dir))
+	root := filepath.Join(stage, volume.StagedDir)
+	l.run("mkdir", root)
+	return root
 }
 
 func (l *lab) initialize(group string) *postgres {
