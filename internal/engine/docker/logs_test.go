@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -31,6 +33,21 @@ func (e *Engine) logs(t *testing.T, d *fsm.Deployment, since time.Time) []logLin
 		t.Fatal(err)
 	}
 	return out
+}
+
+func TestAContainerThatIsBeingRemovedHasNoOutput(t *testing.T) {
+	real := realEngine(t)
+	f := newEngine(t, "1.41", func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/logs") {
+			http.Error(w, "can not get logs from container which is dead or marked for removal", http.StatusConflict)
+			return
+		}
+		real.ServeHTTP(w, r)
+	})
+	e := open(t, func(c *engine.Config) { c.Host = f.host() })
+	if err := e.ReadOutput(t.Context(), "removed", time.Time{}, nil); errs.CodeOf(err) != errs.NotFound {
+		t.Errorf("got %v, want the error after which the saved output is read", err)
+	}
 }
 
 func TestLogsHaveTimesAndStreams(t *testing.T) {

@@ -175,7 +175,7 @@ func (s *logStream) flush() error {
 // ReadOutput implements engine.Engine.
 func (sv *Supervisor) ReadOutput(ctx context.Context, id string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error {
 	err := sv.ReadLogs(ctx, id, LogOptions{Since: since}, fn)
-	if cerrdefs.IsNotFound(err) {
+	if cerrdefs.IsNotFound(err) || cerrdefs.IsConflict(err) { // a conflict means that it is being removed, after its output was saved
 		return errs.New(errs.NotFound, "container %s does not exist: %w", id, err)
 	}
 	return err
