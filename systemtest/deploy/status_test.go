@@ -24,8 +24,9 @@ func TestSystemCrashLoopStatus(t *testing.T) {
 	o := harness.Options{Engines: harness.SharedEngine, Settings: map[string]any{"full_pass": "5s", "node_away": "30s"}} // a slow restart must not move the replica
 	// A new leader does not know when the earlier restarts happened, so it would detect the crash loop later.
 	o.Env = func(*harness.Node) []string { return harness.StableLeader }
-	c := harness.StartCluster(t, 3, o)
-	d := c.AwaitStatus(t, c.DeployImage(t, "shop", harness.AppImage(t, "v1"), api.Spec{Health: harness.QuickHealthCheck()}), fsm.StatusActive)
+	c, check := harness.StartCluster(t, 3, o), harness.QuickHealthCheck()
+	check.Retries = new(20) // a slow restart must not fail the check, which would add a restart
+	d := c.AwaitStatus(t, c.DeployImage(t, "shop", harness.AppImage(t, "v1"), api.Spec{Health: check}), fsm.StatusActive)
 	home, status, all := c.Node(d.Instances[0].Node), harness.WatchStatus(t, c, "shop"), c.Client(t)
 	reported := func(health fsm.HealthStatus, restarts int) (replica fsm.Instance) {
 		t.Helper()
