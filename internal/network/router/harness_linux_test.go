@@ -109,12 +109,19 @@ type node struct {
 	holder        container
 	dir, key      string
 	router, guard *process
+	started       []*process
 	containers    int
 }
 
 func (h *host) newNode(t *testing.T, subnet fsm.Subnet) *node {
 	n := &node{host: h, dir: t.TempDir(), plan: network.Plan{Pool: pool, Subnet: subnet, Bridge: bridge, MTU: 1200},
 		holder: h.plug(t, network.RouterMAC, pool.Router(subnet))}
+	// A running daemon would put its socket back while the directory is being removed.
+	t.Cleanup(func() {
+		for _, p := range n.started {
+			_ = p.stop(syscall.SIGKILL) // the test may have stopped it
+		}
+	})
 	var err error
 	if n.key, err = network.EnsureKey(n.dir); err != nil {
 		t.Fatal(err)
@@ -166,6 +173,7 @@ func (n *node) start(t *testing.T, role string) *process {
 	if err := p.Start(); err != nil {
 		t.Fatal(err)
 	}
+	n.started = append(n.started, p)
 	return p
 }
 
