@@ -177,6 +177,9 @@ func (s *session) settleEvents(ctx context.Context, c chunk, found *Verification
 	if _, err := s.copyEvents(ctx, "stage_events", append(eventColumns[:len(eventColumns):len(eventColumns)], "whole"), of, 0, also); err != nil {
 		return err
 	}
+	if err := s.exec(ctx, rewordEvents); err != nil {
+		return err
+	}
 	missing, differing, err := s.counts(ctx, upsertEvents)
 	if err != nil {
 		return err
@@ -206,6 +209,13 @@ func (s *session) checkEvents(ctx context.Context, all, cut []string, found *Ver
 	found.Altered += altered
 	return s.m.failure("compare with", err)
 }
+
+// rewordEvents updates the messages that another version of Kontiki has written, so that they do not count as modified: such
+// a row has a valid checksum. It skips a log entry of which the state has only some events, because their ordinals differ.
+const rewordEvents = `UPDATE deployment_events e SET message = s.message, checksum = s.checksum FROM stage_events s
+	WHERE (e.deployment, e.index, e.ordinal) = (s.deployment, s.index, s.ordinal) AND CASE WHEN e.message <> s.message THEN e.checksum = ` + eventSum + `
+	AND (SELECT count(*) FROM deployment_events x WHERE (x.deployment, x.index) = (s.deployment, s.index))
+	  = (SELECT count(*) FROM stage_events x WHERE (x.deployment, x.index) = (s.deployment, s.index)) END`
 
 var upsertEvents = fmt.Sprintf(`INSERT INTO deployment_events AS t (%s) SELECT %s FROM stage_events WHERE whole ON CONFLICT (deployment, index, ordinal)
 	DO UPDATE SET (%s) = ROW(%s) WHERE (%s) IS DISTINCT FROM (%s)`, list("", eventColumns), list("", eventColumns), list("", eventColumns),

@@ -19,6 +19,9 @@ func verified(t testing.TB, m *Mirror, want Verification) {
 	}
 }
 
+// reword rewrites the messages of events as a version with other wording would have written them.
+const reword = "UPDATE deployment_events SET message = upper(message); UPDATE deployment_events e SET checksum = " + eventSum
+
 // Any manual change to a row is detected and repaired.
 func TestRowsThatAreChangedByHandAreSetRight(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
@@ -45,6 +48,7 @@ func TestRowsThatAreChangedByHandAreSetRight(t *testing.T) {
 		{"UPDATE deployment_events SET message = 'x' WHERE (deployment, index, ordinal) = (SELECT deployment, index, ordinal FROM deployment_events ORDER BY 1, 2, 3 LIMIT 1)", Verification{Differing: 1}},
 		{"DELETE FROM deployment_events WHERE deployment = (SELECT max(deployment) FROM deployment_events) AND phase = 'queued'", Verification{Missing: 1}},
 		{"INSERT INTO deployment_events SELECT deployment, index, 77, term, at, phase, progress, attempt, node, message, checksum FROM deployment_events ORDER BY 1, 2, 3 LIMIT 1", Verification{Foreign: 1}},
+		{reword, Verification{}},
 		{"UPDATE audit SET actor = 'nobody' WHERE index = 1", Verification{Differing: 1}},
 		{"DELETE FROM audit WHERE index = 1", Verification{Missing: 1}},
 		{"INSERT INTO audit VALUES (1, 5, now(), 'x', 'y', NULL, NULL, '')", Verification{Foreign: 1}},
@@ -188,6 +192,7 @@ func TestALongTimeline(t *testing.T) {
 	if kept := len(m.State().Deployment(id).Events); before <= number(kept) && len(before) == len(number(kept)) {
 		t.Fatalf("the mirror has %s events, the state %d", before, kept)
 	}
+	db.Exec(t, reword)
 	verified(t, mirror, Verification{})
 	db.Exec(t, "UPDATE deployment_events SET message = 'x' WHERE index = (SELECT max(index) FROM deployment_events)")
 	got, err := mirror.Verify(t.Context())
