@@ -53,3 +53,28 @@ func TestConfigCheckShowsTheBuildThatDeployWouldRun(t *testing.T) {
 		t.Errorf("exit code %d:\n%s", code, all)
 	}
 }
+
+func TestConfigCheckShowsTheWarningsOfADockerfile(t *testing.T) {
+	for name, compose := range map[string]string{"no compose file": "", "unused compose file": "services: {db: {image: postgres}}", "invalid compose file": "services: 1"} {
+		t.Run(name, func(t *testing.T) {
+			files := map[string]string{"Dockerfile": "FROM node:24\nCOPY dist /app\nCMD node app.js", "app.js": "const uploadDir = 'uploads'"}
+			want := []string{"exposes no port", "copies dist, which is not in the source", "no volume keeps uploads"}
+			if compose != "" {
+				files["compose.yaml"], want = compose, append(want, "compose.yaml is not used")
+			}
+			code, out, problems := kontiki(t, "config", "check", siteFolder(t, files))
+			for _, text := range want {
+				if code != cli.ExitOK || strings.Count(problems, text) != 1 {
+					t.Errorf("exit code %d, want %q once in:\n%s%s", code, text, out, problems)
+				}
+			}
+		})
+	}
+}
+
+func TestConfigCheckShowsASiteErrorBesideAComposeFile(t *testing.T) {
+	dir := siteFolder(t, map[string]string{"index.html": "<p>", "mail.php": "<?php", "compose.yaml": "services: {db: {image: postgres}}"})
+	if _, out, problems := kontiki(t, "config", "check", dir); !strings.Contains(problems, "publishes the source code of mail.php") {
+		t.Errorf("got:\n%s%s", out, problems)
+	}
+}

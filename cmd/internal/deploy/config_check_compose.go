@@ -64,11 +64,16 @@ func (k *configCheckCmd) runCompose(ctx context.Context, flags *pflag.FlagSet, p
 	case files == nil, p.Spec.Build != nil, err == nil && folder.Has(filepath.Base(project)):
 		return false, nil
 	}
-	if content, err := k.scan(ctx, flags, dir, p); err == nil && content.Detected != nil {
+	content, err := k.scan(ctx, flags, dir, p)
+	if err != nil {
+		warnings = append(warnings, errs.From(err).Message+"; "+errs.From(err).Hint)
+	} else if content.Detected != nil {
 		return false, nil
 	}
+	unused := source.UnusedCompose(files)
+	warnings = append(warnings, slices.DeleteFunc(content.Warnings, func(w string) bool { return w == unused })...)
 	// Deploying the folder would not use its compose file, so the file's errors do not count.
-	warnings = append(warnings, "kontiki deploy would use the Dockerfile or the static site instead of the compose file: "+source.UnusedCompose(files))
+	warnings = append(warnings, "kontiki deploy would use the Dockerfile or the static site instead of the compose file: "+unused)
 	return k.checkCompose(folder, p, warnings) == nil, nil
 }
 
