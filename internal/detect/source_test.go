@@ -235,3 +235,20 @@ func TestUnfinishedSetupIsReported(t *testing.T) {
 		"port in JSON":        {files("go.mod", "module a", "main.go", "package main", "config.json", `{"db_port": 5432, "http_port": ":9000"}`), []string{"config.json sets port 9000"}},
 	})
 }
+
+const flyConfig = `deploy.release_command = "node migrate.js"
+env = {PORT = 3000, NODE_ENV = "production", ADMIN = "a"}
+processes = {site = "node app.js", jobs = "node jobs.js"}
+http_service.processes = ["site"]
+[[mounts]]
+  destination = "/data"`
+
+func TestFlyConfigIsReported(t *testing.T) {
+	fly := expressWith("") + files("fly.toml", flyConfig)
+	checkCases(t, map[string]productionCase{
+		"not applied": {fly, []string{`["data:/data"]`, "to: node migrate.js", `add "jobs: node jobs.js" to a Procfile`, "variables ADMIN with", `!"site:`, "!VOLUME"}},
+		"after the fixes": {fly + files("kontiki.yaml", `volumes: ["data:/data"]`, "Procfile", "web: node app.js\njobs: node jobs.js\nrelease: node migrate.js"),
+			[]string{"not done so, set the variables ADMIN"}},
+		"invalid": {expressWith("") + files("fly.toml", "["), []string{"start command", "!fly.toml"}},
+	})
+}

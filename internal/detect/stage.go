@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	instruction = regexp.MustCompile(`(?m)^[ \t]*(?i:(FROM|CMD|ENTRYPOINT|ENV|EXPOSE|VOLUME))[ \t]+(?:--\S+[ \t]+)*(.*)$`)
+	instruction = regexp.MustCompile(`(?m)^[ \t]*(?i:(FROM|CMD|ENTRYPOINT|ENV|EXPOSE|VOLUME|WORKDIR))[ \t]+(?:--\S+[ \t]+)*(.*)$`)
 	lineBreak   = regexp.MustCompile(`\\[ \t\r]*\n`)
 	// bareImage matches the base images that expose no port and declare no volume.
 	bareImage = regexp.MustCompile(`^(scratch|(docker\.io/)?(library/)?(alpine|busybox|debian|ubuntu|golang|rust|node|python|ruby|eclipse-temurin|openjdk)|gcr\.io/distroless/[\w-]+)([:@]|$)`)
@@ -25,6 +25,7 @@ type Stage struct {
 	Name, Entrypoint, Command string
 
 	base         string // the image that the chain of stages starts from
+	workdir      string // absolute, or "" for the base image's
 	env, volumes []string
 	exposes      bool
 }
@@ -43,6 +44,11 @@ func ParseStage(dockerfile, target string) Stage {
 			current.env = slices.Concat(current.env, words)
 		case keyword == "VOLUME":
 			current.volumes = slices.Concat(current.volumes, words)
+		case keyword == "WORKDIR":
+			dir := strings.Join(words, " ")
+			if current.workdir = path.Join("/", current.workdir, dir); path.IsAbs(dir) {
+				current.workdir = path.Clean(dir)
+			}
 		case keyword == "EXPOSE":
 			current.exposes = true
 		case len(words) > 0:
@@ -81,7 +87,8 @@ func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 	return warnings
 }
 
-// SourceWarnings compares a Dockerfile with the tree that it builds. It reports files that the build lacks, and uploads that no volume keeps.
+// SourceWarnings compares a Dockerfile with the tree that it builds. It reports files that the build lacks, data that no volume keeps,
+// and the settings for other platforms that are not applied.
 func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 	p := project{tree: &limitedTree{tree: tree}, dir: cmp.Or(spec.Build.Context, "."), spec: spec}
 	copied := findAll(`^[ \t]*COPY[ \t]+(?:--(?:chown|chmod|link)\S*[ \t]+)*(?:\./)?(\w[\w.-]*)[/ \t]`, dockerfile)
@@ -90,22 +97,52 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 			"select another Dockerfile with build.dockerfile, or %s", errs.Clip(copied[i]), useAuto)
 	}
 	stage := ParseStage(dockerfile, spec.Build.Target)
-	kept := stage.volumes
-	if !bareImage.MatchString(stage.base) || spec.Container.ImageVolumes == fsm.ImageVolumesFresh || len(mountedPaths(spec)) > 0 || strings.Contains(strings.Join(kept, ""), "$") {
-		return p.warnings
+	if bareImage.MatchString(stage.base) && stage.Entrypoint+stage.Command == "" && len(spec.Container.Command) == 0 && spec.Build.Output == "" {
+		p.reportNoCommand()
 	}
-	if strings.Contains(stage.base, "node") {
-		p.runtimeImage = "node:"
+	p.reportAppJSON()
+	p.reportFlyConfig(stage.volumes, `run the process %s, "%s", as a service of a compose file`)
+	if bareImage.MatchString(stage.base) && spec.Container.ImageVolumes != fsm.ImageVolumesFresh && len(mountedPaths(spec)) == 0 && !strings.Contains(strings.Join(stage.volumes, ""), "$") {
+		p.reportUnkeptFiles(stage)
 	}
-	search := p
-	search.findUploads(p.readSources(p.nearestFiles()))
-	for _, s := range search.stores {
-		// The application's directory in the image is unknown, so a volume counts if it has the name of any part of the path.
-		dir := relative(appDir, s.dir)
-		if s.unless == "" && !slices.ContainsFunc(kept, func(volume string) bool { return slices.Contains(strings.Split(s.dir, "/"), path.Base(volume)) }) {
-			p.warn("no volume keeps %s (%s), so uploads are lost when the container is replaced. Add its path in the container to volumes in kontiki.yaml", dir, s.setting)
+	return p.warnings
+}
+
+// reportNoCommand warns about an image that only provides tools, and names another Dockerfile that starts something.
+func (p *project) reportNoCommand() {
+	fix := "To run the application, "
+	others := p.glob("Dockerfile?*", "*.Dockerfile", "*/Dockerfile*")
+	for _, name := range others[:min(len(others), 10)] {
+		if s := ParseStage(p.read(name), ""); s.exposes && s.Entrypoint+s.Command != "" && !isAuxiliary(name) && find(`(?i)(dev|test|local)`, name) == "" {
+			fix = "If " + name + " builds the application, set build.dockerfile in kontiki.yaml to it. Otherwise "
 			break
 		}
 	}
-	return p.warnings
+	p.warn("the Dockerfile has no CMD or ENTRYPOINT, so the container exits immediately. %sset \"command\" in kontiki.yaml, or %s", fix, useAuto)
+}
+
+// reportUnkeptFiles warns about the data that the code stores outside the volumes of a stage.
+func (p *project) reportUnkeptFiles(stage Stage) {
+	if strings.Contains(stage.base, "node") {
+		p.runtimeImage = "node:"
+	}
+	search, sources := *p, p.readSources(p.nearestFiles())
+	if search.findUploads(sources); len(stage.volumes) == 0 { // with a volume, the image's settings may move the data there
+		search.findIgnoredData(sources)
+	}
+	for _, s := range search.stores {
+		// The application's directory in the image is uncertain, so a volume counts if it has the name of any part of the path.
+		if s.unless != "" || slices.ContainsFunc(stage.volumes, func(volume string) bool { return slices.Contains(strings.Split(s.dir, "/"), path.Base(volume)) }) {
+			continue
+		}
+		dir, fix := relative(appDir, s.dir), "Add its path in the container to volumes in kontiki.yaml"
+		if plainWord.MatchString(stage.workdir) && !s.hasCode && !path.IsAbs(dir) {
+			fix += fmt.Sprintf(", as in [\"%s:%s\"]", volumeName(dir), path.Join(stage.workdir, dir))
+		}
+		p.warn("no volume keeps %s (%s), so %s are lost when the container is replaced. %s", dir, s.setting, s.what, fix)
+		return
+	}
+	if len(stage.volumes) == 0 && find(`(?i)(\.db\b|sqlite|postgres|mysql)`, strings.Join(append(stage.env, stage.Entrypoint, stage.Command), " ")) == "" { // else the image selects the database
+		p.reportSQLite(sources)
+	}
 }

@@ -43,6 +43,7 @@ func FuzzParseStage(f *testing.F) {
 }
 
 func TestDockerfileIsComparedWithItsSource(t *testing.T) {
+	const start = "\nCMD node app.js"
 	tree := fstest.MapFS{"app.js": {Data: []byte("const uploadDir = 'public/uploads'")}}
 	for dockerfile, want := range map[string]string{
 		"FROM nginx\nCOPY --chown=1 out/${TARGETARCH}/shop /": "copies out, which is not in the source",
@@ -51,9 +52,32 @@ func TestDockerfileIsComparedWithItsSource(t *testing.T) {
 		"FROM node:24\nVOLUME /srv/shop/data":                 "no volume keeps public/uploads (",
 		"FROM node:24\nVOLUME /srv/shop/public/uploads/":      "",
 	} {
-		got := strings.Join(SourceWarnings(dockerfile, tree, fsm.DefaultSpec()), "\n")
+		got := strings.Join(SourceWarnings(dockerfile+start, tree, fsm.DefaultSpec()), "\n")
 		if !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%q: got %q, want %q", dockerfile, got, want)
+		}
+	}
+}
+
+func TestDockerfileOmissionsAreReported(t *testing.T) {
+	const image = "FROM node:24\nWORKDIR /srv\nWORKDIR shop\nCMD node app.js\n"
+	data, database := files(".gitignore", ".data/*", "app.js", "const dataDir = '.data'"), files("app.js", "new sqlite3.Database('shop.db')")
+	for name, c := range map[string]struct{ dockerfile, tree, want string }{
+		"ignored directory":    {image, data, `as in ["files:/srv/shop/.data"]`},
+		"directory and VOLUME": {image + "VOLUME /data", data, ""},
+		"database":             {image, database, "SQLite data in shop.db"},
+		"another database":     {image + "ENV DRIVER=postgres", database, ""},
+		"database and VOLUME":  {image + "VOLUME /srv/shop", database, ""},
+		"app.json":             {image, files("app.json", `{"addons": ["scheduler"]}`), "scheduler add-on runs"},
+		"fly.toml":             {image, files("fly.toml", flyConfig), `run the process jobs, "node jobs.js", as a service`},
+		"mount and VOLUME":     {image + "VOLUME /data", files("fly.toml", "[mounts]\ndestination = '/data'"), ""},
+		"no command":           {"FROM python", files("Dockerfile.dev", image+"EXPOSE 80"), `immediately. To run the application, set "command"`},
+		"another Dockerfile":   {"FROM python", files("Dockerfile.web", image+"EXPOSE 80"), "If Dockerfile.web builds the application, set build.dockerfile"},
+		"inherited command":    {"FROM nginx", data, ""},
+	} {
+		got := strings.Join(SourceWarnings(c.dockerfile, parseCase(c.tree, func(text string) []byte { return []byte(text) }), fsm.DefaultSpec()), "\n")
+		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }

@@ -90,7 +90,7 @@ secrets: {token: {file: token.txt}}`,
 
 func TestADockerfileOrASiteWinsOverAComposeFile(t *testing.T) {
 	for name, kind := range map[string]fsm.ArtifactKind{"Dockerfile": fsm.ArtifactImage, "index.html": fsm.ArtifactStatic} {
-		c := Content{Path: folderOf(t, map[string]string{name: "FROM scratch\nEXPOSE 80", "docker-compose.yml": "services: {web: {image: nginx}}"})}
+		c := Content{Path: folderOf(t, map[string]string{name: "FROM scratch\nEXPOSE 80\nCMD /shop", "docker-compose.yml": "services: {web: {image: nginx}}"})}
 		var spec api.Spec
 		if err := c.ScanFolder("shop", &spec); err != nil || c.Kind != kind || spec.Compose != nil || len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "-f docker-compose.yml") {
 			t.Errorf("%s: %v, kind %s, warnings %q", name, err, c.Kind, c.Warnings)
