@@ -43,7 +43,9 @@ func (p *project) searchSources() {
 	if p.output != "" {
 		p.reportLocalSiteURL()
 		if p.hasDir("src") && p.has("package.json") {
-			p.reportLocalURLs(p.readSources(slices.DeleteFunc(p.nearestFiles(), func(name string) bool { return !within(name, "src") })))
+			sources := p.readSources(slices.DeleteFunc(p.nearestFiles(), func(name string) bool { return !within(name, "src") }))
+			p.reportLocalURLs(sources)
+			p.reportLocalDefaults(sources)
 		}
 		return
 	}
@@ -66,6 +68,7 @@ func (p *project) searchSources() {
 	p.reportIgnoredModule(sources)
 	p.reportProxyDownloads(sources)
 	p.reportLocalURLs(sources)
+	p.reportLocalDefaults(sources)
 	p.reportRustListener(sources)
 	p.reportListener(sources)
 	p.findPrograms(sources)
@@ -81,7 +84,7 @@ func (p *project) searchSources() {
 		p.addStore(store{what: sqliteData, dir: path.Dir(names[committed]), file: path.Base(names[committed]), setting: "the database's path", hasCode: true})
 	}
 	p.reportWrittenEnvFile(sources)
-	p.noteTableCommand(sources)
+	p.noteTableSetup(sources, names)
 	p.findUploads(sources)
 	p.findRustData(sources)
 	if p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
@@ -89,8 +92,8 @@ func (p *project) searchSources() {
 		if committed < 0 {
 			p.reportSQLite(sources)
 		}
-		p.reportDataFiles(sources)
-		if p.findIgnoredData(sources); len(p.warnings) == warned {
+		p.findIgnoredData(sources)
+		if p.reportDataFiles(sources); len(p.warnings) == warned {
 			p.reportHiddenData(sources)
 		}
 	}
@@ -187,6 +190,9 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 			}
 			file, uses := find(dataFile, line), 0
 			if file == "" || isTestName(file) || find(`(?i)(\blogs?\b|_log|error|debug|cache|te?mp|package|sitemap|swagger|openapi)`, file) != "" || p.mayBeKept(file, line) {
+				continue
+			}
+			if slices.ContainsFunc(p.stores, func(s store) bool { return !s.hasCode && within(path.Join(appDir, file), s.dir) }) { // it has its own warning
 				continue
 			}
 			for _, other := range sources {

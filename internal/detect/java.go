@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"kontiki/errs"
 )
 
 var javaMarkers = []string{"pom.xml", "build.gradle", "build.gradle.kts", "settings.gradle", "settings.gradle.kts"}
@@ -77,7 +79,11 @@ func detectJava(p *project) error {
 	if !p.needsStart() {
 		return nil
 	}
+	var applications []string
 	for i, module := range modules {
+		if strings.Contains(texts[i], "spring-boot-maven-plugin") && find(`(<packaging>\s*pom|<skip>\s*true)`, texts[i]) == "" {
+			applications = append(applications, module)
+		}
 		modules[i] = path.Join(module, output)
 	}
 	switch {
@@ -93,6 +99,10 @@ func detectJava(p *project) error {
 	case framework != "" || has(`(?i)main[-.]?class`):
 		p.start, p.startFrom = "java"+port+" -jar app.jar", "the JAR file that has a main class"
 		p.finish = []string{"sh -c " + quote(linkJar) + " sh " + quote(modules...)}
+		if len(applications) > 1 {
+			p.warn("several modules are applications, so the build cannot choose one and fails: %s. Deploy each as a project, with build.start in kontiki.yaml set to: java%s -jar MODULE/target/*.jar",
+				errs.ClipTo(strings.Join(applications, ", "), 300), port)
+		}
 	default:
 		return noStart("Java", "for Spring Boot, Quarkus, Micronaut, a main class or Gradle's application plugin")
 	}

@@ -22,7 +22,7 @@ var databasePorts = []string{"3306", "5432", "6379"}
 
 // mayUseLoopback reports whether a file names the loopback interface and may be used in production.
 func (s sourceFile) mayUseLoopback() bool {
-	return (strings.Contains(s.text, "localhost") || strings.Contains(s.text, "127.0.0.1")) && find(`(?i)(dev|local|example|sample|seed|compose|migrat)`, s.name) == ""
+	return (strings.Contains(s.text, "localhost") || strings.Contains(s.text, "127.0.0.1")) && find(`(?i)(dev|local|example|sample|seed|compose|migrat|liquibase)`, s.name) == ""
 }
 
 // reportLocalDatabase warns about the files that connect to a database on localhost, if no variable can select another server.
@@ -69,6 +69,26 @@ func (p *project) reportLocalURLs(sources []sourceFile) {
 	if found != nil {
 		p.warn("the code has a fixed address on localhost, which visitors cannot reach: %s. If it is used for links or requests, change it to a public address",
 			errs.ClipTo(strings.Join(found, ", "), 300))
+	}
+}
+
+// reportLocalDefaults names the variables whose default is a URL on localhost. An application may have them among its stored variables.
+// A site gets a warning, because its build succeeds without them.
+func (p *project) reportLocalDefaults(sources []sourceFile) {
+	const fallback = `(?:(?:getenv|environ\.get|ENV\.fetch|\benv)\(["']|\benv\.|\$\{)([A-Z][A-Z0-9_]+)(?:(?:["'],|["']\) or| \|\|| \?\?)\s*["'\x60]|:)[\w+:]+://(?:[^\s/]*@)?(?:localhost|127\.0\.0\.1)\b`
+	var names []string
+	for _, s := range sources {
+		if !s.mayUseLoopback() || isToolConfig(s.name) || strings.Contains(strings.ToLower(s.name), "proxy") {
+			continue
+		}
+		names = append(names, slices.DeleteFunc(findAll(fallback, s.text), func(name string) bool { _, set := p.spec.Env[name]; return set })...)
+	}
+	switch list := errs.ClipTo(strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", "), 300); {
+	case list == "":
+	case p.output != "":
+		p.warn("the site's links or requests point to localhost unless these variables are set: %s. If the project does not have them, set them with kontiki env set and deploy again", list)
+	default:
+		p.because("these variables default to an address on localhost: %s; if the project does not have them, set them with kontiki env set", list)
 	}
 }
 

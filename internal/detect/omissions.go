@@ -189,7 +189,12 @@ func (p *project) reportMissingSettings(sources []sourceFile, names []string) {
 		for _, file := range findAll(pattern, s.text) {
 			if len(names) < maxListedEntries/2 && !isAuxiliary(file) && !p.has(file) && !p.has(path.Join(path.Dir(s.name), file)) &&
 				!slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, "/"+file) }) {
-				p.warn("%s includes %s, which is not in the source. Create it, read its secrets from variables, and check that .gitignore does not exclude it", s.name, file)
+				create, base := "Create it", path.Base(file)
+				stem := strings.TrimSuffix(base, path.Ext(base))
+				if examples := p.glob(stem+"?example*", base+".example", "*/"+stem+"?example*", "*/"+base+".example"); examples != nil {
+					create = "Copy " + examples[0] + " to " + path.Join(path.Dir(examples[0]), base)
+				}
+				p.warn("%s includes %s, which is not in the source. %s, read its secrets from variables, and check that .gitignore does not exclude it", s.name, file, create)
 				return
 			}
 		}
@@ -207,11 +212,19 @@ func (p *project) reportIgnoredSettings(sources []sourceFile) {
 		}
 		for _, s := range sources {
 			named := find(`["'\x60]/?((?:\.{1,2}/)*`+regexp.QuoteMeta(file)+`)["'\x60]`, s.text)
-			if named != "" && !isToolConfig(s.name) && !p.has(path.Join(path.Dir(s.name), named)) {
+			if named == "" || isToolConfig(s.name) || p.has(path.Join(path.Dir(s.name), named)) {
+				continue
+			}
+			writer, dir := slices.IndexFunc(sources, func(s sourceFile) bool { return s.writes(regexp.QuoteMeta(file)) }), path.Dir(file)
+			switch {
+			case writer < 0 || dir == "." || p.workspace != "" || p.holdsCode(dir):
 				p.warn("%s names %s, which Git ignores and the source lacks. If the application requires the file, create it without secrets and remove it from .gitignore, "+
 					"or keep it on a volume. If the application writes it, it is lost without a volume when the container is replaced", s.name, file)
-				return
+			case !p.mayBeKept(file, ""):
+				p.warn("%s writes %s, which is lost when the container is replaced, so an installer would be open to visitors again. Add volumes: [\"%s:%s\"] to kontiki.yaml. "+
+					"If the project is live, first save the files with kontiki exec", sources[writer].name, file, volumeName(dir), path.Join(appDir, dir))
 			}
+			return
 		}
 	}
 }
@@ -253,11 +266,15 @@ func (p *project) reportIgnoredModule(sources []sourceFile) {
 	}
 }
 
+// writes reports whether the code writes a file whose path ends with a pattern.
+func (s sourceFile) writes(pattern string) bool {
+	return !isToolConfig(s.name) && slices.ContainsFunc(findAll(fileWrite, s.text), func(call string) bool { return find(`^[^,]*(["'/]`+pattern+`["'])`, call) != "" })
+}
+
 // reportWrittenEnvFile warns about code that saves its settings in .env, as installers do.
 func (p *project) reportWrittenEnvFile(sources []sourceFile) {
 	for _, s := range sources {
-		if strings.Contains(s.text, ".env") && !isToolConfig(s.name) &&
-			slices.ContainsFunc(findAll(fileWrite, s.text), func(call string) bool { return find(`^[^,]*(["'/]\.env["'])`, call) != "" }) {
+		if strings.Contains(s.text, ".env") && s.writes(`\.env`) {
 			p.warn("%s writes .env, which is lost when the container is replaced, so an installer would be open to visitors again. "+
 				"After the setup, save the file with kontiki exec and pass it to kontiki deploy with --env-file", s.name)
 			return
@@ -265,28 +282,40 @@ func (p *project) reportWrittenEnvFile(sources []sourceFile) {
 	}
 }
 
-// noteTableCommand names the command of a Flask application whose tables nothing else creates.
-func (p *project) noteTableCommand(sources []sourceFile) {
-	const command = `^@app\.cli\.command\((?:(?:name=)?["']([\w-]+)["'])?.*\n(?:@.*\n)*def (\w+).*\n(?:(?:[ \t].*)?\n)*`
+// noteTableSetup names the Flask commands or the SQL file that create the database's tables, if nothing else does.
+func (p *project) noteTableSetup(sources []sourceFile, names []string) {
+	// A command is at the top level, or indented once in an application factory.
+	const command = `^INDENT@\w+\.cli\.command\((?:(?:name=)?["']([\w-]+)["'])?.*\n(?:INDENT@.*\n)*INDENTdef (\w+).*\n(?:(?:INDENT[ \t].*)?\n)*`
 	if p.release != "" || len(p.spec.Container.Release) > 0 || p.hasDir("migrations") {
 		return
 	}
-	name, file := "", ""
+	var found []string
 	for _, s := range sources {
 		if extension(s.name) != ".py" || !strings.Contains(s.text, ".create_all(") {
 			continue
 		}
-		text, commands := p.read(s.name)+"\n", regexp.MustCompile("(?m)"+command)
-		for _, m := range commands.FindAllStringSubmatch(text, 20) {
-			if name == "" && strings.Contains(m[0], ".create_all(") {
-				name, file = cmp.Or(m[1], strings.ReplaceAll(m[2], "_", "-")), s.name
+		text := p.read(s.name) + "\n"
+		for _, indent := range []string{"", "    "} {
+			commands := regexp.MustCompile("(?m)" + strings.ReplaceAll(command, "INDENT", indent))
+			for _, m := range commands.FindAllStringSubmatch(text, 20) {
+				if strings.Contains(m[0], ".create_all(") {
+					found = append(found, fmt.Sprintf("\"flask %s\" (%s)", cmp.Or(m[1], strings.ReplaceAll(m[2], "_", "-")), s.name))
+				}
 			}
+			text = commands.ReplaceAllString(text, "")
 		}
-		if strings.Contains(commands.ReplaceAllString(text, ""), ".create_all(") {
+		if strings.Contains(text, ".create_all(") {
 			return
 		}
 	}
-	if name != "" {
-		p.because("only the command \"flask %s\" (%s) creates the database's tables; for a new database, run it once with kontiki exec", name, file)
+	if found != nil {
+		p.because("only the command %s creates the database's tables; for a new database, run it once with kontiki exec", errs.ClipTo(strings.Join(found, " or "), 300))
+		return
+	}
+	// Frameworks load the files in resources and migration folders themselves.
+	dumps := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return extension(name) != ".sql" })
+	if len(dumps) == 1 && find(`(?i)(resources/|migrat|drizzle|prisma)`, dumps[0]) == "" && find(`(?i)^(create table)`, string(p.head(dumps[0], 64<<10))) != "" &&
+		!slices.ContainsFunc(sources, func(s sourceFile) bool { return find(`(?i)(\.sql\b|create table|ddl-auto)`, s.text) != "" }) {
+		p.because("%s creates the database's tables, and no code appears to run it; import it once into a new database", dumps[0])
 	}
 }

@@ -6,12 +6,15 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"kontiki/errs"
 )
 
 var phpVersions = []string{"8.4", "8.5", "8.3", "8.2", "8.1", "8.0", "7.4"}
 
 // composerJSON is the relevant part of composer.json, and of a package in composer.lock.
 type composerJSON struct {
+	Name, Type       string
 	Require, Provide map[string]string
 	Scripts          map[string]json.RawMessage
 	Dist             struct{ Type string }
@@ -103,6 +106,15 @@ func (p *project) composer(manifest composerJSON, locked []composerJSON) map[str
 		} else if script != "" && find(`^(\[\s*(?:"@auto-scripts"\s*)?\]|"@auto-scripts")$`, script) == "" {
 			p.skipped = append(p.skipped, skippedScript{"the " + name + " script in composer.json", "composer run-script --no-dev " + name})
 		}
+	}
+	var allow []string
+	for _, c := range locked { // Composer skips the deprecated package without asking
+		if c.Type == "composer-plugin" && c.Name != "composer/package-versions-deprecated" && plainWord.MatchString(c.Name) {
+			allow = append(allow, "composer config allow-plugins."+c.Name+" true")
+		}
+	}
+	if allow != nil && !strings.Contains(p.read("composer.json"), `"allow-plugins"`) {
+		p.warn("composer.json has no allow-plugins, so Composer refuses to install the plugins in composer.lock. If you trust them, run: %s", errs.ClipTo(strings.Join(allow, " && "), 1000))
 	}
 	all := append(locked, manifest)
 	for _, c := range all {

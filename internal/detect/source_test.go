@@ -252,3 +252,34 @@ func TestFlyConfigIsReported(t *testing.T) {
 		"invalid": {expressWith("") + files("fly.toml", "["), []string{"start command", "!fly.toml"}},
 	})
 }
+
+func TestRequiredSetupIsNamed(t *testing.T) {
+	const factory = "def register(app):\n    @app.cli.command()\n    def init():\n        db.create_all()\n\n    @app.cli.command('reset')\n    @option\n    def drop():\n        db.create_all()\n"
+	site := nodeFiles("@11ty/eleventy", "build", "eleventy")
+	installer := files(".gitignore", "/config/site.ini", "index.php", `parse_ini_file("config/site.ini");`, "install.php", `file_put_contents("config/site.ini", $a);`)
+	plugin := files("index.php", "", "composer.lock", `{"packages": [{"name": "a/b", "type": "composer-plugin"}]}`)
+	modules := files("pom.xml", "<packaging>pom</packaging> spring-boot-maven-plugin", "shop/pom.xml", "spring-boot-maven-plugin")
+	schema := files("shop.sql", "CREATE TABLE a (b int);")
+	checkCases(t, map[string]productionCase{
+		"site's default URL": {site + files("src/_data/site.js", "export const url = process.env.URL || 'http://localhost:8080'"), []string{"warning: the site's links or requests point to localhost unless these variables are set: URL."}},
+		"public default URL": {site + files("src/_data/site.js", "export const url = process.env.URL || 'https://example.com'"), []string{"!warning"}},
+		"Python's default":   {flaskWith("os.getenv('QUEUE', 'redis://localhost')"), []string{"default to an address on localhost: QUEUE;", "!warning"}},
+		"Spring's default":   {springWith("issuer=${ISSUER:http://localhost:9000}"), []string{"on localhost: ISSUER;"}},
+		"factory's commands": {flaskWith(factory), []string{`"flask init" (app.py) or "flask reset" (app.py) creates`}},
+		"factory creates":    {flaskWith(factory + "    db.create_all()"), []string{"!flask init"}},
+		"schema file":        {expressWith("") + schema, []string{"shop.sql creates the database's tables"}},
+		"schema is loaded":   {expressWith("db.exec(read('shop.sql'))") + schema, []string{"!creates the database's tables"}},
+		"example settings":   {flaskWith("app.config.from_pyfile('config.py')") + files("instance/config.example.py", ""), []string{"Copy instance/config.example.py to instance/config.py,"}},
+		"installer":          {installer, []string{"install.php writes config/site.ini", `["config:/app/config"]`}},
+		"installer, volume":  {installer + files("kontiki.yaml", `volumes: ["config:/app/config"]`), []string{"!warning"}},
+		"installer and code": {installer + files("config/routes.php", ""), []string{"index.php names config/site.ini", "!/app/config"}},
+		"file in a directory": {files(".gitignore", "/content/*", "index.php", "$dir = 'content/';\nfile_put_contents('content/a.json', $a, FILE_APPEND);"),
+			[]string{`["content:/app/content"]`, "!move each path"}},
+		"Composer plugin":  {plugin + files("composer.json", "{}"), []string{"run: composer config allow-plugins.a/b true"}},
+		"allowed plugin":   {plugin + files("composer.json", `{"config": {"allow-plugins": {"a/b": true}}}`), []string{"!warning"}},
+		"one application":  {modules, []string{"!warning"}},
+		"two applications": {modules + files("mail/pom.xml", "spring-boot-maven-plugin"), []string{"fails: mail, shop.", "-jar MODULE/target/*.jar"}},
+		"chosen application": {modules + files("mail/pom.xml", "spring-boot-maven-plugin", "kontiki.yaml", `build: {start: "java -jar shop/target/*.jar"}`),
+			[]string{"exec java -jar shop/target/*.jar", "!warning"}},
+	})
+}

@@ -17,7 +17,7 @@ var variableReads = map[string]string{
 }
 
 // addressOrSecret matches the names that count in Node.js, which has no lookup that fails.
-const addressOrSecret = `([A-Z0-9_]*(?:URI|URL|SECRET|KEY|TOKEN|PASSWORD))`
+const addressOrSecret = `([A-Z0-9_]*(?:URI|URL|CLIENT_ID|SECRET|KEY|TOKEN|PASSWORD))`
 
 // nodeVariableRead matches a variable that is used as a value, or that input is compared with: absent input equals an unset secret.
 const nodeVariableRead = `(?:[:,]|[^=!]=|\w\(|\breq\.\S+ [=!]==?)\s*process\.env\.` + addressOrSecret + `(?:!| as string)?\s*[,;)}]`
