@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"kontiki/cmd/internal/cli"
 	"kontiki/cmd/internal/cli/clitest"
@@ -93,5 +94,16 @@ func TestProjectFileMayEndInYml(t *testing.T) {
 	both := siteFolder(t, map[string]string{"index.html": "x", "kontiki.yml": "project: a", "kontiki.yaml": "project: b"})
 	if code, _, problems := kontiki(t, "config", "check", both); code != cli.ExitUsage || !strings.Contains(problems, "remove one of them") {
 		t.Errorf("with both: exit code %d: %s", code, problems)
+	}
+}
+
+// config.toml is a marker of Hugo, but other generators use that name too.
+func TestConfigCheckRejectsAnUnsupportedGenerator(t *testing.T) {
+	dir := siteFolder(t, map[string]string{"config.toml": `base_url = "https://example.com"`})
+	if err := os.CopyFS(filepath.Join(dir, "content"), fstest.MapFS{"_index.md": {}}); err != nil {
+		t.Fatal(err)
+	}
+	if code, out, problems := kontiki(t, "config", "check", dir); code != cli.ExitUsage || !strings.Contains(problems, "build the site and deploy its output folder (often public/)") {
+		t.Errorf("exit code %d:\n%s%s", code, out, problems)
 	}
 }

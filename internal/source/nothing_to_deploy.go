@@ -10,7 +10,7 @@ import (
 )
 
 // generatorOutputs maps the configuration file of a site generator to the folder that it writes by default.
-var generatorOutputs = map[string]string{"_config.yml": "_site", "mkdocs.yml": "site", "conf.py": "_build/html", "book.toml": "book"}
+var generatorOutputs = map[string]string{"_config.yml": "_site", "mkdocs.yml": "site", "conf.py": "_build/html", "book.toml": "book", "content/_index.md": "public"}
 
 // otherTools maps the marker files of other tools to an explanation and a hint, for trees that cannot be deployed. The
 // first match wins.

@@ -42,6 +42,7 @@ type Content struct {
 
 	selection  *source.Selection // the files to upload, for a Compose application or a build from a subfolder
 	listed     []source.File     // the files of a folder without a Dockerfile
+	noStack    bool              // the folder has the marker file of a stack, but it belongs to another tool
 	output     string            // the directory that is published; "" for the entire folder
 	dockerfile string            // path of the Dockerfile in the folder; "" if no image is built
 }

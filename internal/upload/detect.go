@@ -53,6 +53,7 @@ func (c *Content) scanDetected(folder *source.Folder, spec fsm.Spec, composeFile
 	case requested, b.Context != "":
 		return false, err
 	case errors.Is(err, detect.ErrUnrecognized), folder.Has("index.html"):
+		c.noStack = errors.Is(err, detect.ErrUnrecognized) && detect.Recognizes(folder.Has)
 		return false, nil
 	default:
 		return false, err
@@ -161,7 +162,7 @@ func (c *Content) checkDeployable(survey source.Survey, build fsm.Build) (detect
 	if _, err = survey.Decide(build.Dockerfile, build.Output); errs.CodeOf(err) != errs.NoIndex || build.Dockerfile+build.Output != "" {
 		return false, nil
 	}
-	if detect.Recognizes(survey.Has) {
+	if detect.Recognizes(survey.Has) && !c.noStack {
 		return true, nil
 	}
 	if c.Inherits {
