@@ -144,7 +144,7 @@ func (p *project) reportSQLite(sources []sourceFile) {
 		}
 		lines := findAll(`^(.*\.(?:db|sqlite3?)(?:["'\x60?].*)?)$`, s.text)
 		for _, line := range lines[:min(len(lines), 20)] {
-			if file := find(sqliteFile, line); file != "" && !elsewhere {
+			if file := find(sqliteFile, line); file != "" && !elsewhere && !strings.Contains(file, ".backends.") { // Django's engine is not a file
 				if isTestName(file) && !p.mayBeKept(file, line) {
 					tests = append(tests, file+" ("+s.name+")")
 				} else if named = true; !p.mayBeKept(file, line) {

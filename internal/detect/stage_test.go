@@ -66,6 +66,7 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"ignored directory":    {image, data, `as in ["files:/srv/shop/.data"]`},
 		"directory and VOLUME": {image + "VOLUME /data", data, ""},
 		"database":             {image, database, "SQLite data in shop.db"},
+		"Django's engine":      {image, files("settings.py", "'django.db.backends.sqlite3'\n'db.sqlite3'"), "SQLite data in db.sqlite3 (settings.py), so"},
 		"another database":     {image + "ENV DRIVER=postgres", database, ""},
 		"database and VOLUME":  {image + "VOLUME /srv/shop", database, ""},
 		"app.json":             {image, files("app.json", `{"addons": ["scheduler"]}`), "scheduler add-on runs"},
