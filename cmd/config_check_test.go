@@ -107,3 +107,11 @@ func TestConfigCheckRejectsAnUnsupportedGenerator(t *testing.T) {
 		t.Errorf("exit code %d:\n%s%s", code, out, problems)
 	}
 }
+
+// A build's output folder often has a .gitignore that lists all of its files.
+func TestConfigCheckAcceptsAnIgnoredApplication(t *testing.T) {
+	dir := siteFolder(t, map[string]string{".gitignore": "*", "package.json": `{"scripts": {"start": "node server.js"}}`, "server.js": ""})
+	if code, out, problems := kontiki(t, "config", "check", dir); code != 0 {
+		t.Errorf("exit code %d:\n%s%s", code, out, problems)
+	}
+}

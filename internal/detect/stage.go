@@ -97,7 +97,7 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 			"select another Dockerfile with build.dockerfile, or %s", errs.Clip(copied[i]), useAuto)
 	}
 	stage := ParseStage(dockerfile, spec.Build.Target)
-	if bareImage.MatchString(stage.base) && stage.Entrypoint+stage.Command == "" && len(spec.Container.Command) == 0 && spec.Build.Output == "" {
+	if bareImage.MatchString(stage.base) && stage.Entrypoint+stage.Command == "" && len(spec.Container.Command)+len(spec.Container.Runtime.Entrypoint) == 0 && spec.Build.Output == "" {
 		p.reportNoCommand()
 	}
 	p.reportAppJSON()

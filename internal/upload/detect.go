@@ -53,7 +53,11 @@ func (c *Content) scanDetected(folder *source.Folder, spec fsm.Spec, composeFile
 	case requested, b.Context != "":
 		return false, err
 	case errors.Is(err, detect.ErrUnrecognized), folder.Has("index.html"):
-		c.noStack = errors.Is(err, detect.ErrUnrecognized) && detect.Recognizes(folder.Has)
+		checkout := folder.Checkout(detect.Excludes) // without the files that Git ignores, which only the node examines
+		c.noStack = errors.Is(err, detect.ErrUnrecognized) && detect.Recognizes(func(name string) bool {
+			_, err := fs.Stat(checkout, name)
+			return err == nil
+		})
 		return false, nil
 	default:
 		return false, err
