@@ -155,8 +155,11 @@ func (h Health) HTTPPath() string {
 }
 
 // Exclusive reports whether the old and new containers must not run at the same time.
-func (s Spec) Exclusive() bool {
-	return (len(s.Container.Volumes) > 0 || s.Container.Options().exclusive()) && !s.Container.Overlap
+func (s Spec) Exclusive() bool { return s.Stateful() && !s.Container.Overlap }
+
+// Stateful reports whether the container uses something that outlives it: a volume, a writable host path or the host's ports.
+func (s Spec) Stateful() bool {
+	return len(s.Container.Volumes) > 0 || s.Container.Options().exclusive()
 }
 
 // SharesVolume reports whether two specs have a volume in common.

@@ -258,6 +258,21 @@ func TestAContainerWithDataKeepsItsGracePeriod(t *testing.T) {
 	}
 }
 
+func TestACanceledContainerThatSharesAHostPathKeepsItsGracePeriod(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.mustAtOnce(fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.ProjectCreate{Name: "shop"}, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/data"})
+		s.disk.on(hanging("Containers.CheckContainer"))
+		s.run(1, func(spec *fsm.Spec) {
+			spec.Container.Overlap, spec.Container.Runtime.Mounts = true, []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/data", Target: "/data"}}
+		})
+		s.must(fsm.DeploymentCancel{ID: id(1)})
+		pass(10 * time.Second)
+		if got := s.disk.stops; !slices.Equal(got, []string{"shop/" + id(1) + " 10s"}) {
+			t.Errorf("stopped: %q", got)
+		}
+	})
+}
+
 // Containers that share volumes never run at the same time. The old one stops first and is restarted if the new one
 // fails, even if the node crashes in between.
 func TestExclusiveContainers(t *testing.T) {

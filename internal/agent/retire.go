@@ -112,7 +112,7 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 	grace := a.graceOf(d)
 	if d == nil {
 		d = &fsm.Deployment{ID: deployment, Project: project}
-	} else if d.Status.InVain() && d.Tasks.Node == "" && d.Service == "" && !d.HasVolumes() && !d.Spec.Exclusive() {
+	} else if d.Status.InVain() && d.Tasks.Node == "" && d.Service == "" && !d.Spec.Stateful() {
 		// Shorten the grace period, because the container never received traffic. Tasks, Compose services and containers with
 		// data keep theirs, because they may be doing work before they go live. Only a cancellation skips it: without a grace
 		// period, a slow engine is not given time to return the container's last output, which explains a failure.

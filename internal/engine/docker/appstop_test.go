@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,6 +24,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/internal/ingress/proxy"
 )
 
@@ -152,6 +154,60 @@ func TestAContainerWhoseStopWasCanceledIsStartedAgain(t *testing.T) {
 	e.ensureApp(t, d, nil)
 	if after := e.onlyApp(t); after.State.StartedAt == before.State.StartedAt {
 		t.Error("the container that is shutting down counts as started")
+	}
+}
+
+func TestADatabaseIsNotStoppedWhileItInitializes(t *testing.T) {
+	t.Parallel()
+	r := dockertest.Record(t, "")
+	e := open(t, func(c *engine.Config) { c.Host = r.Host })
+	d := e.deploy(t, dockertest.Image{Cmd: []string{"initialize"}})
+	d.Source.Image = &fsm.Image{Reference: "postgres:17"}
+	inst := e.ensureApp(t, d, nil)
+	eventually(t, "the entrypoint runs", func() bool { return strings.Contains(e.output(t, d), "initializing") })
+	var checks atomic.Int32
+	const checksDuringInitialization = 3
+	r.Intercept(func(_ http.ResponseWriter, req *http.Request, _ http.Handler) bool {
+		switch {
+		case strings.HasSuffix(req.URL.Path, "/top") && checks.Add(1) == checksDuringInitialization+1:
+			if err := e.API.ContainerKill(req.Context(), inst.Container, "USR1"); err != nil {
+				t.Error(err)
+			}
+		case strings.HasSuffix(req.URL.Path, "/stop") && checks.Load() <= checksDuringInitialization:
+			t.Error("the stop signal was sent to the entrypoint")
+		}
+		return false
+	})
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The engine continues a start whose request was canceled, so it can take effect after the stop.
+func TestAContainerThatStartsDuringItsRemovalIsNotKilled(t *testing.T) {
+	t.Parallel()
+	r := dockertest.Record(t, "")
+	e := open(t, func(c *engine.Config) { c.Host = r.Host })
+	d := e.deploy(t, serving)
+	inst := e.ensureApp(t, d, nil)
+	var started atomic.Bool
+	var stops atomic.Int32
+	r.Intercept(func(_ http.ResponseWriter, req *http.Request, _ http.Handler) bool {
+		switch {
+		case strings.HasSuffix(req.URL.Path, inst.Container+"/stop"):
+			stops.Add(1)
+		case req.Method == http.MethodDelete && strings.HasSuffix(req.URL.Path, inst.Container) && !started.Swap(true):
+			if err := e.StartContainer(req.Context(), inst.Container); err != nil {
+				t.Error(err)
+			}
+		}
+		return false
+	})
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
+		t.Fatal(err)
+	}
+	if left, err := e.Containers(t.Context()); stops.Load() != 2 || len(left) > 0 || err != nil {
+		t.Errorf("%d stop requests, want 2; containers %+v, %v", stops.Load(), left, err)
 	}
 }
 

@@ -62,6 +62,9 @@ func (rn *Runner) wantApp(d *fsm.Deployment, env map[string]string, img image.In
 	// Each line of the log names its source for collectors. This is not part of the digest, so that running containers still match.
 	b.Config.Labels[daemon.LabelService] = cmp.Or(d.Service, d.Project)
 	b.Host.LogConfig.Config["labels"] = strings.Join([]string{daemon.LabelProject, daemon.LabelService, daemon.LabelDeployment, daemon.LabelNode}, ",")
+	if server := d.DatabaseEngine(); server != "" && !d.Supervised() { // the supervisor repeats an interrupted initialization
+		b.Config.Labels[daemon.LabelDatabase] = string(server)
+	}
 	if check == nil && spec.Compose != nil { // not part of the digest, so that running containers still match
 		b.Config.Healthcheck = changedTiming(d.Spec.Health)
 	}

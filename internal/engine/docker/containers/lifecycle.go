@@ -179,15 +179,11 @@ func (sv *Supervisor) removeWith(ctx context.Context, p daemon.Part, id string, 
 	if err := fault.Point("docker.remove.before"); err != nil {
 		return err
 	}
-	err := sv.stop(ctx, id, grace)
-	if err == nil {
-		sv.keepOutput(ctx, p, id, grace)
-		err = sv.saveData(ctx, p, id)
-	}
-	if err == nil {
-		err = sv.Call(ctx, "remove container "+id, func(ctx context.Context) error {
-			return sv.API.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: volumes})
-		})
+	err := sv.stopAndRemove(ctx, p, id, grace, volumes)
+	if cerrdefs.IsConflict(err) { // the engine continues a start whose request was canceled
+		if c, failed := sv.InspectContainer(ctx, id); failed == nil && c.State.Running {
+			err = sv.stopAndRemove(ctx, p, id, grace, volumes)
+		}
 	}
 	if cerrdefs.IsConflict(err) { // it is already being removed
 		err = sv.WaitRemoved(ctx, id, err)
@@ -197,6 +193,20 @@ func (sv *Supervisor) removeWith(ctx context.Context, p daemon.Part, id string, 
 	}
 	sv.Config.Logger.Info("container removed", p.Attrs("container", id)...)
 	return fault.Point("docker.remove.after")
+}
+
+// stopAndRemove never forces the removal, so the engine returns a conflict instead of killing a container that is running again.
+func (sv *Supervisor) stopAndRemove(ctx context.Context, p daemon.Part, id string, grace time.Duration, volumes bool) error {
+	if err := sv.stop(ctx, id, grace); err != nil {
+		return err
+	}
+	sv.keepOutput(ctx, p, id, grace)
+	if err := sv.saveData(ctx, p, id); err != nil {
+		return err
+	}
+	return sv.Call(ctx, "remove container "+id, func(ctx context.Context) error {
+		return sv.API.ContainerRemove(ctx, id, container.RemoveOptions{RemoveVolumes: volumes})
+	})
 }
 
 // stop stops a container within grace.

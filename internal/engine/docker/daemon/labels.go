@@ -25,6 +25,7 @@ const (
 	LabelProcess    = "kontiki.process"    // the process that created a helper or one-off container; see ProcessMark
 	LabelIndex      = "kontiki.index"      // log index at which a volume's deployment or a job's run was created
 	LabelTask       = "kontiki.task"       // index of the task that an application's container runs
+	LabelDatabase   = "kontiki.database"   // the database server that the container's image starts, if it is a known one
 	LabelHostPort   = "kontiki.host-port"  // port that requests are routed to, for a container on the host's network
 	LabelAddress    = "kontiki.address"    // <address on the project network>@<ID of the engine's network>
 )
