@@ -245,7 +245,12 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 				return
 			}
 			switch r.Kind {
-			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove:
+			case fsm.RepairCleanup:
+				if d := s.Deployment(r.Deployment); d != nil && d.Status.InVain() && a.awaitDependents(ctx, d.ID) != nil {
+					return
+				}
+				fallthrough
+			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairForget, fsm.RepairRemove:
 				// These repairs acquire their own slot, together with the project lock, because waiting for that lock
 				// can take a long time.
 				a.runRepair(ctx, r)

@@ -33,7 +33,7 @@ func (a *Agent) sweepActive(ctx context.Context, s *fsm.State) {
 		if d.Status != fsm.StatusActive {
 			continue
 		}
-		a.stopOrder.note(d)
+		a.stopOrder.note(s, d)
 		if d.Serves(a.cfg.Node) && !a.sweepCurrent(ctx, d) && waits == 0 {
 			waits = d.ModifyIndex
 		}

@@ -215,7 +215,7 @@ func (a *Agent) endDeleted(ctx context.Context, project string) error {
 	return a.stopDeleted(ctx, project)
 }
 
-// stopDeleted stops the project's containers whose deployments are no longer in the state.
+// stopDeleted stops the project's containers whose deployments are no longer in the state, each after its dependents.
 func (a *Agent) stopDeleted(ctx context.Context, project string) error {
 	all, err := a.cfg.Apps.Containers.Containers(ctx)
 	if err != nil {
@@ -228,8 +228,12 @@ func (a *Agent) stopDeleted(ctx context.Context, project string) error {
 			gone = append(gone, c.Deployment)
 		}
 	}
-	a.stopOrder.sort(project, gone)
+	order, began := a.stopOrder.of(project), time.Now()
+	order.sort(gone)
 	for _, id := range gone {
+		if err := a.awaitStops(ctx, began, func(s *fsm.State) time.Duration { return order.need(s, a.cfg.Node, id) }); err != nil {
+			return err
+		}
 		if err := a.cfg.Apps.Containers.StopContainer(ctx, project, id, engine.OwnGrace); err != nil {
 			return fmt.Errorf("failed to remove the container of deployment %s: %w", id, err)
 		}

@@ -9,13 +9,17 @@ import (
 	"kontiki/fsm"
 )
 
-// awaitDependents delays the stop of a replaced service until the replaced services that depend on it have stopped on
-// every reachable node. It waits at most for their drain timeout and grace period, and holds no lock or slot.
+// awaitDependents delays the stop of a replaced or failed service until the services that depend on it, and end with it, have
+// stopped on every reachable node. It holds no lock or slot.
 func (a *Agent) awaitDependents(ctx context.Context, deployment string) error {
-	began := time.Now()
+	return a.awaitStops(ctx, time.Now(), func(s *fsm.State) time.Duration { return dependentsNeed(s, deployment) })
+}
+
+// awaitStops returns once the time that need returns for the current state has passed since began.
+func (a *Agent) awaitStops(ctx context.Context, began time.Time, need func(*fsm.State) time.Duration) error {
 	for {
 		changed := a.cfg.Replica.Changed()
-		left := dependentsNeed(a.cfg.Replica.State(), deployment) - time.Since(began)
+		left := need(a.cfg.Replica.State()) - time.Since(began)
 		if left <= 0 {
 			return nil
 		}
@@ -28,8 +32,8 @@ func (a *Agent) awaitDependents(ctx context.Context, deployment string) error {
 	}
 }
 
-// dependentsNeed returns how long a replaced service may have to wait for the replaced services that depend on it to
-// stop. It returns 0 if none of them is running.
+// dependentsNeed returns how long a replaced or failed service may have to wait for the services that depend on it to stop.
+// It returns 0 if none of them is running.
 func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
 	d := s.Deployment(deployment)
 	if d == nil || d.Live() || d.OneShot {
@@ -40,52 +44,125 @@ func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
 		return 0
 	}
 	services := fsm.StartOrder(owner.AllServices())
-	needed := map[string]bool{d.Service: true} // with the services that depend on it, also through a migration
-	for i, m := range services {
-		if !slices.ContainsFunc(m.DependsOn, func(on fsm.Dependency) bool { return needed[on.Service] }) {
+	for id, i := range dependents(services, d.Service) {
+		w := s.Deployment(id)
+		if w == nil || w.Live() || w.Status.InVain() != d.Status.InVain() || !stillRuns(s, w) {
 			continue
 		}
-		needed[m.Name] = true
-		for _, id := range m.Children() {
-			if w := s.Deployment(id); w != nil && !w.Live() && slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool {
-				n := s.Node(i.Node)
-				return n != nil && n.State != fsm.NodeAway && n.State != fsm.NodeLost
-			}) {
-				// Multiply the time for one stop, because this dependent may first wait for every service that starts
-				// after it.
-				longest = max(longest, (w.Spec.DrainsFor()+2*w.Spec.Container.StopGrace.Std()+time.Second)*time.Duration(len(services)-i))
-			}
+		need := stopTime(w)
+		if !w.Status.InVain() {
+			need += w.Spec.DrainsFor()
 		}
+		// Multiply the time for one stop, because this dependent may first wait for every service that starts after it.
+		longest = max(longest, need*time.Duration(len(services)-i))
 	}
 	return longest
 }
 
-// stopOrder remembers the start order of each project's services, because the state no longer has it when the containers of
-// a deleted project are stopped. The zero value is ready to use.
-type stopOrder struct {
-	mu        sync.Mutex
-	positions map[string]map[string]int // start position, keyed by project and deployment
+// stopTime returns how long the engine may take to drain and stop a workload's container.
+func stopTime(w *fsm.Deployment) time.Duration {
+	return 2*w.Spec.Container.StopGrace.Std() + time.Second
 }
 
-// note records the start order of an active deployment's services.
-func (o *stopOrder) note(d *fsm.Deployment) {
-	positions := map[string]int{}
-	for i, m := range fsm.StartOrder(d.AllServices()) {
+// dependents returns the workloads that depend on a service, also through other services, each with the position of its service.
+// services must be in start order.
+func dependents(services []fsm.Member, service string) map[string]int {
+	needed, positions := map[string]bool{service: true}, map[string]int{}
+	for i, m := range services {
+		if slices.ContainsFunc(m.DependsOn, func(on fsm.Dependency) bool { return needed[on.Service] }) {
+			needed[m.Name] = true
+			for _, id := range m.Children() {
+				positions[id] = i
+			}
+		}
+	}
+	return positions
+}
+
+// stillRuns reports whether a reachable node may have a container of a workload that has ended. A failed workload has no
+// instances, so its pending cleanups count instead.
+func stillRuns(s *fsm.State, w *fsm.Deployment) bool {
+	for n := range s.Nodes() {
+		if !reachable(n) {
+			continue
+		}
+		if w.Serves(n.ID) {
+			return true
+		}
+		for r := range s.PendingRepairs(n.ID) {
+			if r.Kind == fsm.RepairCleanup && r.Deployment == w.ID && w.Status.InVain() && w.Step(fsm.PhaseCopyingFiles, n.ID) != nil {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func reachable(n *fsm.Node) bool { return n.State != fsm.NodeAway && n.State != fsm.NodeLost }
+
+// stopOrder remembers each project's services, because the state no longer has them when the containers of a deleted project are
+// stopped. The zero value is ready to use.
+type stopOrder struct {
+	mu       sync.Mutex
+	projects map[string]shutdown
+}
+
+// shutdown describes how a project's services stop.
+type shutdown struct {
+	services []fsm.Member  // in start order
+	limit    time.Duration // how long they may take to stop, one after another
+}
+
+// releaseTime is how long a node may take to release the address of a container that it has removed.
+const releaseTime = 5 * time.Second
+
+// note records the services of an active deployment.
+func (o *stopOrder) note(s *fsm.State, d *fsm.Deployment) {
+	sh := shutdown{services: fsm.StartOrder(d.AllServices())}
+	for _, m := range sh.services {
 		for _, id := range m.Children() {
-			positions[id] = i
+			if w := s.Deployment(id); w != nil {
+				sh.limit += stopTime(w) + releaseTime
+			}
 		}
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.positions == nil {
-		o.positions = map[string]map[string]int{}
+	if o.projects == nil {
+		o.projects = map[string]shutdown{}
 	}
-	o.positions[d.Project] = positions
+	o.projects[d.Project] = sh
 }
 
-// sort sorts a project's deployments so that each deployment comes before the deployments that it depends on.
-func (o *stopOrder) sort(project string, deployments []string) {
+func (o *stopOrder) of(project string) shutdown {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	slices.SortStableFunc(deployments, func(x, y string) int { return o.positions[project][y] - o.positions[project][x] })
+	return o.projects[project]
+}
+
+// position returns the index of a workload's service, or -1.
+func (sh shutdown) position(deployment string) int {
+	return slices.IndexFunc(sh.services, func(m fsm.Member) bool { return slices.Contains(m.Children(), deployment) })
+}
+
+// sort sorts deployments so that each comes before those that it depends on.
+func (sh shutdown) sort(deployments []string) {
+	slices.SortStableFunc(deployments, func(x, y string) int { return sh.position(y) - sh.position(x) })
+}
+
+// need returns how long a deleted workload on a node may have to wait for its dependents on other reachable nodes. It returns 0
+// once they have released their addresses, which is all that the state has of them.
+func (sh shutdown) need(s *fsm.State, node, deployment string) time.Duration {
+	i := sh.position(deployment)
+	if i < 0 {
+		return 0
+	}
+	for id := range dependents(sh.services, sh.services[i].Name) {
+		for n := range s.Nodes() {
+			if _, runs := s.Network().Nodes[n.ID].Endpoint(id); runs && n.ID != node && reachable(n) {
+				return sh.limit
+			}
+		}
+	}
+	return 0
 }

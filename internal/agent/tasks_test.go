@@ -261,6 +261,34 @@ func TestServicesStopInReverseDependencyOrder(t *testing.T) {
 	})
 }
 
+func TestADeletedDatabaseWaitsForItsDependentsOnOtherNodes(t *testing.T) {
+	for name, end := range map[string]func(s *stage){
+		"they stop": func(s *stage) {
+			s.must(fsm.NetworkRelease{Node: "n2", Endpoints: s.f.State().Network().Nodes["n2"].Endpoints})
+		},
+		"their node is away": func(s *stage) { s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeAway}) },
+		"they hang":          func(*stage) { pass(2 * time.Minute) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			atLevel8(t, func(s *stage) {
+				private := func(spec *fsm.Spec) { spec.Network.Private = true }
+				s.compose(1, false, s.service("db", 1, nil, private), s.service("web", 1, []string{"db"}, private))
+				s.want(1, fsm.StatusActive)
+				identity := fsm.NetworkIdentity{PublicKey: strings.Repeat("A", 43) + "=", Bridge: "n2", MTU: fsm.MaxNetworkMTU}
+				s.mustAtOnce(fsm.NodeStatus{ID: "n2", State: fsm.NodeReady}, fsm.NetworkPoolChoose{Pool: "10.210.0.0/16"},
+					fsm.NetworkJoin{Node: "n2", Identity: identity}, fsm.NetworkAttach{Node: "n2", Deployment: fsm.ChildID(id(1), "web")})
+				s.must(fsm.ProjectDelete{Name: "shop"})
+				pass(10 * time.Second)
+				if got, want := s.running(), "shop/"+fsm.ChildID(id(1), "db"); got != want {
+					t.Errorf("%q runs, want %s", got, want)
+				}
+				end(s)
+				s.wantRunning()
+			})
+		})
+	}
+}
+
 func TestADatabaseWaitsForServicesThatDependOnItsMigration(t *testing.T) {
 	atLevel8(t, func(s *stage) {
 		for n := 1; n <= 2; n++ {
@@ -290,6 +318,19 @@ func TestServicesOfAFailedDeploymentStopGracefully(t *testing.T) {
 			if want := "shop/" + fsm.ChildID(id(2), service) + " 10s"; !slices.Contains(s.disk.stops, want) {
 				t.Errorf("%s was not given its grace period: %v", service, s.disk.stops)
 			}
+		}
+	})
+}
+
+func TestServicesOfAFailedDeploymentStopInReverseDependencyOrder(t *testing.T) {
+	atLevel8(t, func(s *stage) {
+		s.compose(1, false, s.service("db", 1, nil, withVolume), s.service("api", 1, []string{"db"}), s.service("worker", 1, []string{"api"}),
+			s.service("migrate", 1, []string{"worker"}))
+		s.disk.failing("Containers.StopContainer", 4, errs.New(errs.DockerTimeout, "no response"))
+		s.must(fsm.DeploymentCancel{ID: id(1)})
+		pass(15 * time.Second)
+		if got := s.stopped(childNames(1, "db", "api", "worker", "migrate")); !slices.Equal(got, []string{"migrate1", "worker1", "api1", "db1"}) {
+			t.Errorf("the cleanup stopped %v", got)
 		}
 	})
 }

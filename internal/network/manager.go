@@ -50,6 +50,7 @@ type Manager struct {
 
 	mu      sync.Mutex // held during a pass; guards the fields below
 	index   uint64     // log index of the newest state that a pass has seen
+	planned *fsm.State // the state for which next was made; nil until this process has made a plan
 	running *running   // nil until the containers are known to run
 	// endpoints caches the peers' resolved addresses by host:port.
 	endpoints map[string]resolved
@@ -287,6 +288,7 @@ func (m *Manager) writePlan(ctx context.Context, s *fsm.State) (*Plan, string, e
 	if plan == nil {
 		return nil, "", errNotRunning
 	}
+	plan.keepDeleted(s, m.next.Load(), m.planned)
 	for i, peer := range plan.Peers {
 		known := m.endpoints[peer.Endpoint]
 		if time.Since(known.at) > resolveEvery {
@@ -300,6 +302,7 @@ func (m *Manager) writePlan(ctx context.Context, s *fsm.State) (*Plan, string, e
 		plan.Peers[i].Endpoint = known.addr
 	}
 	m.next.Store(plan)
+	m.planned = s
 	digest, err := WritePlan(m.cfg.Dir, plan)
 	return plan, digest, err
 }
@@ -404,7 +407,7 @@ func (m *Manager) release(ctx context.Context) error {
 // remove removes the containers and the bridge. It removes the key last, because the key's presence indicates that the
 // containers and the bridge may exist.
 func (m *Manager) remove(ctx context.Context) error {
-	m.running = nil
+	m.running, m.planned = nil, nil
 	m.health.Store(nil)
 	m.plan.Store(nil)
 	if _, err := os.Stat(filepath.Join(m.cfg.Dir, KeyFile)); errors.Is(err, fs.ErrNotExist) {

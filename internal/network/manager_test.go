@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -138,6 +140,63 @@ func TestTheNetworkRunsOnlyWhileItIsUsed(t *testing.T) {
 	m.check()
 	if _, err := os.Stat(m.cfg.Dir); m.engine.listener != nil || m.Report() != nil || err == nil {
 		t.Error("the unused network is still there")
+	}
+}
+
+func TestADeletedProjectKeepsItsNetworkUntilItsContainersAreGone(t *testing.T) {
+	m := newManaged(t)
+	m.cluster.join("n1", 1500)
+	m.cluster.join("n2", 1500)
+	links := fsm.Network{Links: []string{"billing"}}
+	m.deploy("shop", "n1", false, "", service("db", "1", fsm.Network{}), service("web", "1", links))
+	m.deployPlain("billing", "n1", fsm.Network{Links: []string{"shop"}})
+	address := map[string]netip.Addr{}
+	for addr, d := range m.containers() {
+		address[d.Service], m.engine.attached = addr, append(m.engine.attached, addr)
+	}
+	web, db, billing := address["web"], address["db"], address[""]
+	workload := func(addr netip.Addr) Workload {
+		m.check()
+		m.check() // applies the releases of the first pass
+		for _, w := range m.plan.Load().Workloads {
+			if w.Addresses[0] == addr {
+				return w
+			}
+		}
+		return Workload{}
+	}
+	before := workload(web)
+	m.Must(t, fsm.ProjectDelete{Name: "shop"})
+	m.deployPlain("shop", "n1", fsm.Network{})
+	if got := workload(web); !reflect.DeepEqual(got, before) || len(got.Services) != 3 {
+		t.Errorf("after the deletion, web has %+v, want %+v", got, before)
+	}
+	if !slices.Contains(workload(db).Allowed, web) || !slices.Contains(workload(billing).Allowed, web) {
+		t.Errorf("web is not allowed in %+v", m.plan.Load())
+	}
+	for addr, d := range m.containers() {
+		if d != nil && d.Project == "shop" && len(workload(addr).Allowed) != 1 {
+			t.Errorf("the new project of the same name has %+v", workload(addr))
+		}
+	}
+	for _, gone := range []netip.Addr{db, web} {
+		m.engine.attached = slices.DeleteFunc(m.engine.attached, func(a netip.Addr) bool { return a == gone })
+		workload(gone)
+		if plan, err := json.Marshal(m.plan.Load()); strings.Contains(string(plan), `"`+gone.String()+`"`) || err != nil {
+			t.Errorf("%s was released, but the plan is %s: %v", gone, plan, err)
+		}
+	}
+}
+
+func TestADeletedProjectCannotReachTheNextOwnerOfAnAddress(t *testing.T) {
+	// Two clusters allocate the same addresses, like one whose node has missed the release.
+	old, c := joinedCluster(t), joinedCluster(t)
+	old.deploy("shop", "n1", false, "", service("db", "1", fsm.Network{}), service("web", "1", fsm.Network{}))
+	c.deploy("blog", "n1", false, "", service("db", "1", fsm.Network{}), service("web", "1", fsm.Network{}))
+	c.Must(t, fsm.ProjectDelete{Name: "blog"})
+	p := PlanFor(c.State(), "n1")
+	if p.keepDeleted(c.State(), PlanFor(old.State(), "n1"), old.State()); len(p.Workloads) > 0 {
+		t.Errorf("the plan has %+v", p.Workloads)
 	}
 }
 

@@ -180,7 +180,7 @@ func (t *topology) add(n *fsm.Node, member *fsm.NetworkNode) {
 		if g == nil {
 			d := t.s.Deployment(e.Deployment)
 			if d == nil {
-				continue // the endpoint's project was deleted
+				continue // the endpoint's project was deleted; see keepDeleted
 			}
 			g = &group{Deployment: d, hostname: Hostname(d)}
 			t.byID[d.ID], t.byProject[d.Project] = g, append(t.byProject[d.Project], g)
@@ -321,7 +321,8 @@ func ownNames(from, target *fsm.Deployment) []string {
 
 // backendTiers select the containers that receive new connections. The first tier that matches any container is used.
 // The tiers are, in order: containers on reachable nodes that are known to work, those that are not marked unhealthy, all
-// serving containers, and containers that are starting.
+// serving containers, and containers that are starting. The last are those of a failed deployment, which only its own services
+// see, and may need while they stop.
 var backendTiers = []func(*fsm.Deployment, *fsm.Node) bool{
 	reachableAnd(fsm.HealthStatus.Serving),
 	reachableAnd(func(status fsm.HealthStatus) bool { return status != fsm.HealthUnhealthy }),
@@ -329,6 +330,7 @@ var backendTiers = []func(*fsm.Deployment, *fsm.Node) bool{
 	func(d *fsm.Deployment, n *fsm.Node) bool {
 		return d.Live() || d.Status == fsm.StatusRunning && slices.Contains(d.Targets, n.ID)
 	},
+	func(d *fsm.Deployment, _ *fsm.Node) bool { return d.Status.InVain() },
 }
 
 // reachableAnd returns the tier of the containers on reachable nodes whose health is accepted.

@@ -174,6 +174,19 @@ func TestPlanThroughADeployment(t *testing.T) {
 	}
 }
 
+func TestServicesOfAFailedDeploymentReachEachOtherWhileTheyStop(t *testing.T) {
+	c := joinedCluster(t)
+	c.deploy("shop", "n1", false, "", service("db", "1", fsm.Network{}), service("web", "1", fsm.Network{}))
+	c.deploy("shop", "n1", false, "web", service("db", "2", fsm.Network{}), service("web", "2", fsm.Network{}))
+	before := c.describe("n1")
+	for d := range c.State().ParentsIn(fsm.StatusRunning) {
+		c.Must(t, fsm.DeploymentCancel{ID: d.ID})
+	}
+	if diff := gocmp.Diff(before, c.describe("n1")); diff != "" || !strings.Contains(before, "-> [db#2]") {
+		t.Errorf("the plan was\n%s\nand has changed:\n%s", before, diff)
+	}
+}
+
 func TestBackendsPreferHealthyReplicasOnReachableNodes(t *testing.T) {
 	ready, away := &fsm.Node{ID: "n1", State: fsm.NodeReady}, &fsm.Node{ID: "n2", State: fsm.NodeAway}
 	const starting = "starting"
