@@ -68,7 +68,7 @@ func (p *planner) nextQueued() []*fsm.Deployment {
 	var passed map[string]bool
 	for d := range p.s.DeploymentsIn(fsm.StatusQueued) {
 		if passed == nil {
-			passed = p.stoppingOneShots()
+			passed = p.recoveringProjects()
 		}
 		if passed[d.Project] || len(p.running()[d.Project]) > 0 {
 			continue

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
@@ -41,6 +42,46 @@ func TestALeavingNodeIsPolledWhileItHasAMember(t *testing.T) {
 	for node, want := range map[string]bool{"n2": true, "n3": true, "n4": false, "n5": false} {
 		if got := polled(r.State(), r.State().Node(node)); got != want {
 			t.Errorf("%s is polled: %t", node, got)
+		}
+	}
+}
+
+func TestARedeployWaitsForTheMembersOfAFailedUpdateToRestart(t *testing.T) {
+	starts := func(s *fsm.State) bool {
+		o := Observation{Silent: map[string]time.Duration{}}
+		for n := range s.Nodes() {
+			if n.State == fsm.NodeReady {
+				o.Silent[n.ID] = 0
+			}
+		}
+		return slices.ContainsFunc(Plan(s, o), func(b fsm.Body) bool { return b.Kind() == fsm.DeploymentStart{}.Kind() })
+	}
+	for name, end := range map[string]func(*fsm.Repair) fsm.Body{
+		"they start": func(x *fsm.Repair) fsm.Body { return fsm.RepairReport{ID: x.ID, Node: x.Node, Attempt: x.Attempt} },
+		"they fail": func(x *fsm.Repair) fsm.Body {
+			return fsm.RepairReport{ID: x.ID, Node: x.Node, Attempt: x.Attempt, Failed: true}
+		},
+		"their nodes are away": func(x *fsm.Repair) fsm.Body { return fsm.NodeStatus{ID: x.Node, State: fsm.NodeAway} },
+	} {
+		r := fsmtest.NewReplicated(t, 4)
+		r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+		r.Protect("n2", "n3")
+		failed := r.Advance(r.Create(), fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "2"), func(w *fsm.Deployment, _ fsm.StepReport) bool {
+			return w.Service == "db" && w.Phase == fsm.PhaseHealthCheck
+		})
+		r.Must(t, fsm.DeploymentCancel{ID: failed.ID})
+		r.Create()
+		for _, x := range slices.Collect(r.State().Repairs()) {
+			if x.Kind != fsm.RepairPlace || x.State != fsm.StepPending {
+				continue
+			}
+			if starts(r.State()) {
+				t.Errorf("%s: the deployment does not wait for the member on %s", name, x.Node)
+			}
+			r.Must(t, end(x))
+		}
+		if !starts(r.State()) {
+			t.Errorf("%s: the deployment does not start", name)
 		}
 	}
 }

@@ -5,17 +5,23 @@ import (
 	"kontiki/internal/reconcile/placement"
 )
 
-// stoppingOneShots returns the projects with a one-shot service that was aborted and may still be running. Their next
-// deployment waits, so that a migration never runs twice at once.
-func (p *planner) stoppingOneShots() map[string]bool {
+// recoveringProjects returns the projects whose next deployment waits for a repair. An aborted one-shot service must stop first,
+// so that a migration never runs twice at once. The members of a replicated database get one attempt to start again, because an
+// update keeps them from starting and would then wait for the database to recover.
+func (p *planner) recoveringProjects() map[string]bool {
 	projects := map[string]bool{}
 	for _, n := range p.nodes {
 		if !placement.Retained(n) {
 			continue
 		}
 		for r := range p.s.PendingRepairs(n.ID) {
-			if d := p.s.Deployment(r.Deployment); r.Kind == fsm.RepairCleanup && d != nil && d.OneShot && d.Status.InVain() &&
-				d.Step(fsm.PhaseCopyingFiles, n.ID) != nil {
+			d := p.s.Deployment(r.Deployment)
+			if d == nil {
+				continue
+			}
+			stopsOneShot := r.Kind == fsm.RepairCleanup && d.OneShot && d.Status.InVain() && d.Step(fsm.PhaseCopyingFiles, n.ID) != nil
+			restartsMember := r.Kind == fsm.RepairPlace && r.Attempt == 1 && n.State == fsm.NodeReady && d.Replicated() && d.Live() && d.Serves(n.ID)
+			if stopsOneShot || restartsMember {
 				projects[d.Project] = true
 			}
 		}
