@@ -9,6 +9,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/lock"
 	"kontiki/internal/engine"
 )
 
@@ -164,7 +165,7 @@ func (a *Agent) forgetApps(ctx context.Context, r *fsm.Repair) error {
 	if !a.hasEngine() {
 		return nil
 	}
-	if err := a.stopDeleted(ctx, project); err != nil {
+	if err := a.stopDeleted(ctx, project, nil); err != nil {
 		return err
 	}
 	err := a.cfg.Apps.Containers.RemoveImages(ctx, &fsm.Deployment{Project: project}, func(names []string) bool { return a.needsImage(names, "") })
@@ -178,11 +179,12 @@ func (a *Agent) forgetApps(ctx context.Context, r *fsm.Repair) error {
 }
 
 // endApp stops the container of a deployment that no longer serves. It does not block other work on the project, so
-// requests in flight get their full grace period.
+// requests in flight get their full grace period. Nor does it wait for that work, which would break the stop order of a failed
+// deployment's services. A failed single container is left to removeApp, which may shorten its grace period.
 func (a *Agent) endApp(ctx context.Context, project, deployment string) error {
 	look := func() (d *fsm.Deployment, ends bool) {
 		d = a.cfg.Replica.State().Deployment(deployment)
-		return d, d == nil || d.IsImage() && !d.Status.InVain() && !(d.Live() && d.Serves(a.cfg.Node))
+		return d, d == nil || d.IsImage() && (!d.Status.InVain() || d.Service != "") && !(d.Live() && d.Serves(a.cfg.Node))
 	}
 	if _, ends := look(); !ends || !a.hasEngine() {
 		return nil
@@ -212,11 +214,12 @@ func (a *Agent) endDeleted(ctx context.Context, project string) error {
 		return err
 	}
 	defer unlock()
-	return a.stopDeleted(ctx, project)
+	return a.stopDeleted(ctx, project, a.drains)
 }
 
 // stopDeleted stops the project's containers whose deployments are no longer in the state, each after its dependents.
-func (a *Agent) stopDeleted(ctx context.Context, project string) error {
+// It gives up the caller's slot while it waits for those on other nodes. If slots is nil, it does not wait for them.
+func (a *Agent) stopDeleted(ctx context.Context, project string, slots *lock.Semaphore) error {
 	all, err := a.cfg.Apps.Containers.Containers(ctx)
 	if err != nil {
 		return fmt.Errorf("failed to list the containers of project %s: %w", project, err)
@@ -231,8 +234,10 @@ func (a *Agent) stopDeleted(ctx context.Context, project string) error {
 	order, began := a.stopOrder.of(project), time.Now()
 	order.sort(gone)
 	for _, id := range gone {
-		if err := a.awaitStops(ctx, began, func(s *fsm.State) time.Duration { return order.need(s, a.cfg.Node, id) }); err != nil {
-			return err
+		if need := func(s *fsm.State) time.Duration { return order.need(s, a.cfg.Node, id) }; slots != nil && need(s) > 0 {
+			if err := slots.Yield(func() error { return a.awaitStops(ctx, began, need) }); err != nil {
+				return err
+			}
 		}
 		if err := a.cfg.Apps.Containers.StopContainer(ctx, project, id, engine.OwnGrace); err != nil {
 			return fmt.Errorf("failed to remove the container of deployment %s: %w", id, err)

@@ -335,6 +335,18 @@ func TestServicesOfAFailedDeploymentStopInReverseDependencyOrder(t *testing.T) {
 	})
 }
 
+func TestServicesOfAFailedDeploymentStopDuringALongStep(t *testing.T) {
+	atLevel8(t, func(s *stage) {
+		s.compose(1, false, s.service("db", 1, nil, withVolume), s.service("api", 1, []string{"db"}), s.service("migrate", 1, []string{"api"}))
+		defer s.hold("shop")()
+		s.must(fsm.DeploymentCancel{ID: id(1)})
+		pass(5 * time.Minute)
+		if got := s.stopped(childNames(1, "db", "api", "migrate")); !slices.Equal(got, []string{"migrate1", "api1", "db1"}) {
+			t.Errorf("the cleanup stopped %v", got)
+		}
+	})
+}
+
 func TestPreviewVolumesAreRemovedWithThePreview(t *testing.T) {
 	atLevel8(t, func(s *stage) {
 		s.compose(1, false, s.service("db", 1, nil, withVolume))

@@ -83,5 +83,11 @@ func TestARedeployWaitsForTheMembersOfAFailedUpdateToRestart(t *testing.T) {
 		if !starts(r.State()) {
 			t.Errorf("%s: the deployment does not start", name)
 		}
+		if name == "they start" {
+			r.Must(t, fsm.RepairOrder{Repair: fsm.RepairPlace, Node: "n1", Project: "shop", Deployment: r.Workload("db").ID, Object: fsm.ObjectContainer, Reason: "exited"})
+			if !starts(r.State()) {
+				t.Error("the deployment waits for a health repair")
+			}
+		}
 	}
 }

@@ -20,7 +20,8 @@ func (p *planner) recoveringProjects() map[string]bool {
 				continue
 			}
 			stopsOneShot := r.Kind == fsm.RepairCleanup && d.OneShot && d.Status.InVain() && d.Step(fsm.PhaseCopyingFiles, n.ID) != nil
-			restartsMember := r.Kind == fsm.RepairPlace && r.Attempt == 1 && n.State == fsm.NodeReady && d.Replicated() && d.Live() && d.Serves(n.ID)
+			// A health repair names an object. It does not count, because the deployment may be the fix.
+			restartsMember := r.Kind == fsm.RepairPlace && r.Object == "" && r.Attempt == 1 && n.State == fsm.NodeReady && d.Replicated() && d.Live() && d.Serves(n.ID)
 			if stopsOneShot || restartsMember {
 				projects[d.Project] = true
 			}

@@ -150,7 +150,7 @@ func (rn *Runner) StopContainer(ctx context.Context, project, deployment string,
 		}
 	}
 	for _, c := range found {
-		if err := rn.awaitServer(ctx, c); err != nil {
+		if err := rn.containers.AwaitServer(ctx, c); err != nil {
 			return err
 		}
 		if err := rn.containers.RemoveContainer(ctx, p, c.ID, grace); err != nil {

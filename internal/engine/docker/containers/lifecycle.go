@@ -181,8 +181,10 @@ func (sv *Supervisor) removeWith(ctx context.Context, p daemon.Part, id string, 
 	}
 	err := sv.stopAndRemove(ctx, p, id, grace, volumes)
 	if cerrdefs.IsConflict(err) { // the engine continues a start whose request was canceled
-		if c, failed := sv.InspectContainer(ctx, id); failed == nil && c.State.Running {
-			err = sv.stopAndRemove(ctx, p, id, grace, volumes)
+		if c, failed := sv.InspectContainer(ctx, id); failed == nil && c.State.Status != container.StateRemoving {
+			if err = sv.AwaitServer(ctx, c); err == nil {
+				err = sv.stopAndRemove(ctx, p, id, grace, volumes)
+			}
 		}
 	}
 	if cerrdefs.IsConflict(err) { // it is already being removed

@@ -1,4 +1,4 @@
-package apps
+package containers
 
 import (
 	"context"
@@ -18,10 +18,10 @@ const (
 	initializationInterval = 200 * time.Millisecond
 )
 
-// awaitServer delays the stop of a database's container until its entrypoint script has started the server. Such a script
+// AwaitServer delays the stop of a database's container until its entrypoint script has started the server. Such a script
 // either loses the stop signal, so that the server is killed after the grace period, or exits with a partly initialized data
 // directory, which the next container takes for a complete one. It returns an error only if ctx is done.
-func (rn *Runner) awaitServer(ctx context.Context, c container.InspectResponse) error {
+func (sv *Supervisor) AwaitServer(ctx context.Context, c container.InspectResponse) error {
 	started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt)
 	if labels := c.Config.Labels; err != nil || !c.State.Running || labels[daemon.LabelDatabase] == "" || labels[daemon.LabelTask] != "" {
 		return nil
@@ -30,8 +30,8 @@ func (rn *Runner) awaitServer(ctx context.Context, c container.InspectResponse) 
 	defer cancel()
 	// Require two observations in a row, because a script briefly becomes other programs, such as gosu.
 	for before := false; limited.Err() == nil; _ = backoff.For(limited, initializationInterval) {
-		top, err := daemon.Query(limited, rn.Client, "list the processes of container "+c.ID, func(ctx context.Context) (container.TopResponse, error) {
-			return rn.API.ContainerTop(ctx, c.ID, []string{"-o", "pid,ppid,caught,blocked,ignored"})
+		top, err := daemon.Query(limited, sv.Client, "list the processes of container "+c.ID, func(ctx context.Context) (container.TopResponse, error) {
+			return sv.API.ContainerTop(ctx, c.ID, []string{"-o", "pid,ppid,caught,blocked,ignored"})
 		})
 		now := handlesTermination(top.Processes, c.State.Pid, c.HostConfig.Init != nil && *c.HostConfig.Init)
 		if err != nil || before && now { // the container has exited, or the engine cannot list processes
