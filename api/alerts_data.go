@@ -28,6 +28,6 @@ const (
 // DataAlerts returns a project's alerts about failovers, damaged snapshots, databases and error rates, which its health does not show.
 func DataAlerts(all []Alert, project string) []Alert {
 	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, AlertDatabaseOutsideVolume, AlertContainerDataSaved, AlertContainerDataLost, AlertWALFailing, AlertWALGap, "failover_blocked",
-		AlertDatabaseFailedOver, AlertDatabaseLagging, AlertDatabaseMember, AlertErrorRate}
+		AlertWALReplayIncomplete, AlertDatabaseFailedOver, AlertDatabaseLagging, AlertDatabaseMember, AlertErrorRate}
 	return slices.DeleteFunc(slices.Clone(all), func(a Alert) bool { return a.Project != project || !slices.Contains(kinds, a.Kind) })
 }

@@ -4,8 +4,9 @@ import "kontiki/fsm"
 
 // Kinds of alerts about the WAL archive of a project's databases.
 const (
-	AlertWALFailing = "wal_archive_failing" // WAL does not reach a node or S3
-	AlertWALGap     = "wal_gap"             // WAL was dropped
+	AlertWALFailing          = "wal_archive_failing"   // WAL does not reach a node or S3
+	AlertWALGap              = "wal_gap"               // WAL was dropped
+	AlertWALReplayIncomplete = "wal_replay_incomplete" // a restore has left out archived commits
 )
 
 // DatabaseStatus describes one database in detail.

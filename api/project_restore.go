@@ -60,7 +60,7 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 	case v == nil:
 	case !source.Backup && v.Number == source.Snapshot && len(s.PlanReplays(v, []string{r.Name})) > 0:
 		out = append(out, "volume "+r.Name+": its database is rolled forward to the last archived commit or the first gap, so it can be newer than the other volumes; "+
-			"kontiki db status "+p.Name+" shows where its previous range ends")
+			"if there is a gap, kontiki status "+p.Name+" shows the time up to which it was recovered")
 	case slices.ContainsFunc(v.Bases, func(b fsm.DatabaseBase) bool { return b.Volume == r.Name }):
 		out = append(out, "volume "+r.Name+": the WAL archive may have later commits, which are not replayed. Before the database gets traffic, "+
 			"find the end of its previous range with kontiki db status "+p.Name+", and recover it with kontiki db restore")

@@ -63,6 +63,8 @@ type RestoreReport struct {
 	// Existing lists, for RestoreStopping, the volumes that exist on the node and have to be snapshotted.
 	Existing []string `cbor:"existing,omitempty"`
 	Error    string   `cbor:"error,omitempty"`
+	// Replays has the result of each of Restore.Replays, if the phase has staged the data.
+	Replays []Replay `cbor:"replays,omitempty" level:"9,optional"`
 }
 
 // Kind implements Body.
@@ -284,11 +286,14 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 		return nil, errs.New(errs.StaleReport, "outdated report: the volume restore of project %q is no longer in phase %q", clip(b.Project), clip(string(b.Phase)))
 	}
 	r := *p.Restore
-	if len(b.Error) > MaxSnapshotError || !Printable(b.Error) || len(b.Existing) > len(r.Volumes) ||
+	if len(b.Error) > MaxSnapshotError || !Printable(b.Error) || len(b.Existing) > len(r.Volumes) || !validReplays(r.Replays, b.Replays) ||
 		slices.ContainsFunc(b.Existing, func(n string) bool { return !slices.Contains(r.Volumes, n) }) {
 		return nil, errs.New(errs.BadCommand, "invalid status report for a volume restore")
 	}
 	r.Error = b.Error
+	if len(b.Replays) > 0 {
+		r.Replays = b.Replays
+	}
 	switch {
 	case r.Error != "" && r.Incomplete:
 	case r.Error != "":
@@ -404,7 +409,7 @@ func (t *tx) recordRestore(project string, r Restore) {
 				old = p.Volumes[i]
 				p.Volumes = slices.Delete(p.Volumes, i, i+1)
 			}
-			*p.record(name, r.Node) = VolumeRecord{Name: name, Node: r.Node, Path: old.Path, Epoch: old.Epoch}
+			*p.record(name, r.Node) = VolumeRecord{Name: name, Node: r.Node, Path: old.Path, Epoch: old.Epoch, IncompleteReplay: t.incompleteReplay(project, r, name)}
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -10,9 +11,27 @@ import (
 // Replay says that a failover or an automatic restore rolls the database in a volume forward from its snapshot, with archived WAL.
 type Replay struct {
 	Volume string `json:"volume"`
-	// Until is the time of the last commit that a complete failover has replayed, or 0 if it has found none.
+	// Until is the time of the last commit that the node has replayed, or 0 if it has found none.
 	Until Time   `json:"until,omitzero"`
 	Error string `json:"error,omitempty"` // why it has left out commits that may have been archived
+}
+
+// IncompleteReplay describes an automatic restore that could not roll a database forward to its last archived commit.
+type IncompleteReplay struct {
+	Until      Time   `json:"until"` // the time up to which the data was recovered
+	Error      string `json:"error"`
+	RestoredAt Time   `json:"restored_at"`
+}
+
+// incompleteReplay returns what a restore that is completing has left out of a volume, or nil.
+func (t *tx) incompleteReplay(project string, r Restore, volume string) *IncompleteReplay {
+	v := t.state().VolumeSnapshot(project, r.Snapshot)
+	for _, x := range r.Replays {
+		if x.Volume == volume && x.Error != "" && v != nil {
+			return &IncompleteReplay{Until: cmp.Or(x.Until, v.Instant()), Error: x.Error, RestoredAt: t.now}
+		}
+	}
+	return nil
 }
 
 // PlanReplays returns the databases among the volumes that a recovery from v rolls forward.
@@ -68,7 +87,7 @@ func (f *Failover) Outcome(snapshotAt string) string {
 	return strings.Join(append(parts, f.Warnings()...), "; ")
 }
 
-// Result describes the replay of a complete failover.
+// Result describes a replay that has finished.
 func (r Replay) Result() string {
 	text := "the database in volume " + r.Volume + " was not rolled forward"
 	switch {

@@ -51,7 +51,7 @@ type Restore struct {
 	Recovery bool `json:"recovery,omitempty" level:"9,optional"`
 	// Backup is set if the data is the entry of Project.Kept whose digest is Root.
 	Backup bool `json:"backup,omitempty" level:"9,optional"`
-	// Replays lists the databases that a recovery rolls forward from its snapshot.
+	// Replays lists the databases that a recovery rolls forward from its snapshot. It has their results once the data is staged.
 	Replays []Replay `json:"replays,omitempty" level:"9,optional"`
 	// SetAside is why the replaced data could not be snapshotted. That data is kept as stale volumes instead.
 	SetAside string `json:"set_aside,omitempty" level:"9,optional"`

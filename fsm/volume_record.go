@@ -33,6 +33,9 @@ type VolumeRecord struct {
 	Added bool `json:"added,omitempty" level:"9,optional"`
 	// RestoreError is why the last automatic restore of the missing volume failed.
 	RestoreError string `json:"restore_error,omitempty" level:"9,optional"`
+	// IncompleteReplay is set if the volume's last restore has left out archived commits. It is kept here because the recovery of
+	// another volume replaces Project.Restore.
+	IncompleteReplay *IncompleteReplay `json:"incomplete_replay,omitempty" level:"9,optional"`
 }
 
 // FoundVolume is the result of looking up a project's volume by name in a node's Docker engine.

@@ -46,18 +46,18 @@ func (o View) leaseExpiring(plan fsm.FailoverPlan) api.Alert {
 		format = "%s on node %s stopped at %s, when its failover lease expired, unless the node can still reach a leader"
 	}
 	return api.Alert{Severity: api.SeverityCritical, Kind: api.AlertLeaseExpiring, Object: plan.Project, Project: plan.Project,
-		Message: fmt.Sprintf(format, what, plan.From, leaseTime(plan.LeaseExpiry)), Hint: "restore the quorum; the services then start again automatically"}
+		Message: fmt.Sprintf(format, what, plan.From, alertTime(plan.LeaseExpiry)), Hint: "restore the quorum; the services then start again automatically"}
 }
 
 func (o View) failoverPending(plan fsm.FailoverPlan) api.Alert {
 	// A new leader waits for the whole lease again, so the start may be later than the log suggests.
 	when := "shortly"
 	if plan.Wait(o.now()) > 0 {
-		when = "at about " + leaseTime(plan.LeaseExpiry+fsm.Time(fsm.LeaseMargin))
+		when = "at about " + alertTime(plan.LeaseExpiry+fsm.Time(fsm.LeaseMargin))
 	}
 	return api.Alert{Severity: api.SeverityWarning, Kind: api.AlertFailoverPending, Object: plan.Project, Project: plan.Project,
 		Message: fmt.Sprintf("project %s will fail over automatically from node %s to node %s %s, using snapshot %d", plan.Project, plan.From, plan.To, when, plan.Snapshot.Number),
-		Hint:    fmt.Sprintf("to keep the writes after %s, bring node %s back before the failover starts", leaseTime(plan.Snapshot.Instant()), plan.From)}
+		Hint:    fmt.Sprintf("to keep the writes after %s, bring node %s back before the failover starts", alertTime(plan.Snapshot.Instant()), plan.From)}
 }
 
-func leaseTime(t fsm.Time) string { return t.Std().UTC().Format("2006-01-02 15:04:05 UTC") }
+func alertTime(t fsm.Time) string { return t.Std().UTC().Format("2006-01-02 15:04:05 UTC") }

@@ -34,8 +34,8 @@ func TestLeaseAndDamagedCopyAlerts(t *testing.T) {
 		}
 	}
 	want("n2", 0, "", "")
-	want("", 0, api.AlertLeaseExpiring, "project db on node n1 stops at "+leaseTime(expiry))
-	want("", expiry, api.AlertLeaseExpiring, "stopped at "+leaseTime(expiry))
+	want("", 0, api.AlertLeaseExpiring, "project db on node n1 stops at "+alertTime(expiry))
+	want("", expiry, api.AlertLeaseExpiring, "stopped at "+alertTime(expiry))
 
 	log.Must(t, fsm.SnapshotCopy{Ref: ref, Node: "n2", Lost: true})
 	want("n2", 0, api.AlertSnapshotDamaged, "snapshot 1 on n2 (other copies: n1)")
@@ -43,7 +43,7 @@ func TestLeaseAndDamagedCopyAlerts(t *testing.T) {
 	want("n2", 0, "", "")
 
 	log.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
-	want("n2", 0, api.AlertFailoverPending, "from node n1 to node n2 at about "+leaseTime(expiry+fsm.Time(fsm.LeaseMargin)))
+	want("n2", 0, api.AlertFailoverPending, "from node n1 to node n2 at about "+alertTime(expiry+fsm.Time(fsm.LeaseMargin)))
 	log.Must(t, fsm.FailoverStart{ID: fsm.NewID(), Project: "db", From: "n1", Expired: log.State().Lease("n1").RenewIndex})
 	want("n2", 0, "", "")
 }

@@ -5,12 +5,21 @@ import (
 	"strings"
 
 	"kontiki/api"
+	"kontiki/fsm"
 )
 
-// walAlerts returns alerts for WAL that cannot be archived or was dropped.
+// incompleteReplayFor is how long a restore that has left out archived commits is reported.
+const incompleteReplayFor = fsm.Time(24 * 60 * 60_000)
+
+// walAlerts returns alerts for WAL that cannot be archived, was dropped, or was left out by a restore.
 func (o View) walAlerts() (out []api.Alert) {
 	for p := range o.State.Projects("") {
-		var failing, dropped []string
+		var failing, dropped, incomplete []string
+		for _, r := range p.Volumes {
+			if x := r.IncompleteReplay; x != nil && r.Missing == "" && o.now() < x.RestoredAt+incompleteReplayFor {
+				incomplete = append(incomplete, fmt.Sprintf("the database in volume %s was recovered up to %s (%s)", r.Name, alertTime(x.Until), x.Error))
+			}
+		}
 		for _, x := range o.State.ArchiveProblems(p) {
 			if x.Failing != "" {
 				failing = append(failing, fmt.Sprintf("%s (on node %s)", x.Failing, x.Node))
@@ -28,6 +37,11 @@ func (o View) walAlerts() (out []api.Alert) {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertWALGap, Object: p.Name, Project: p.Name,
 				Message: fmt.Sprintf("project %s dropped WAL, so some times may not be recoverable: %s", p.Name, strings.Join(dropped, "; ")),
 				Hint:    "check the node and its free disk space. To see the recoverable range: kontiki db status " + p.Name})
+		}
+		if len(incomplete) > 0 {
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertWALReplayIncomplete, Object: p.Name, Project: p.Name,
+				Message: fmt.Sprintf("project %s was restored without its latest commits: %s", p.Name, strings.Join(incomplete, "; ")),
+				Hint:    "if a node or bucket has the missing WAL, make it available and run kontiki db restore. To see the recoverable range: kontiki db status " + p.Name})
 		}
 	}
 	return out

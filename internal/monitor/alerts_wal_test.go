@@ -1,8 +1,10 @@
 package monitor
 
 import (
+	"strings"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 )
@@ -26,4 +28,41 @@ func TestWALAlerts(t *testing.T) {
 	want("wal_archive_failing wal_gap ", report(fsm.ArchiveProblem{Node: "n2", Failing: "timeout", Gap: "the spool is full"}))
 	want("wal_archive_failing wal_gap ", report(fsm.ArchiveProblem{Node: "n1"}))
 	want("", fsm.NodeStatus{ID: "n2", State: fsm.NodeLost, Reason: "lost"}, fsm.NodeRemove{ID: "n2"})
+}
+
+func TestARestoreThatStopsAtAGapRaisesAnAlert(t *testing.T) {
+	log := fsmtest.NewArchived(t, "orders", "users")
+	v := log.AddBases(t, "shop", "", fsm.DatabaseBase{Service: "orders", Volume: "orders", Archive: "a", Timeline: 1, Time: 100},
+		fsm.DatabaseBase{Service: "users", Volume: "users", Archive: "b", Timeline: 1, Time: 100})
+	restore := func(result fsm.Replay) {
+		log.StartRecovery(t, "shop", result.Volume)
+		report := fsm.RestoreReport{Project: "shop", ID: log.State().Project("shop").Restore.ID, Phase: fsm.RestoreVerifying, Replays: []fsm.Replay{{Volume: "other"}}}
+		if log.Try(report) == nil {
+			t.Fatal("the result for another volume is accepted")
+		}
+		report.Replays = []fsm.Replay{result}
+		log.Must(t, report, fsm.RestoreReport{Project: "shop", ID: report.ID, Phase: fsm.RestoreStopping}, fsm.RestoreReport{Project: "shop", ID: report.ID, Phase: fsm.RestoreWriting})
+	}
+	want := func(after fsm.Time, want string) {
+		t.Helper()
+		var got string
+		for _, a := range api.DataAlerts(View{State: log.State(), Now: log.State().LogTime + after}.Alerts(), "shop") {
+			if a.Kind == api.AlertWALReplayIncomplete {
+				got += strings.TrimPrefix(a.Message, "project shop was restored without its latest commits: ")
+			}
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	const gap = "the database in volume orders was recovered up to 2096-10-02 07:06:40 UTC (gap)"
+	restore(fsm.Replay{Volume: "orders", Until: 4e12, Error: "gap"})
+	want(0, gap)
+	restore(fsm.Replay{Volume: "users", Until: 4e12})
+	want(0, gap)
+	want(incompleteReplayFor, "")
+	restore(fsm.Replay{Volume: "orders", Error: "gap"})
+	want(0, "the database in volume orders was recovered up to "+alertTime(v.Instant())+" (gap)")
+	restore(fsm.Replay{Volume: "orders", Until: 4e12})
+	want(0, "")
 }

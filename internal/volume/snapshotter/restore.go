@@ -30,11 +30,17 @@ func (m *Snapshotter) restore(ctx context.Context, s *fsm.State, p *fsm.Project)
 	report := fsm.RestoreReport{Project: p.Name, ID: r.ID, Phase: r.Phase}
 	switch r.Phase {
 	case fsm.RestoreVerifying:
-		err = m.withStage(ctx, p.Name, r.ID, r.Volumes, func(w *stageWriter) error { return w.stageRestore(ctx, s, p) })
+		err = m.withStage(ctx, p.Name, r.ID, r.Volumes, func(w *stageWriter) (err error) {
+			report.Replays, err = w.stageRestore(ctx, s, p)
+			return err
+		})
 	case fsm.RestoreStopping:
 		report.Existing, err = m.awaitStop(ctx, p.Name, r)
 	case fsm.RestoreWriting:
-		err = m.withStage(ctx, p.Name, r.ID, r.Volumes, func(w *stageWriter) error { return w.switchRestore(ctx, s, p) })
+		err = m.withStage(ctx, p.Name, r.ID, r.Volumes, func(w *stageWriter) (err error) {
+			report.Replays, err = w.switchRestore(ctx, s, p)
+			return err
+		})
 	}
 	if ctx.Err() != nil {
 		return nil
@@ -94,20 +100,25 @@ func (m *Snapshotter) awaitStop(ctx context.Context, project string, r *fsm.Rest
 	return existing, err
 }
 
-func (w *stageWriter) stageRestore(ctx context.Context, s *fsm.State, p *fsm.Project) error {
+// stageRestore stages the data of a project's restore, and returns the results of its replays.
+func (w *stageWriter) stageRestore(ctx context.Context, s *fsm.State, p *fsm.Project) ([]fsm.Replay, error) {
 	if p.Restore.Backup {
-		return w.stageBackup(ctx, p)
+		return nil, w.stageBackup(ctx, p)
 	}
 	v, err := s.RestoreData(p)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	_, err = w.stageLatest(ctx, v, p.Restore.Replays, false)
+	var planned []fsm.Replay // without the results for data that was staged before
+	for _, r := range p.Restore.Replays {
+		planned = append(planned, fsm.Replay{Volume: r.Volume})
+	}
+	results, err := w.stageLatest(ctx, v, planned, false)
 	if failed, ok := errors.AsType[replayError](err); ok {
-		return fmt.Errorf("failed to roll the database forward (to start it without its later commits, run `kontiki volume restore %s --snapshot %d --volume %s`): %w",
-			p.Name, v.Number, p.Restore.Replays[failed.index].Volume, failed.error)
+		return nil, fmt.Errorf("failed to roll the database forward (to start it without its later commits, run `kontiki volume restore %s --snapshot %d --volume %s`): %w",
+			p.Name, v.Number, planned[failed.index].Volume, failed.error)
 	}
-	return err
+	return results, err
 }
 
 // stageBackup writes the backup data that a project's restore reads to the stage.
@@ -121,11 +132,15 @@ func (w *stageWriter) stageBackup(ctx context.Context, p *fsm.Project) error {
 	})
 }
 
-// switchRestore switches the volumes to the staged data.
-func (w *stageWriter) switchRestore(ctx context.Context, s *fsm.State, p *fsm.Project) error {
+// switchRestore switches the volumes to the staged data. It returns the results of the replays only if it had to repeat them.
+func (w *stageWriter) switchRestore(ctx context.Context, s *fsm.State, p *fsm.Project) (results []fsm.Replay, err error) {
 	r, root := p.Restore, p.Restore.Root
 	if v, err := s.RestoreData(p); err == nil { // the switch does not need another project's snapshot to exist
 		root = stagedRoot(v, r.Replays)
 	}
-	return w.switchOrRestage(ctx, root, r.Targets(), func() error { return w.stageRestore(ctx, s, p) })
+	err = w.switchOrRestage(ctx, root, r.Targets(), func() (err error) {
+		results, err = w.stageRestore(ctx, s, p)
+		return err
+	})
+	return results, err
 }
