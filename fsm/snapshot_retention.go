@@ -41,8 +41,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 			continue
 		}
 		// A copy in a bucket that is no longer configured may still be needed, but displaces no other snapshot.
-		marked := t.state().WithS3Status(v)
-		counts := len(v.Copies) > 0 || marked.inS3()
+		marked, counts := t.state().WithS3Status(v), t.state().HasCopy(v)
 		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
 		if v.Restorable() || t.state().Repairable(v) {
 			now := t.retentionTime(v)

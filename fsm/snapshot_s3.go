@@ -119,6 +119,10 @@ func (s *State) WithS3Status(v *VolumeSnapshot) *VolumeSnapshot {
 	return &marked
 }
 
+// HasCopy is like v.Restorable, but does not count a bucket that is no longer configured. Only a snapshot that has been named
+// is read from there.
+func (s *State) HasCopy(v *VolumeSnapshot) bool { return len(v.Copies) > 0 || s.WithS3Status(v).inS3() }
+
 // inS3 reports whether S3 has a copy that can be relied on.
 func (v *VolumeSnapshot) inS3() bool { return v.S3 != "" && !v.S3Unconfigured }
 

@@ -18,7 +18,7 @@ func (o View) damagedCopyAlerts() (out []api.Alert) {
 				continue
 			}
 			intact := "no intact copy"
-			if places := v.Locations(); len(places) > 0 {
+			if places := o.State.WithS3Status(v).Locations(); len(places) > 0 {
 				intact = "other copies: " + strings.Join(places, ", ")
 			}
 			copies = append(copies, fmt.Sprintf("snapshot %d on %s (%s)", v.Number, strings.Join(nodes, ", "), intact))

@@ -97,7 +97,8 @@ func (a *Archive) project(dir string) *project {
 				dir:   filepath.Join(a.Dir, dir),
 				space: func() (int64, int64, error) { return disk.Space(filepath.Dir(a.Dir)) },
 				chains: func(files []spool.File) [][]spool.File {
-					return newestChains(basesOf(a.Replica.State(), projectName(dir)), files)
+					s := a.Replica.State()
+					return newestChains(basesOf(s, projectName(dir), s.HasCopy), files)
 				},
 			},
 			servers: map[string]server{}, targets: map[store]*target{}, failures: map[string]failure{}, ordered: map[string]time.Time{},

@@ -40,7 +40,7 @@ func (p *project) isSource() bool {
 
 // wanted reports whether a workload's WAL can ever be replayed, which requires a snapshot.
 func wanted(s *fsm.State, p *fsm.Project, w *fsm.Deployment) bool {
-	return !w.Preview && (s.SnapshotPolicy(p).Enabled() || len(basesOf(s, p.Name)) > 0 || creating(s, p))
+	return !w.Preview && (s.SnapshotPolicy(p).Enabled() || len(basesOf(s, p.Name, (*fsm.VolumeSnapshot).Restorable)) > 0 || creating(s, p))
 }
 
 // creating reports whether a snapshot of the project is pending. It may need WAL that no other does.
@@ -129,7 +129,7 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(reaches(basesOf(s, p.Name), files), func(r reach) bool { return r.Archive == archive && !r.broken && !own.overHalf(r.segments) }) {
+	if !slices.ContainsFunc(reaches(basesOf(s, p.Name, s.HasCopy), files), func(r reach) bool { return r.Archive == archive && !r.broken && !own.overHalf(r.segments) }) {
 		if a.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: a.Node}) != nil {
 			return nil // the cluster has no leader, or a restore has just begun; the next pass retries
 		}

@@ -17,10 +17,10 @@ type Base struct {
 	uptime fsm.Millis // the cluster's, when the snapshot was finished
 }
 
-// basesOf returns the bases of a project's snapshots that have a copy, oldest first.
-func basesOf(s *fsm.State, project string) (bases []Base) {
+// basesOf returns the bases of a project's snapshots that match, oldest first.
+func basesOf(s *fsm.State, project string, match func(*fsm.VolumeSnapshot) bool) (bases []Base) {
 	for _, v := range s.VolumeSnapshots(project) {
-		for i := 0; i < len(v.Bases) && v.Restorable(); i++ {
+		for i := 0; i < len(v.Bases) && match(v); i++ {
 			bases = append(bases, Base{v.Number, v.Bases[i], v.Uptime})
 		}
 	}
@@ -28,16 +28,12 @@ func basesOf(s *fsm.State, project string) (bases []Base) {
 	return bases
 }
 
-// neededBy is like needed for a project. It also keeps the WAL of snapshots whose copies cannot be read at the moment.
+// neededBy is like needed for a project. It also keeps the WAL of snapshots whose copies cannot be read at the moment, or are in a bucket
+// that is no longer configured. Those do not displace the others from the window.
 func neededBy(s *fsm.State, project string) func(spool.File) bool {
-	var unreadable []Base
-	for _, v := range s.VolumeSnapshots(project) {
-		for i := 0; i < len(v.Bases) && !v.Restorable() && s.Repairable(v); i++ {
-			unreadable = append(unreadable, Base{v.Number, v.Bases[i], v.Uptime})
-		}
-	}
-	now, later := needed(basesOf(s, project)), needed(unreadable)
-	return func(f spool.File) bool { return now(f) || later(f) }
+	reliable, restorable := needed(basesOf(s, project, s.HasCopy)), needed(basesOf(s, project, (*fsm.VolumeSnapshot).Restorable))
+	unreadable := needed(basesOf(s, project, func(v *fsm.VolumeSnapshot) bool { return !v.Restorable() && s.Repairable(v) }))
+	return func(f spool.File) bool { return reliable(f) || restorable(f) || unreadable(f) }
 }
 
 // branch is the WAL that leads to an archive's newest timeline. It omits what a former primary wrote after it was replaced.

@@ -36,7 +36,7 @@ func (a *Archive) Recovery(ctx context.Context, project string, target fsm.Point
 		return Recovery{}, err
 	}
 	v := a.survey(ctx, s, p)
-	all := v.reaches(db)
+	all := v.allReaches(db)
 	i := slices.IndexFunc(all, func(r reach) bool { return r.Snapshot == target.Base && r.covers(target.Time) })
 	if i < 0 {
 		return Recovery{}, v.outOfRange(p, db, target.Time)
@@ -52,7 +52,7 @@ func (a *Archive) Latest(ctx context.Context, from *fsm.VolumeSnapshot, db fsm.D
 		return r, fsm.NotFound("project", from.Project)
 	}
 	v := a.survey(ctx, s, p)
-	for _, x := range v.reaches(db) {
+	for _, x := range v.allReaches(db) {
 		if x.Snapshot != from.Number {
 			continue
 		}

@@ -37,3 +37,60 @@ func TestLatestSaysWhetherThereMayBeLaterCommits(t *testing.T) {
 	c.down.Delete("S3")
 	want("until 201, gap true, unread false") // that bucket does not exist
 }
+
+func TestABaseInAnUnconfiguredBucketIsUsedOnlyIfItIsNamed(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1, 2, 3)
+	c.finishSnapshot(base(first, 1, 1))
+	newer := base(first, 1, 2).DatabaseBase
+	newer.Service, newer.Volume = "", "data"
+	v := c.AddBases(t, "shop", "", newer)
+	onlyInS3 := func(v *fsm.VolumeSnapshot) {
+		c.Must(t, fsm.SnapshotS3Copy{Ref: v.Ref(), S3: "s3://bucket/shop"}, fsm.SnapshotCopy{Ref: v.Ref(), Node: "n1", Lost: true})
+	}
+	a := c.nodes["n1"]
+	wantBase := func(want uint64) {
+		t.Helper()
+		if point, _, err := a.Choose(t.Context(), c.State(), c.project(), c.database(), 300); point.Base != want {
+			t.Errorf("the recovery starts from snapshot %d (%v), want %d", point.Base, err, want)
+		}
+	}
+	wantBase(2)
+	onlyInS3(v)
+	wantBase(1)
+	if r, err := a.Latest(t.Context(), v, c.database()); err != nil || r.Time != 301 {
+		t.Errorf("the named snapshot is rolled forward until %d: %v", r.Time, err)
+	}
+
+	onlyInS3(c.State().VolumeSnapshot("shop", 1))
+	wantBase(0)
+	c.want("n1", "[] gaps [], node n1: 3")
+	if !neededBy(c.State(), "shop")(segments(first, 1, 2)[0]) {
+		t.Error("the WAL expires, although the bucket may be configured again")
+	}
+	clear(c.own("n1").ordered)
+	if c.settle("n1"); c.project().LastSnapshot != 3 {
+		t.Error("no new base is requested")
+	}
+	c.useS3()
+	wantBase(2)
+}
+
+func TestABaseInAnUnconfiguredBucketDisplacesNoWAL(t *testing.T) {
+	c := newCluster(t, "n1")
+	var last *fsm.VolumeSnapshot
+	for i := range uint64(3) {
+		b := base(first, 1, i+1).DatabaseBase
+		b.Service, b.Volume, b.Time = "", "data", b.Time+fsm.Time(i)*window
+		last = c.AddBases(t, "shop", "", b)
+		c.Must(t, fsm.ClusterUptime{Uptime: fsm.Millis(i+1) * fsm.Millis(window)})
+	}
+	oldest := segments(first, 1, 1)[0]
+	if neededBy(c.State(), "shop")(oldest) {
+		t.Error("the WAL before the window is kept")
+	}
+	c.Must(t, fsm.SnapshotS3Copy{Ref: last.Ref(), S3: "s3://bucket/shop"}, fsm.SnapshotCopy{Ref: last.Ref(), Node: "n1", Lost: true})
+	if !neededBy(c.State(), "shop")(oldest) {
+		t.Error("the window ends at a base that may be gone")
+	}
+}

@@ -26,7 +26,7 @@ type survey struct {
 }
 
 func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) survey {
-	v := survey{state: s, stores: []store{nodeStore{a, a.Node, dirName(p)}}, bases: basesOf(s, p.Name)}
+	v := survey{state: s, stores: []store{nodeStore{a, a.Node, dirName(p)}}, bases: basesOf(s, p.Name, (*fsm.VolumeSnapshot).Restorable)}
 	for n := range s.Nodes() {
 		if n.ID != a.Node {
 			v.stores = append(v.stores, nodeStore{a, n.ID, dirName(p)})
@@ -60,8 +60,13 @@ func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) surv
 	return v
 }
 
-// reaches returns the reach of each base of a database, oldest first.
+// reaches returns the reach of each base of a database that a recovery may choose, oldest first.
 func (v survey) reaches(db fsm.Database) []reach {
+	return slices.DeleteFunc(v.allReaches(db), func(r reach) bool { return !v.state.HasCopy(v.state.VolumeSnapshot(db.Workload.Project, r.Snapshot)) })
+}
+
+// allReaches also returns those in a bucket that is no longer configured, for a recovery whose snapshot has been chosen.
+func (v survey) allReaches(db fsm.Database) []reach {
 	return slices.DeleteFunc(reaches(v.bases, v.files), func(r reach) bool { return !v.state.SameDatabase(db.Workload, r.Service, r.Volume) })
 }
 
