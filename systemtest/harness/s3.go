@@ -43,7 +43,7 @@ func (c *Cluster) StoreSnapshotsInS3(t *testing.T, ip string, observers ...func(
 	if err := os.WriteFile(secret, []byte("secret key"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.CLI(t, c.Nodes[0], "credential", "set", "s3", "--kind", "s3", "--host", listener.Addr().String(), "--username", "access", "--secret-file", secret)
+	c.AsDeveloper(t, "credential", "set", "s3", "--kind", "s3", "--host", listener.Addr().String(), "--username", "access", "--secret-file", secret)
 	c.CLI(t, c.Nodes[0], "settings", "set", "backup_credential=s3", "backup_endpoint="+server.URL, "snapshots_to=s3://bucket/snapshots")
 	return func() (keys []string) {
 		all, err := backend.ListBucket("bucket", &gofakes3.Prefix{}, gofakes3.ListBucketPage{})

@@ -17,16 +17,6 @@ import (
 	"kontiki/systemtest/harness"
 )
 
-// awaitCopy waits until a location has the commits before a time, and logs how long that took.
-func (a archived) awaitCopy(location, at string) {
-	a.t.Helper()
-	committed, _ := time.Parse(time.RFC3339Nano, at)
-	a.awaitStatus("the WAL is on "+location, func(r api.DatabaseRecovery) bool {
-		return slices.ContainsFunc(r.Copies, func(c api.WALCopy) bool { return c.Location == location && c.Until >= fsm.TimeOf(committed) })
-	})
-	a.t.Logf("the commit was on %s after %s", location, time.Since(committed).Round(time.Second))
-}
-
 func (a archived) owner() *harness.Node { return a.Node(a.Process(a.t, "db").Node) }
 
 // The node is killed during a base backup and during a recovery. The database is then restored from an ordinary snapshot and from a

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/systemtest/harness"
 )
 
@@ -101,7 +103,18 @@ func (a archived) awaitStatus(what string, check func(api.DatabaseRecovery) bool
 	return r
 }
 
-// A mistake is undone on a single node. The data that the recovery has replaced is then cloned into another project.
+// awaitCopy waits until a location has the commits before a time, and logs how long that took.
+func (a archived) awaitCopy(location, at string) {
+	a.t.Helper()
+	committed, _ := time.Parse(time.RFC3339Nano, at)
+	a.awaitStatus("the WAL is on "+location, func(r api.DatabaseRecovery) bool {
+		return slices.ContainsFunc(r.Copies, func(c api.WALCopy) bool { return c.Location == location && c.Until >= fsm.TimeOf(committed) })
+	})
+	a.t.Logf("the commit was on %s after %s", location, time.Since(committed).Round(time.Second))
+}
+
+// A mistake is undone on a single node. The data that the recovery has replaced is then cloned into another project. Finally the project
+// is deleted, and restored from S3 with the commits after its last snapshot.
 func TestSystemPointInTimeRecovery(t *testing.T) {
 	t.Parallel()
 	if !harness.InNamespace(t) {
@@ -115,6 +128,7 @@ func TestSystemPointInTimeRecovery(t *testing.T) {
 	afterMistake := a.insert(101, 110)
 	harness.WantText(t, a.messages("db", "status", "shop"), "Recoverable:", "node n1", "only on this node")
 	a.CLIUser(t, a.Nodes[0], a.Token).Launch(t, nil, "db restore shop --at 24h").Exits(t, 1, "outside the recoverable range")
+	a.StoreSnapshotsInS3(t, dockertest.LANGateway.String())
 
 	a.wantRecovered(beforeMistake, "{[1,101)}")
 	a.wantOrders("shop", "{[101,111)}")
@@ -134,6 +148,17 @@ func TestSystemPointInTimeRecovery(t *testing.T) {
 	if a.Command(t, "exec", "staging", "db", "-e", "PGPASSWORD="+password, "--", "psql", "-h", "127.0.0.1", "-U", "app", "-c", "SELECT").Run() == nil {
 		t.Error("the clone accepts the source's password")
 	}
+
+	file, key := filepath.Join(t.TempDir(), "cluster.age"), filepath.Join(t.TempDir(), "key")
+	a.CLI(t, "backup", file, "--recipient", a.CLI(t, "backup", "key", key))
+	last := a.AwaitS3(t, "shop")
+	lastCommit := a.insert(201, 210)
+	// Commit a barrier and switch the segment, which the supervisor would do within 30 seconds.
+	a.CLI(t, "exec", "shop", "db", "--", "psql", "-U", "postgres", "-d", "postgres", "-c", "SELECT pg_current_xact_id()", "-c", "SELECT pg_switch_wal()")
+	a.awaitCopy("S3", lastCommit)
+	a.CLI(t, "projects", "delete", "shop", "--yes")
+	harness.WantText(t, a.messages("projects", "restore", "shop", file, "--identity-file", key, "--yes"), fmt.Sprint("from snapshot ", last.Number), "rolled forward")
+	a.wantOrders("shop", "{[1,101),[201,211)}")
 	harness.Await(t, "the stages are removed", time.Minute, func() error {
 		if left := harness.DockerFields(t, "--host", a.Engines[0], "volume", "ls", "--quiet", "--filter", "label=kontiki.stage"); len(left) > 0 {
 			return fmt.Errorf("the engine has %s", left)
