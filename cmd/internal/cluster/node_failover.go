@@ -152,7 +152,17 @@ func failedOverAutomatically(ctx context.Context, c *client.Client, plan fsm.Fai
 	return err == nil && f != nil && f.Automatic && f.From == plan.From && f.Snapshot == plan.Snapshot.Number && (f.Active() || f.Phase == fsm.FailoverComplete)
 }
 
-// await waits until a project's volumes have been reassigned and its services run on the new node.
+// leavesServicesDown reports whether some services of the project do not start after the failover, until a user acts.
+func leavesServicesDown(ctx context.Context, c *client.Client, plan fsm.FailoverPlan) bool {
+	if plan.Stopped || len(plan.Remaining) > 0 {
+		return true
+	}
+	replicas, err := c.Replicas(ctx, plan.Project)
+	return err == nil && slices.ContainsFunc(replicas.Items, func(r api.Replica) bool { return r.Health == fsm.HealthStopped })
+}
+
+// await waits until a project's volumes have been reassigned and its services run on the new node. If others stay down, a service
+// that has failed to start is not awaited, because it may depend on them.
 func (f *failoverCmd) await(ctx context.Context, c *client.Client, plan fsm.FailoverPlan) (fsm.Failover, error) {
 	f.app.Notice("Restoring snapshot %d of project %s", plan.Snapshot.Number, plan.Project)
 	for {
@@ -167,8 +177,14 @@ func (f *failoverCmd) await(ctx context.Context, c *client.Client, plan fsm.Fail
 			return result, errs.New(errs.Conflict, "project %s did not fail over: %s", plan.Project, result.Error).WithHint("nothing was changed; for details, run kontiki status %s", plan.Project)
 		default:
 			repairs, err := c.Repairs(ctx, client.RepairFilter{Project: plan.Project, Node: result.To, State: fsm.StepPending})
-			if err != nil || !slices.ContainsFunc(repairs.Items, func(r fsm.Repair) bool { return r.Kind == fsm.RepairPlace }) {
+			starting := slices.DeleteFunc(repairs.Items, func(r fsm.Repair) bool { return r.Kind != fsm.RepairPlace })
+			if err != nil || len(starting) == 0 {
 				return result, err
+			}
+			if !slices.ContainsFunc(starting, func(r fsm.Repair) bool { return r.Attempt <= 1 }) && leavesServicesDown(ctx, c, plan) {
+				f.app.Notice("warning: a service of project %[1]s has not started on node %[2]s, and may require one that is not running: %[3]s\n  next: kontiki status %[1]s",
+					plan.Project, result.To, starting[0].Message)
+				return result, nil
 			}
 			if time.Since(result.FinishedAt.Std()) > failoverStartTimeout {
 				return result, errs.New(errs.Timeout, "the volumes of project %s were restored on node %s, but its services did not start in time", plan.Project, result.To).
