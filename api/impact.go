@@ -12,7 +12,7 @@ type NodeImpact struct {
 	// FailedDeployments lists the queued and running deployments that would fail.
 	FailedDeployments []DeploymentImpact `json:"failed_deployments"`
 	// Volumes lists the volumes on the node. All data written after a volume's ReplicatedSnapshot is at risk, unless it has
-	// Standbys.
+	// Standbys, or WALArchived is set.
 	Volumes []Volume `json:"volumes"`
 	// Warnings lists the newer snapshots that a failover would skip, and the migrations that it would undo.
 	Warnings []string `json:"warnings,omitempty"`

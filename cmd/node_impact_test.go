@@ -51,6 +51,9 @@ func TestNodeImpactOutput(t *testing.T) {
 			{Project: "shop", Service: "db", Outcome: api.OutcomeFailover, To: []string{"n1"}, After: 150_000},
 			{Project: "shop", Service: "web", Preview: 7, Outcome: api.OutcomeRescheduled, Remaining: []string{"n1"}, To: []string{"n3"}, After: 30_000}},
 		FailedDeployments: []api.DeploymentImpact{{Project: "wiki", Number: 4, Reason: "node n2 has the project's volumes and is lost"}}}
+	archived := sampleVolumes()[0]
+	archived.Name, archived.WALArchived = "pg", true
+	impact.Volumes = append(impact.Volumes, archived)
 	const path = "/api/cluster/peers/n2/impact"
 	golden(t, "node-impact.txt", printed(t, path, impact, "node", "impact", "n2"))
 	var decoded api.NodeImpact

@@ -20,6 +20,16 @@ func (s *State) LatestReplicatedSnapshot(project, volume, node string) *VolumeSn
 	return surviving(c.Snapshot)
 }
 
+// ProtectedByWAL reports whether a failover from the node would roll the database in a volume forward from v, and the node has reported no
+// problem with its archive. v may be nil.
+func (s *State) ProtectedByWAL(v *VolumeSnapshot, volume, node string) bool {
+	if v == nil || len(s.PlanReplays(v, []string{volume})) == 0 {
+		return false
+	}
+	problem := s.Project(v.Project).ArchiveProblem(node)
+	return problem.Failing == "" && problem.Gap == ""
+}
+
 // VolumeServices returns the sorted names of the services in the project's live deployment that mount the volume. It is
 // empty for a project without named services.
 func (s *State) VolumeServices(p *Project, volume string) (names []string) {

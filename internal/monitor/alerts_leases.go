@@ -55,9 +55,17 @@ func (o View) failoverPending(plan fsm.FailoverPlan) api.Alert {
 	if plan.Wait(o.now()) > 0 {
 		when = "at about " + alertTime(plan.LeaseExpiry+fsm.Time(fsm.LeaseMargin))
 	}
+	const unarchived = "the commits that are not archived yet"
+	loss := "the writes after " + alertTime(plan.Snapshot.Instant())
+	switch behind := slices.DeleteFunc(slices.Clone(plan.Volumes), func(name string) bool { return o.State.ProtectedByWAL(plan.Snapshot, name, plan.From) }); {
+	case len(behind) == 0:
+		loss = unarchived
+	case len(behind) < len(plan.Volumes):
+		loss = fmt.Sprintf("%s and the writes to %s after %s", unarchived, strings.Join(behind, ", "), alertTime(plan.Snapshot.Instant()))
+	}
 	return api.Alert{Severity: api.SeverityWarning, Kind: api.AlertFailoverPending, Object: plan.Project, Project: plan.Project,
 		Message: fmt.Sprintf("project %s will fail over automatically from node %s to node %s %s, using snapshot %d", plan.Project, plan.From, plan.To, when, plan.Snapshot.Number),
-		Hint:    fmt.Sprintf("to keep the writes after %s, bring node %s back before the failover starts", alertTime(plan.Snapshot.Instant()), plan.From)}
+		Hint:    fmt.Sprintf("to keep %s, bring node %s back before the failover starts", loss, plan.From)}
 }
 
 func alertTime(t fsm.Time) string { return t.Std().UTC().Format("2006-01-02 15:04:05 UTC") }

@@ -49,3 +49,23 @@ func TestLeaseAndDamagedCopyAlerts(t *testing.T) {
 	log.Must(t, fsm.FailoverStart{ID: fsm.NewID(), Project: "db", From: "n1", Expired: log.State().Lease("n1").RenewIndex})
 	want("n2", 0, "", "")
 }
+
+func TestAPendingFailoverCountsArchivedCommits(t *testing.T) {
+	log := fsmtest.NewArchived(t, "orders", "users")
+	base := func(name string) fsm.DatabaseBase {
+		return fsm.DatabaseBase{Service: name, Volume: name, Archive: name, Timeline: 1, Time: 100}
+	}
+	want := func(loss string, bases ...fsm.DatabaseBase) {
+		t.Helper()
+		log.Must(t, fsm.SnapshotCopy{Ref: log.AddBases(t, "shop", "", bases...).Ref(), Node: "n2"})
+		s := log.State()
+		if got := (View{State: s}).failoverPending(s.PlanFailover(s.Project("shop"), "n1", "", 0)).Hint; !strings.HasPrefix(got, "to keep "+loss) {
+			t.Errorf("the hint is %q, want the loss of %q", got, loss)
+		}
+	}
+	want("the writes after")
+	want("the commits that are not archived yet and the writes to users after", base("orders"))
+	want("the commits that are not archived yet, bring", base("orders"), base("users"))
+	log.Must(t, fsm.ArchiveStatus{Project: "shop", Problem: fsm.ArchiveProblem{Node: "n1", Failing: "timeout"}})
+	want("the writes after", base("orders"), base("users"))
+}

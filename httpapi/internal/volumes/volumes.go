@@ -93,6 +93,7 @@ func (s *Handlers) describeVolume(state *fsm.State, p *fsm.Project, r fsm.Volume
 			v.Size = size
 		}
 	}
+	v.WALArchived = state.ProtectedByWAL(v.ReplicatedSnapshot, r.Name, r.Node)
 	v.RestoreError, v.Standbys = state.RecoveryProblem(p, r), state.StandbyNodes(p.Name, r.Name)
 	switch {
 	case r.Adopt || p.Restoring(r) && v.RestoreError == "" || state.Recovering(p, r):
