@@ -46,7 +46,7 @@ type Volume struct {
 	Snapshot *fsm.VolumeSnapshot `json:"snapshot,omitempty"`
 	// ReplicatedSnapshot is the newest snapshot that would survive the loss of the volume's node.
 	ReplicatedSnapshot *fsm.VolumeSnapshot `json:"replicated_snapshot,omitempty"`
-	// WALArchived is set if a failover would roll the volume's database forward from ReplicatedSnapshot, to its last archived commit.
+	// WALArchived is set if a failover is expected to roll the volume's database forward from ReplicatedSnapshot, to its last archived commit.
 	WALArchived bool `json:"wal_archived,omitempty"`
 	// Standbys lists the reachable nodes that replicate the volume, if it is the primary's of a replicated database.
 	Standbys []string `json:"standbys,omitempty"`

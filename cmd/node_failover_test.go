@@ -17,11 +17,11 @@ func TestNodeFailoverDoesNotWaitForAServiceWhoseDatabaseIsStopped(t *testing.T) 
 	for name, tt := range map[string]struct {
 		attempt  int
 		database fsm.HealthStatus
-		warns    bool
+		fails    bool
 	}{
-		"stopped database": {2, fsm.HealthStopped, true},
-		"first attempt":    {1, fsm.HealthStopped, false},
-		"running database": {2, fsm.HealthStarting, false},
+		"stopped database": {3, fsm.HealthStopped, true},
+		"second attempt":   {2, fsm.HealthStopped, false},
+		"running database": {3, fsm.HealthStarting, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mux := http.NewServeMux()
@@ -49,7 +49,7 @@ func TestNodeFailoverDoesNotWaitForAServiceWhoseDatabaseIsStopped(t *testing.T) 
 			server := httptest.NewServer(mux)
 			defer server.Close()
 			code, out, notes := cmdline{args: []string{"node", "failover", "n2", "--yes"}, env: map[string]string{"KONTIKI_SERVER": server.URL, "KONTIKI_TOKEN": "x"}}.run(t)
-			if code != cli.ExitOK || strings.Contains(notes, "the health check failed") != tt.warns || (polls.Load() == 1) != tt.warns {
+			if (code != cli.ExitOK) != tt.fails || !strings.Contains(out+notes, "Project shop failed over") || strings.Contains(notes, "the health check failed") != tt.fails || (polls.Load() == 1) != tt.fails {
 				t.Errorf("exit code %d after %d polls:\n%s%s", code, polls.Load(), out, notes)
 			}
 		})

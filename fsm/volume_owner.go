@@ -150,7 +150,7 @@ func (t *tx) reassignVolumes(a reassignment) {
 		next := VolumeRecord{Name: name, Node: a.To, Epoch: 1}
 		if p := t.state().Project(a.Project); p.volume(name, a.From) >= 0 {
 			old := p.Volumes[p.volume(name, a.From)]
-			next.Path, next.Epoch, next.Added = old.Path, old.Epoch+1, old.Added
+			next.Path, next.Epoch, next.Added, next.IncompleteReplay = old.Path, old.Epoch+1, old.Added, old.IncompleteReplay
 		}
 		t.setAside(a.Project, name, a.From, a.Reason)
 		t.setAsideFormerReplicas(a, name)

@@ -20,14 +20,23 @@ func (s *State) LatestReplicatedSnapshot(project, volume, node string) *VolumeSn
 	return surviving(c.Snapshot)
 }
 
-// ProtectedByWAL reports whether a failover from the node would roll the database in a volume forward from v, and the node has reported no
-// problem with its archive. v may be nil.
+// ProtectedByWAL reports whether a failover from the node is expected to lose only the unarchived commits of a volume, when it starts
+// from v, which may be nil. The state does not list the WAL, so this is false whenever the archive may not lead from v to the present.
 func (s *State) ProtectedByWAL(v *VolumeSnapshot, volume, node string) bool {
 	if v == nil || len(s.PlanReplays(v, []string{volume})) == 0 {
 		return false
 	}
-	problem := s.Project(v.Project).ArchiveProblem(node)
-	return problem.Failing == "" && problem.Gap == ""
+	p := s.Project(v.Project)
+	db, _ := s.DatabaseIn(v, volume) // PlanReplays has found it
+	otherWriter := slices.ContainsFunc(s.ActiveWorkloads(p), func(w *Deployment) bool {
+		return w.ID != db.Workload.ID && !w.OneShot && slices.ContainsFunc(w.Spec.Container.Volumes, func(m Volume) bool { return m.Name == volume && !m.ReadOnly })
+	})
+	// After a gap, the node requests a new base, but only if the project has a schedule.
+	superseded := slices.ContainsFunc(s.VolumeSnapshots(p.Name), func(o *VolumeSnapshot) bool {
+		return o.Number > v.Number && slices.Contains(o.Volumes, volume) && !slices.Contains(o.Discarded, volume)
+	})
+	problem := p.ArchiveProblem(node)
+	return db.Workload.Supervised() && !otherWriter && s.SnapshotPolicy(p).Enabled() && !superseded && problem.Failing == "" && problem.Gap == ""
 }
 
 // VolumeServices returns the sorted names of the services in the project's live deployment that mount the volume. It is

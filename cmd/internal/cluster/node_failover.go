@@ -128,8 +128,7 @@ func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm
 	}
 	for _, p := range started {
 		result, err := f.await(ctx, c, p)
-		if err != nil {
-			failed = errors.Join(failed, err)
+		if failed = errors.Join(failed, err); err != nil && result.Phase != fsm.FailoverComplete {
 			continue
 		}
 		f.app.Say("Project %s failed over to node %s from snapshot %d", p.Project, result.To, result.Snapshot)
@@ -152,6 +151,9 @@ func failedOverAutomatically(ctx context.Context, c *client.Client, plan fsm.Fai
 	return err == nil && f != nil && f.Automatic && f.From == plan.From && f.Snapshot == plan.Snapshot.Number && (f.Active() || f.Phase == fsm.FailoverComplete)
 }
 
+// failoverStartAttempts is how often a service may fail to start before the command blames the services that stay down.
+const failoverStartAttempts = 2
+
 // leavesServicesDown reports whether some services of the project do not start after the failover, until a user acts.
 func leavesServicesDown(ctx context.Context, c *client.Client, plan fsm.FailoverPlan) bool {
 	if plan.Stopped || len(plan.Remaining) > 0 {
@@ -162,7 +164,7 @@ func leavesServicesDown(ctx context.Context, c *client.Client, plan fsm.Failover
 }
 
 // await waits until a project's volumes have been reassigned and its services run on the new node. If others stay down, a service
-// that has failed to start is not awaited, because it may depend on them.
+// that keeps failing to start is not awaited, because it may depend on them.
 func (f *failoverCmd) await(ctx context.Context, c *client.Client, plan fsm.FailoverPlan) (fsm.Failover, error) {
 	f.app.Notice("Restoring snapshot %d of project %s", plan.Snapshot.Number, plan.Project)
 	for {
@@ -181,10 +183,9 @@ func (f *failoverCmd) await(ctx context.Context, c *client.Client, plan fsm.Fail
 			if err != nil || len(starting) == 0 {
 				return result, err
 			}
-			if !slices.ContainsFunc(starting, func(r fsm.Repair) bool { return r.Attempt <= 1 }) && leavesServicesDown(ctx, c, plan) {
-				f.app.Notice("warning: a service of project %[1]s has not started on node %[2]s, and may require one that is not running: %[3]s\n  next: kontiki status %[1]s",
-					plan.Project, result.To, starting[0].Message)
-				return result, nil
+			if !slices.ContainsFunc(starting, func(r fsm.Repair) bool { return r.Attempt <= failoverStartAttempts }) && leavesServicesDown(ctx, c, plan) {
+				return result, errs.New(errs.Timeout, "a service of project %s has not started on node %s, and may require one that is not running: %s", plan.Project, result.To, starting[0].Message).
+					WithHint("Kontiki keeps retrying; for details, run kontiki status %s", plan.Project)
 			}
 			if time.Since(result.FinishedAt.Std()) > failoverStartTimeout {
 				return result, errs.New(errs.Timeout, "the volumes of project %s were restored on node %s, but its services did not start in time", plan.Project, result.To).

@@ -55,7 +55,7 @@ func showImpact(a *cli.App, impact api.NodeImpact) error {
 		} else if s := v.ReplicatedSnapshot; s != nil {
 			risk, copies = fmt.Sprintf("writes since snapshot %d (%s)", s.Number, cli.Age(s.Instant())), strings.Join(v.CopiesElsewhere(), ", ")
 			if v.WALArchived {
-				risk = "commits that are not archived yet"
+				risk = "unarchived commits; at worst, " + risk
 			}
 		}
 		volumes = append(volumes, []string{v.Project, v.Name, volume.Size(v), copies, risk})
