@@ -9,14 +9,19 @@ import (
 	"path/filepath"
 )
 
-// Install copies the running program to dir, durably, and lets every user create files in state.
+// Install copies the running program to dir, durably, and lets every user create files in state. It replaces an earlier copy, because
+// a stage gets one for each of its databases.
 func Install(dir, state string) error {
 	from, err := os.Open("/proc/self/exe")
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	to, err := os.OpenFile(filepath.Join(dir, "kontiki"), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o755)
+	program := filepath.Join(dir, "kontiki")
+	if err := os.RemoveAll(program); err != nil {
+		return err
+	}
+	to, err := os.OpenFile(program, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o755)
 	if err != nil {
 		return err
 	}

@@ -61,6 +61,7 @@ func (w *stageWriter) replaceWithLatest(ctx context.Context, v *fsm.VolumeSnapsh
 			if !ok {
 				return err
 			}
+			w.m.Logger.Warn("cannot roll a database forward; using its snapshot", "project", w.project, "volume", planned[failed.index].Volume, "error", err)
 			planned[failed.index].Error = describe(err)
 		}
 	}
