@@ -116,12 +116,16 @@ func (s *State) snapshotNodes(project string) (p *Project, nodes []string, err e
 	if p = s.Project(project); p == nil {
 		return nil, nil, notFound("project", project)
 	}
-	for _, r := range s.ExpectedVolumes(p) {
+	return p, nodesWith(s.ExpectedVolumes(p)), s.checkRestoreBlocksLive(p)
+}
+
+func nodesWith(volumes []VolumeRecord) (nodes []string) {
+	for _, r := range volumes {
 		if r.Missing == "" {
 			nodes = with(nodes, r.Node)
 		}
 	}
-	return p, nodes, s.checkRestoreBlocksLive(p)
+	return nodes
 }
 
 func (s *State) checkReady(node string) error {
@@ -178,10 +182,11 @@ func applySnapshotCreate(t *tx, _ Command, b SnapshotCreate) (any, error) {
 
 func applySnapshotOrder(t *tx, _ Command, b SnapshotOrder) (any, error) {
 	s := t.state()
-	p, nodes, err := s.snapshotNodes(b.Project)
+	p, _, err := s.snapshotNodes(b.Project)
 	if err != nil {
 		return nil, err
 	}
+	volumes := s.ExpectedVolumes(p)
 	order, hook := VolumeSnapshot{Project: p.Name, Trigger: SnapshotSchedule}, s.SnapshotPolicy(p).Hook
 	if b.Deployment != "" {
 		d := s.Deployment(b.Deployment)
@@ -190,11 +195,12 @@ func applySnapshotOrder(t *tx, _ Command, b SnapshotOrder) (any, error) {
 		}
 		order.Trigger, order.Deployment, order.MaxPause = SnapshotDeployment, d.ID, d.Spec.Snapshots.withDefaults().MaxPause
 		hook = d.Spec.Snapshots.Hook // the live hook would block the deployment that fixes it
+		volumes = s.VolumesBefore(p, d)
 	}
 	var out SnapshotsCreated
 	existing := s.VolumeSnapshots(p.Name)
 	slices.Reverse(existing)
-	for _, node := range nodes {
+	for _, node := range nodesWith(volumes) {
 		i := slices.IndexFunc(existing, func(v *VolumeSnapshot) bool {
 			return v.Node == node && v.Recovered == nil && v.Deployment == b.Deployment && (b.Deployment != "" || v.Status == SnapshotPending)
 		})
@@ -207,7 +213,7 @@ func applySnapshotOrder(t *tx, _ Command, b SnapshotOrder) (any, error) {
 		case i >= 0:
 			out.Numbers = append(out.Numbers, existing[i].Number)
 		case s.checkReady(node) == nil:
-			order.Node, order.Volumes = node, s.SnapshotVolumes(p, node)
+			order.Node, order.Volumes = node, presentOn(volumes, node)
 			out.Numbers = append(out.Numbers, t.addSnapshot(s.withHook(order, hook)))
 		}
 	}

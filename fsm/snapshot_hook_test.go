@@ -83,3 +83,22 @@ func TestInvalidSnapshotHooks(t *testing.T) {
 		t.Errorf("a hook whose volume is not mounted: %v", err)
 	}
 }
+
+func TestADeploymentSnapshotsTheVolumesThatItStartsToUse(t *testing.T) {
+	services := func(names ...string) (out []fsm.Service) {
+		for _, name := range names {
+			s := fsmtest.Service(name, "v1")
+			s.Spec.Network.Private, s.Spec.Container.Volumes = true, []fsm.Volume{{Name: name, Path: "/data"}}
+			out = append(out, s)
+		}
+		return out
+	}
+	r := fsmtest.NewReplicated(t, 1)
+	r.Deploy(services("again", "live", "unused"))
+	r.Deploy(services("live"))
+	d := r.Advance(r.Create(), services("again", "live", "new"), func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseCopyingFiles })
+	r.Must(t, fsm.SnapshotOrder{Project: "shop", Deployment: d.ID})
+	if v := r.State().VolumeSnapshot("shop", r.State().Project("shop").LastSnapshot); !slices.Equal(v.Volumes, []string{"again", "live"}) {
+		t.Errorf("the snapshot has the volumes %v", v.Volumes)
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"kontiki/internal/base/feature"
 )
 
 // SnapshotTrigger is the reason for a snapshot.
@@ -174,13 +176,35 @@ func (s *State) LatestSnapshot(project, volume, node string) *VolumeSnapshot {
 
 // SnapshotVolumes returns the sorted names of the volumes on a node that a snapshot of the project contains: those of
 // its live deployment, unless they are missing.
-func (s *State) SnapshotVolumes(p *Project, node string) (names []string) {
-	for _, r := range s.ExpectedVolumes(p) {
+func (s *State) SnapshotVolumes(p *Project, node string) []string {
+	return presentOn(s.ExpectedVolumes(p), node)
+}
+
+// presentOn returns the names of those of the volumes that a node has.
+func presentOn(volumes []VolumeRecord, node string) (names []string) {
+	for _, r := range volumes {
 		if r.Node == node && r.Missing == "" {
 			names = append(names, r.Name)
 		}
 	}
 	return names
+}
+
+// VolumesBefore returns the volumes that the snapshots before a deployment cover: those of the live deployment, and the existing ones
+// that d starts to use, for example after they were imported or restored from the trash.
+func (s *State) VolumesBefore(p *Project, d *Deployment) []VolumeRecord {
+	out := s.ExpectedVolumes(p)
+	if !s.Has(feature.SafetySnapshots) {
+		return out
+	}
+	live, next := s.Workloads(s.ActiveOf(p)), s.Workloads(d)
+	for _, r := range s.withoutOutdated(p).Volumes {
+		if mounts := func(w *Deployment) bool { return w.mounts(r.Name) }; r.Missing == "" && !slices.ContainsFunc(live, mounts) && slices.ContainsFunc(next, mounts) {
+			out = append(out, r)
+		}
+	}
+	slices.SortStableFunc(out, func(a, b VolumeRecord) int { return cmp.Compare(a.Name, b.Name) })
+	return out
 }
 
 // forgetSnapshotNode updates snapshots and restores for a node that is being removed.

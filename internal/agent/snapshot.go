@@ -22,7 +22,7 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 		return nil
 	}
 	switch {
-	case p.SnapshotsByDefault(owner.Spec) && (d.Tasks.Done < s.TaskCount(d) || changesDatabaseImage(s, d)) && len(s.ExpectedVolumes(p)) > 0:
+	case p.SnapshotsByDefault(owner.Spec) && (d.Tasks.Done < s.TaskCount(d) || changesDatabaseImage(s, d)) && len(s.VolumesBefore(p, owner)) > 0:
 		return a.trySnapshot(ctx, p, owner, log)
 	case !owner.Spec.Snapshots.Enabled() || !d.HasVolumes() && s.TaskCount(d) == 0:
 		return nil
@@ -52,7 +52,7 @@ func (a *Agent) trySnapshot(ctx context.Context, p *fsm.Project, owner *fsm.Depl
 		log.warn(fsm.MetadataSnapshotWarning, "the deployment continued without a snapshot: "+reason)
 	}
 	s, wait := a.cfg.Replica.State(), maxOptionalWait
-	for _, r := range s.ExpectedVolumes(p) {
+	for _, r := range s.VolumesBefore(p, owner) {
 		if n := s.Node(r.Node); n == nil || n.State != fsm.NodeReady {
 			warn(fmt.Sprintf("node %s, which has volume %s, is not ready", r.Node, r.Name))
 		}

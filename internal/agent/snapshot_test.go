@@ -19,7 +19,7 @@ func (s *stage) failSnapshots(fail func(context.Context) error) *atomic.Int32 {
 	var attempts atomic.Int32
 	s.stop()
 	s.snapshot = func(ctx context.Context, d *fsm.Deployment) ([]uint64, error) {
-		if state := s.f.State(); len(state.ExpectedVolumes(state.Project(d.Project))) == 0 {
+		if state := s.f.State(); len(state.VolumesBefore(state.Project(d.Project), d)) == 0 {
 			return nil, nil
 		}
 		attempts.Add(1)
@@ -65,6 +65,21 @@ func TestDefaultSnapshotPrecedesMigrationsAndOnlyWarns(t *testing.T) {
 			s.wantSnapshotWarning(4, warning)
 		})
 	}
+}
+
+func TestDefaultSnapshotPrecedesTheMigrationOfAnUnusedVolume(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.failSnapshots(diskFull)
+		s.run(1, withVolume)
+		pass(time.Minute)
+		s.run(2)
+		pass(time.Minute)
+		s.run(3, withVolume, withRelease(1))
+		pass(time.Minute)
+		s.finishTask(id(3), "")
+		pass(time.Minute)
+		s.wantSnapshotWarning(3, "not enough disk space")
+	})
 }
 
 func TestDefaultSnapshotPrecedesANewDatabaseImage(t *testing.T) {
