@@ -25,14 +25,14 @@ func replicasDiffer(d fsm.Deployment) bool {
 
 // Serving returns a deployment's serving and desired replica counts. Without nodes, it uses only the committed state.
 func Serving(d fsm.Deployment, nodes []api.Peer) string {
+	if d.Live() && len(nodes) > 0 { // first, because a restored deployment has no targets
+		return api.CountReplicas(d, nodes).String()
+	}
 	if len(d.Targets) == 0 {
 		return "-"
 	}
 	if d.Stopped {
 		return "0 of 0"
-	}
-	if d.Live() && len(nodes) > 0 {
-		return api.CountReplicas(d, nodes).String()
 	}
 	if len(d.Services) > 0 {
 		return startedServices(d)

@@ -44,3 +44,11 @@ func TestReplicaCount(t *testing.T) {
 		}
 	}
 }
+
+func TestARestoredDeploymentHasAReplicaCount(t *testing.T) {
+	var d fsm.Deployment
+	d.Status = fsm.StatusActive
+	if got := Serving(d, []api.Peer{{}}); got != "0 of 1" {
+		t.Errorf("got %q", got)
+	}
+}
