@@ -393,6 +393,13 @@ func (t *tx) recordRestore(project string, r Restore) {
 			a.Snapshot = r.Snapshot
 		}
 		t.reassignVolumes(a)
+		if t.has(feature.Recovery) {
+			t.editVolumes(project, func(p *Project) {
+				for _, name := range r.Volumes {
+					p.record(name, r.Node).IncompleteReplay = t.incompleteReplay(project, r, name)
+				}
+			})
+		}
 		return
 	}
 	t.editVolumes(project, func(p *Project) {

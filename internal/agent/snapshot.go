@@ -26,7 +26,7 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 		return a.trySnapshot(ctx, p, owner, log)
 	case !owner.Spec.Snapshots.Enabled() || !d.HasVolumes() && s.TaskCount(d) == 0:
 		return nil
-	case s.RollsBack(owner): // a full disk must not keep a broken deployment live
+	case s.RollsBack(owner), p.Active == "": // a full disk must not keep a broken deployment live, or a project down
 		return a.trySnapshot(ctx, p, owner, log)
 	}
 	return a.snapshot(ctx, owner, log)

@@ -128,3 +128,15 @@ func TestFailedSnapshotStopsADeploymentButNotARollback(t *testing.T) {
 		s.wantSnapshotWarning(3, "not enough disk space")
 	})
 }
+
+func TestFailedSnapshotDoesNotStopAFirstDeployment(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.stop()
+		s.snapshot = func(ctx context.Context, _ *fsm.Deployment) ([]uint64, error) { return nil, diskFull(ctx) }
+		s.start()
+		s.must(fsm.ClusterLevel{Level: fsm.Level9})
+		s.run(1, withVolume, withSchedule)
+		pass(time.Minute)
+		s.wantSnapshotWarning(1, "not enough disk space")
+	})
+}

@@ -36,7 +36,8 @@ func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 	}
 	covered := false // a volume that is new on the node does not wait for the next interval
 	for _, v := range slices.Backward(s.VolumeSnapshots(p.Name)) {
-		covered = covered || v.Node == node && covers(v, volumes)
+		// The snapshot before a deployment has no base of a database that was not live yet.
+		covered = covered || v.Node == node && v.Trigger != fsm.SnapshotDeployment && covers(v, volumes)
 		// Until a snapshot follows a restore or migration, a failover has no current data. The schedule retries one that failed.
 		retry := v.Status == fsm.SnapshotFailed && (v.Trigger == fsm.SnapshotPostRestore || v.Trigger == fsm.SnapshotPostMigration)
 		if v.Node != node || v.Trigger != fsm.SnapshotSchedule && !retry {
