@@ -210,8 +210,8 @@ func lacks(before, now any, at string) []string {
 	return out
 }
 
-// forgetServerRestarts removes the restart counts from a deployment of a site. They include re-creations, and a node replaces its
-// site servers when its binary changes. An application's containers must keep their counts.
+// forgetServerRestarts removes the restart counts and addresses from a deployment of a site, because a node replaces its site servers
+// when its binary changes. An application's containers must keep both.
 func forgetServerRestarts(deployment map[string]any) {
 	if artifact, _ := deployment["artifact"].(map[string]any); artifact["kind"] != string(fsm.ArtifactStatic) {
 		return
@@ -219,6 +219,7 @@ func forgetServerRestarts(deployment map[string]any) {
 	instances, _ := deployment["instances"].([]any)
 	for _, instance := range instances {
 		delete(instance.(map[string]any), "restarts")
+		delete(instance.(map[string]any), "endpoint")
 	}
 }
 
