@@ -26,8 +26,9 @@ type cmdline struct {
 	env      map[string]string
 	in       string
 	terminal bool
-	screen   bool // standard output is a terminal
-	job      bool // no controlling terminal
+	screen   bool          // standard output is a terminal
+	job      bool          // no controlling terminal
+	patience time.Duration // how long to retry a request; 0 for almost no time
 }
 
 func (l cmdline) run(t *testing.T) (code int, out, problems string) {
@@ -37,7 +38,7 @@ func (l cmdline) run(t *testing.T) (code int, out, problems string) {
 	}
 	var stdout, stderr bytes.Buffer
 	code = Execute(t.Context(), l.args, cli.Env{In: strings.NewReader(l.in), Out: &stdout, Err: &stderr, Terminal: l.terminal, Screen: l.screen, Attended: !l.job,
-		Getenv: func(key string) string { return l.env[key] }, Patience: 50 * time.Millisecond})
+		Getenv: func(key string) string { return l.env[key] }, Patience: max(l.patience, 50*time.Millisecond)})
 	return code, stdout.String(), stderr.String()
 }
 
