@@ -211,3 +211,45 @@ func TestCloneIntoAPreview(t *testing.T) {
 		t.Errorf("the clone has left a snapshot: %+v, %v", all.Items, err)
 	}
 }
+
+// The databases of a project share the failover's stage.
+func TestPointInTimeRecoveryOfTwoDatabasesInOneFailover(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	a := startArchived(t, harness.SeparateHosts(t, 3))
+	a.create()
+	a.CLI(t, "db", "add", "shop", "postgres", "--name", "events", "--variable", "EVENTS_URL")
+	lost, databases := a.owner(), []string{"db", "events"}
+	if node := a.Process(t, "events").Node; node != lost.Name {
+		t.Fatalf("the databases are on %s and %s", lost.Name, node)
+	}
+	psql := func(service, statement string) string {
+		return a.CLI(t, "exec", "shop", service, "--", "psql", "-U", "postgres", "-d", "postgres", "-qAtc", statement)
+	}
+	a.CLI(t, "volume", "snapshot", "shop")
+	for _, service := range databases {
+		psql(service, "CREATE TABLE later AS SELECT 1")
+	}
+	committed, target := fsm.Now(), a.Others(lost)[0].Name
+	for _, service := range databases {
+		harness.Await(t, "the WAL of "+service+" is on another node", 3*time.Minute, func() error {
+			status, err := a.Client(t).DatabaseStatus(t.Context(), "shop", service)
+			if err == nil && !slices.ContainsFunc(status.Recovery.Copies, func(c api.WALCopy) bool { return c.Location == "node "+target && c.Until >= committed }) {
+				err = fmt.Errorf("the status is %+v", status.Recovery)
+			}
+			return err
+		})
+	}
+
+	lost.Kill(t)
+	a.SetNodeTimeouts(t, "3s", "5s")
+	a.AwaitState(t, lost, fsm.NodeLost)
+	harness.WantText(t, a.messages("node", "failover", lost.Name, "--yes"), "volume db-data was rolled forward", "volume events-data was rolled forward")
+	for _, service := range databases {
+		if got := psql(service, "SELECT count(*) FROM later"); got != "1" {
+			t.Errorf("%s has %s rows", service, got)
+		}
+	}
+}
