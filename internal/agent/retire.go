@@ -218,7 +218,7 @@ func (a *Agent) endDeleted(ctx context.Context, project string) error {
 }
 
 // stopDeleted stops the project's containers whose deployments are no longer in the state, each after its dependents.
-// It gives up the caller's slot while it waits for those on other nodes. If slots is nil, it does not wait for them.
+// It releases the caller's slot while it waits for those on other nodes. If slots is nil, it does not wait for them.
 func (a *Agent) stopDeleted(ctx context.Context, project string, slots *lock.Semaphore) error {
 	all, err := a.cfg.Apps.Containers.Containers(ctx)
 	if err != nil {

@@ -321,8 +321,8 @@ func ownNames(from, target *fsm.Deployment) []string {
 
 // backendTiers select the containers that receive new connections. The first tier that matches any container is used.
 // The tiers are, in order: containers on reachable nodes that are known to work, those that are not marked unhealthy, all
-// serving containers, and containers that are starting. The last are those of a failed deployment, which only its own services
-// see, and may need while they stop.
+// serving containers, containers that are starting, and those of a failed deployment. Only that deployment's own services see
+// the last tier, which they may need while they stop.
 var backendTiers = []func(*fsm.Deployment, *fsm.Node) bool{
 	reachableAnd(fsm.HealthStatus.Serving),
 	reachableAnd(func(status fsm.HealthStatus) bool { return status != fsm.HealthUnhealthy }),
