@@ -18,6 +18,10 @@ import (
 // the leader is waiting for this node's inventory.
 const maxTries = 3
 
+// retrySpan is the longest time over which those checks are spread for a container that has been healthy. It outlasts
+// a brief failure, and the delay with which the engine reports an exit. All containers of an inventory share it.
+const retrySpan = 2 * time.Second
+
 const stateMissing = "missing" // state of a container that does not exist
 
 // best returns the container that serves the given project and deployment, or nil. Among duplicates it prefers a
@@ -105,8 +109,8 @@ func (a *Agent) serverHealth(ctx context.Context, d *fsm.Deployment, all []inven
 
 // appHealth returns the health of a deployment's container, or false if it cannot be checked, for example while its
 // volumes are copied. A container is reported as starting if it is within its start period and has not yet passed a
-// check.
-func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState) (*inventory.Container, bool) {
+// check. Retries are spread out only until the time spreadUntil.
+func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState, spreadUntil time.Time) (*inventory.Container, bool) {
 	o, err := a.cfg.Apps.Containers.ExpectedContainer(ctx, d)
 	if err != nil && errs.CodeOf(err) != errs.ImageMissing {
 		a.cfg.Logger.Warn("cannot determine the expected state of a container", "project", d.Project, "deployment", d.ID, "error", err)
@@ -129,7 +133,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	var failed error
 	if found.Unhealthy {
 		failed = errs.New(errs.Unhealthy, "health check failed")
-	} else if failed, err = a.checkTimes(ctx, d); err != nil {
+	} else if failed, err = a.checkTimes(ctx, d, found.Started, spreadUntil); err != nil {
 		if ctx.Err() == nil && err != errPaused {
 			a.cfg.Logger.Warn("cannot inspect a container", "project", d.Project, "deployment", d.ID, "error", err)
 		}
@@ -143,7 +147,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	// would be reported with outdated container state, and the leader would order a needless restart.
 	if fresh, err := a.cfg.Apps.Containers.Containers(ctx, d.Project); err == nil {
 		if now := best(fresh, d.Project, d.ID, o.Name); now == nil || !now.Running || !now.Started.Equal(found.Started) {
-			return a.appHealth(ctx, d, fresh)
+			return a.appHealth(ctx, d, fresh, spreadUntil)
 		}
 	}
 	c.Reason = errs.ClipTo(a.maskedFor(ctx, d, failed.Error()), 500)
@@ -151,11 +155,11 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	if isPending(failed) {
 		period = max(period, a.startLimit())
 	}
-	up := time.Since(found.Started)
-	if isStillStarting(failed) || !found.Unhealthy && !hasEnded(failed) && up < period && !a.passed.within(d.ID, up) {
+	wasHealthy := a.passed.since(d.ID, found.Started)
+	if isStillStarting(failed) || !found.Unhealthy && !hasEnded(failed) && time.Since(found.Started) < period && !wasHealthy {
 		c.Health = fsm.HealthStarting
 	} else if d.RunsDatabase() && !d.Replicated() && !hasEnded(failed) { // a member's supervisor reports its recovery as starting
-		c.Busy = c.AsSpec && !a.passed.within(d.ID, up) || a.cfg.Apps.Importing != nil && a.cfg.Apps.Importing(d.ID)
+		c.Busy = c.AsSpec && !wasHealthy || a.cfg.Apps.Importing != nil && a.cfg.Apps.Importing(d.ID)
 	}
 	return c, true
 }
@@ -165,7 +169,8 @@ var errPaused = errors.New("the health check was interrupted by a volume snapsho
 
 // checkTimes checks a container until it passes or runs out of retries. failed is the last check's failure. err is set
 // if the container cannot be checked at all.
-func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment) (failed, err error) {
+func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment, started, spreadUntil time.Time) (failed, err error) {
+	tries, interval := min(d.Spec.Health.Retries, maxTries), d.Spec.Health.Interval.Std()
 	for try := 1; ; try++ {
 		began := time.Now()
 		switch failed = a.checkApp(ctx, d); {
@@ -175,10 +180,14 @@ func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment) (failed, err 
 			return nil, errPaused
 		case errs.CodeOf(failed) != errs.Unhealthy:
 			return nil, failed
-		case hasEnded(failed) || try >= min(d.Spec.Health.Retries, maxTries):
+		case hasEnded(failed) || isRestarting(failed) || try >= tries:
 			return failed, nil
 		}
-		if err := backoff.For(ctx, pauseAfter(try, d.Spec.Health.Interval.Std())); err != nil {
+		pause := pauseAfter(try, interval)
+		if a.passed.since(d.ID, started) {
+			pause = max(pause, min(interval, time.Until(spreadUntil)/time.Duration(tries-try)))
+		}
+		if err := backoff.For(ctx, pause); err != nil {
 			return nil, err
 		}
 	}
@@ -194,27 +203,27 @@ func (a *Agent) maskedFor(ctx context.Context, d *fsm.Deployment, text string) s
 	return log.masked(text)
 }
 
-// passed records when each container last passed a check. The zero value is ready to use.
+// passed records when the last check that each container passed began. The zero value is ready to use.
 type passed struct {
 	mu sync.Mutex
 	at map[string]time.Time // keyed by deployment ID
 }
 
-func (p *passed) note(deployment string) {
+func (p *passed) note(deployment string, began time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.at == nil || len(p.at) >= maxCopied {
 		p.at = map[string]time.Time{}
 	}
-	p.at[deployment] = time.Now()
+	p.at[deployment] = began
 }
 
-// within reports whether the deployment's container passed a check within the duration d before now.
-func (p *passed) within(deployment string, d time.Duration) bool {
+// since reports whether the deployment's container has passed a check that began at or after t.
+func (p *passed) since(deployment string, t time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at, ok := p.at[deployment]
-	return ok && time.Since(at) <= d
+	return ok && !at.Before(t)
 }
 
 // isOf reports whether the list contains the container with the given ID.

@@ -196,12 +196,13 @@ func (a *Agent) overlapsPause(ctx context.Context, d *fsm.Deployment, began time
 
 // checkApp runs one health check of the deployment's container, of the type in its spec.
 func (a *Agent) checkApp(ctx context.Context, d *fsm.Deployment) error {
+	began := time.Now()
 	http, err := a.cfg.Apps.Containers.CheckContainer(ctx, d)
 	if err == nil && http {
 		err = a.cfg.Prober.Probe(ctx, d)
 	}
 	if err == nil {
-		a.passed.note(d.ID)
+		a.passed.note(d.ID, began)
 	}
 	return err
 }

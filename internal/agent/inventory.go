@@ -211,12 +211,12 @@ func (a *Agent) matches(ctx context.Context, d *fsm.Deployment, pace Throttle) (
 func (a *Agent) inspectApps(ctx context.Context, apps []*fsm.Deployment, seen *snapshot) []inventory.Holding {
 	found := make([]*inventory.Holding, len(apps))
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, 16)
+	slots, spreadUntil := make(chan struct{}, 16), time.Now().Add(retrySpan)
 	for i, d := range apps {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			found[i] = a.inspectApp(ctx, d, seen.apps)
+			found[i] = a.inspectApp(ctx, d, seen.apps, spreadUntil)
 		})
 	}
 	wg.Wait()
@@ -231,11 +231,11 @@ func (a *Agent) inspectApps(ctx context.Context, apps []*fsm.Deployment, seen *s
 
 // inspectApp returns the status of a deployment's container. It returns nil if the container cannot be inspected, or if
 // another deployment has stopped it to take over its volumes.
-func (a *Agent) inspectApp(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState) *inventory.Holding {
+func (a *Agent) inspectApp(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState, spreadUntil time.Time) *inventory.Holding {
 	if a.displaced(a.cfg.Replica.State(), d) {
 		return nil
 	}
-	c, ok := a.appHealth(ctx, d, all)
+	c, ok := a.appHealth(ctx, d, all, spreadUntil)
 	if !ok {
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -37,7 +38,8 @@ func (a *Agent) restart(ctx context.Context, r *fsm.Repair, log *stepLog, report
 	return err
 }
 
-// stopUnhealthy stops the deployment's container unless it is healthy, or a database that is busy.
+// stopUnhealthy stops the deployment's container unless it is healthy, a database that is busy, or about to be restarted
+// by the engine.
 func (a *Agent) stopUnhealthy(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	release, err := a.starts.Exclusive(ctx, startLock(d), nil)
 	if err != nil {
@@ -48,11 +50,11 @@ func (a *Agent) stopUnhealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 	if err != nil {
 		return fmt.Errorf("failed to inspect the container of deployment %s: %w", d.ID, err)
 	}
-	c, known := a.appHealth(ctx, d, all)
+	c, known := a.appHealth(ctx, d, all, time.Now()) // the inventory has spread out its checks
 	if !known {
 		return errs.New(errs.Unavailable, "cannot inspect the container of deployment %s", d.ID)
 	}
-	if serves(c) || c.Busy || c.State == stateMissing {
+	if serves(c) || c.Busy || c.State == stateMissing || c.State == "restarting" {
 		return nil
 	}
 	if err := fault.Point("agent.restart.before"); err != nil {

@@ -25,7 +25,7 @@ func TestSystemCrashLoopStatus(t *testing.T) {
 	// A new leader does not know when the earlier restarts happened, so it would detect the crash loop later.
 	o.Env = func(*harness.Node) []string { return harness.StableLeader }
 	c, check := harness.StartCluster(t, 3, o), harness.QuickHealthCheck()
-	check.Retries = new(20) // a slow restart must not fail the check, which would add a restart
+	check.Interval = new(fsm.Millis(1000)) // the checks must outlast the delay with which the engine reports an exit
 	d := c.AwaitStatus(t, c.DeployImage(t, "shop", harness.AppImage(t, "v1"), api.Spec{Health: check}), fsm.StatusActive)
 	home, status, all := c.Node(d.Instances[0].Node), harness.WatchStatus(t, c, "shop"), c.Client(t)
 	reported := func(health fsm.HealthStatus, restarts int) (replica fsm.Instance) {
