@@ -11,7 +11,7 @@ import (
 // save their data while they stop. The state keeps only their addresses, until they are gone. previous is the plan that was
 // made for the state before; both may be nil.
 func (p *Plan) keepDeleted(s *fsm.State, previous *Plan, before *fsm.State) {
-	if previous == nil || before == nil || previous.Pool != p.Pool {
+	if previous == nil || before == nil || previous.Pool != p.Pool || !hasDeletedEndpoint(s) {
 		return
 	}
 	now, was := addressOwners(s, p.Pool), addressOwners(before, p.Pool)
@@ -35,6 +35,16 @@ func (p *Plan) keepDeleted(s *fsm.State, previous *Plan, before *fsm.State) {
 			}
 		}
 	}
+}
+
+// hasDeletedEndpoint reports whether a container of a deleted deployment still has an address.
+func hasDeletedEndpoint(s *fsm.State) bool {
+	for _, n := range s.Network().Nodes {
+		if slices.ContainsFunc(n.Endpoints, func(e fsm.Endpoint) bool { return s.Deployment(e.Deployment) == nil }) {
+			return true
+		}
+	}
+	return false
 }
 
 // addressOwners returns the endpoint that has each container address.
