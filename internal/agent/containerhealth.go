@@ -174,7 +174,7 @@ func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment, started, spre
 	for try := 1; ; try++ {
 		began := time.Now()
 		switch failed = a.checkApp(ctx, d); {
-		case failed == nil:
+		case failed == nil || isStillStarting(failed) && a.passed.since(d.ID, started): // see newServiceUptime
 			return nil, nil
 		case a.overlapsPause(ctx, d, began, failed):
 			return nil, errPaused

@@ -89,6 +89,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			ended = err
 		}
 		if err == nil || isStillStarting(err) && ended == nil && time.Since(began) >= newServiceUptime && d.Service != "" && a.cfg.Replica.State().ActiveFor(d) == nil {
+			a.passed.note(d.ID, checked)
 			return nil
 		}
 		if ctx.Err() != nil {
@@ -122,7 +123,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		}
 		if failures >= h.Retries && pending == nil {
 			a.logOutput(ctx, d, log)
-			err = fmt.Errorf("health check %d failed (%s after the container started): %w", try+1, time.Since(began).Round(time.Second), a.explainCheck(ctx, d, ended, watch.explain(err)))
+			err = fmt.Errorf("health check failed %s after the container started: %w", time.Since(began).Round(time.Second), a.explainCheck(ctx, d, ended, watch.explain(err)))
 			if errs.CodeOf(err) == errs.Unhealthy {
 				return &finalError{err} // the start period and the retries are exhausted
 			}

@@ -148,6 +148,23 @@ func TestHealthCheckOfAStartingContainer(t *testing.T) {
 	})
 }
 
+func TestANewServiceThatHasGoneLiveIsNotReportedAsStarting(t *testing.T) {
+	atLevel8(t, func(s *stage) {
+		s.disk.set(func() {
+			s.disk.check = func(*appContainer) error { return young{errs.New(errs.Unhealthy, "it was just started")} }
+		})
+		s.compose(1, false, s.service("worker", 1, nil))
+		pass(2 * newServiceUptime)
+		s.want(1, fsm.StatusActive)
+		for _, want := range []fsm.HealthStatus{fsm.HealthHealthy, fsm.HealthStarting} { // the second time, after a restart
+			if c := s.look(inventory.Query{}).Holdings[0].Container; c.Health != want {
+				t.Errorf("the container is reported as %+v, want %s", c, want)
+			}
+			s.disk.set(func() { s.disk.containers["shop/"+fsm.ChildID(id(1), "worker")].Started = time.Now() })
+		}
+	})
+}
+
 // The health check stops waiting once the container has exited.
 func TestContainerThatExits(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
