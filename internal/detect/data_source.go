@@ -65,6 +65,7 @@ func (p *project) searchSources() {
 	p.noteDefaultSecrets(sources)
 	p.reportMissingSettings(sources, names)
 	p.reportIgnoredSettings(sources)
+	p.reportIgnoredSpringSettings()
 	p.reportIgnoredModule(sources)
 	p.reportProxyDownloads(sources)
 	p.reportLocalURLs(sources)
@@ -86,7 +87,8 @@ func (p *project) searchSources() {
 	p.reportWrittenEnvFile(sources)
 	p.noteTableSetup(sources, names)
 	p.findUploads(sources)
-	p.findRustData(sources)
+	p.findDefaultData(append(p.rustDefaults(sources), p.goFlags(sources)...))
+	p.reportLocalFlags(sources)
 	if p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
 		warned := len(p.warnings)
 		if committed < 0 {
@@ -98,7 +100,7 @@ func (p *project) searchSources() {
 		}
 	}
 	if len(p.existing("migrations", "db/migrations", "db/migrate", "prisma", "alembic", "drizzle")) > 0 && !slices.ContainsFunc(sources, func(s sourceFile) bool {
-		return find(`(migrate[!(]|embed_migrations!|AutoMigrate|goose\.Up|migrate\.(?:New|latest)|create_all\(|\bupgrade\()`, s.text) != ""
+		return find(`(migrate[!(]|embed_migrations!|run_pending_migrations|AutoMigrate|goose\.Up|migrate\.(?:New|latest)|create_all\(|\bupgrade\()`, s.text) != ""
 	}) && find(`("[\w:-]*(?:build|start|install)[\w:-]*"\s*:.*(?:migrate|db push))`, p.read("package.json")) == "" {
 		p.noteMigrations()
 	}
@@ -160,6 +162,12 @@ func (p *project) reportSQLite(sources []sourceFile) {
 		if found = tests; tests == nil { // a name such as test.db is not for tests if the application has no other database
 			found = []string{"the database that " + opens + " opens"}
 		}
+	}
+	// The libSQL client also reaches servers, but Drizzle's settings for those have a driver, a token or another dialect.
+	if i := slices.IndexFunc(sources, func(s sourceFile) bool {
+		return strings.HasPrefix(s.name, "drizzle.config.") && find(`(dialect: ["']sqlite)`, s.text) != "" && find(`(?i)(driver|token|turso|d1)`, s.text) == ""
+	}); i >= 0 && found == nil && !elsewhere && len(mountedPaths(p.spec)) == 0 {
+		found = []string{"the database that " + sources[i].name + " describes"}
 	}
 	example := ""
 	if strings.HasPrefix(p.runtimeImage, "python:") {

@@ -34,6 +34,9 @@ func (p *project) findUploads(sources []sourceFile) {
 		if !strings.Contains(lower, "upload") && !strings.Contains(lower, "multer") && !strings.Contains(text, "STORAGE_") {
 			continue
 		}
+		if find(`(?:^|/)(lang|languages|translations|i18n)/`, name) != "" { // a label looks like a setting
+			continue
+		}
 		if find(uploadSave, text) != "" {
 			saves = cmp.Or(saves, name)
 		}

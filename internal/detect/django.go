@@ -84,6 +84,8 @@ func (p *project) checkDjangoSettings(name string) {
 		p.warn("%s sets DEBUG = True, so error pages show source code and settings to visitors. Set DEBUG = False", name)
 	} else if variable := find(`^DEBUG\s*=.*?(?:getenv|environ\.get|\benv(?:\.\w+)?|\bconfig)\(\s*["'](\w+)["'],\s*(?:default=)?["']?(?:True|true|1)\b`, text); variable != "" {
 		p.requireVariable(variable, "it enables DEBUG by default, so turn it off, or error pages show source code and settings to visitors")
+	} else if variable, value := debugSwitch(text); variable != "" {
+		p.requireVariable(variable, "set it to "+value+", or "+name+" enables DEBUG, and error pages show source code and settings to visitors")
 	}
 	const otherHosts = `\[(?:\s*["'](?:\.?localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]|[\w.-]*\.(?:herokuapp\.com|railway\.app|pythonanywhere\.com|onrender\.com|vercel\.app|fly\.dev))["']\s*,?)*\s*\]`
 	if constant("ALLOWED_HOSTS", otherHosts) {
@@ -92,7 +94,25 @@ func (p *project) checkDjangoSettings(name string) {
 		p.requireVariable(variable, "set it to the project's domains, or Django responds with status 400")
 	} else if find(`^[ \t]*(ALLOWED_HOSTS)\s*=\s*`+otherHosts, text) != "" {
 		p.because("check that ALLOWED_HOSTS in %s has this project's domains in production; otherwise Django responds with status 400", name)
+	} else if constant("ALLOWED_HOSTS", `\[(?:\s*["'][\w.:\[\]-]+["']\s*,?)+\s*\]`) {
+		p.because("ALLOWED_HOSTS in %s is a fixed list; add this project's domains to it, because Django responds with status 400 on any other", name)
 	}
+}
+
+// debugSwitch returns the variable whose absence enables DEBUG through a negation, and a value that disables it.
+func debugSwitch(settings string) (variable, value string) {
+	const lookup = `(?:os\.)?(?:getenv|environ\.get)\(["'](\w+)["']\)`
+	expression := find(`^DEBUG\s*=\s*(.*?)[ \t]*(?:#.*)?$`, settings)
+	if name := find(`^not (\w+)$`, expression); name != "" {
+		expression = "not " + find(`^`+name+`\s*=\s*(.*?)[ \t]*(?:#.*)?$`, settings)
+	}
+	if variable = cmp.Or(find(`^["'](\w+)["'] not in os\.environ$`, expression), find(`^not ["'](\w+)["'] in os\.environ$`, expression), find(`^not `+lookup+`$`, expression)); variable != "" {
+		return variable, "1"
+	}
+	if value = cmp.Or(find(`^[^ ]+ != ["']([\w-]{1,30})["']$`, expression), find(`^not [^ ]+ == ["']([\w-]{1,30})["']$`, expression)); value != "" {
+		return find(lookup, expression), value
+	}
+	return "", ""
 }
 
 // djangoStaticModule wraps a WSGI application in WhiteNoise. It serves STATIC_ROOT, and the directories that the development server

@@ -115,7 +115,11 @@ func (w *writer) packages(image string, names []string) {
 	case strings.Contains(image, "alpine") || strings.HasPrefix(image, hugoImage):
 		w.line("RUN apk add --no-cache %s", list)
 	default:
-		w.line("RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends %s && rm -rf /var/lib/apt/lists/*", list)
+		update := "apt-get update"
+		if hasArchivedDebian(image) {
+			update = `(apt-get update || (sed -i -E '/-updates/d; s/(deb|security)\.debian\.org/archive.debian.org/' /etc/apt/sources.list && apt-get update))`
+		}
+		w.line("RUN %s && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends %s && rm -rf /var/lib/apt/lists/*", update, list)
 	}
 }
 

@@ -3,6 +3,7 @@ package detect
 import (
 	"cmp"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -87,4 +88,19 @@ func (p *project) mainPackages() (dirs []string) {
 		}
 	}
 	return dirs
+}
+
+// goFlags returns the defaults of the main file's string flags, except those that the start command sets.
+func (p *project) goFlags(sources []sourceFile) (all []optionDefault) {
+	for _, s := range sources {
+		if s.name != p.mainFile || extension(s.name) != ".go" {
+			continue
+		}
+		for _, m := range regexp.MustCompile(`flag\.String(?:Var)?\((?:&[\w.]+, )?"([\w-]+)", ("[^"\n]+")`).FindAllStringSubmatch(s.text, 50) {
+			if !strings.Contains(p.start, "-"+m[1]) {
+				all = append(all, optionDefault{file: s.name, name: strings.ToLower(strings.ReplaceAll(m[1], "-", "_")), value: m[2], flag: "--" + m[1]})
+			}
+		}
+	}
+	return all
 }

@@ -49,6 +49,10 @@ func detectHugo(p *project) error {
 	} else if _, set := p.spec.Env["HUGO_BASEURL"]; base != "" && !set {
 		p.because("links point to %s (baseURL); if that is not this project's URL, set the variable HUGO_BASEURL", errs.Clip(base))
 	}
+	if key := find(`(?i)^(paginate(?:Path)?)\s*[=:]`, config); key != "" && wanted == "" && p.settings.Image == "" {
+		p.warn("%s sets %s, which Hugo has removed, so the build is likely to fail. Use pagination.pagerSize and pagination.path instead and update the theme, "+
+			"or set build.image in kontiki.yaml to an image with the site's version of Hugo", file, key)
+	}
 	p.build = []string{"hugo --minify"}
 	p.output = cmp.Or(p.output, find(`(?i)^publishdir\s*[=:]\s*["']?([\w-][\w./-]*)`, config), "public")
 	return nil

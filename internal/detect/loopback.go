@@ -38,6 +38,9 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 		if address == "" || find(lookup, s.text) != "" || !strings.Contains(address, "//") && find(`(?i)(mysql|postgres|psycopg|mongo|redis|["']pg["']|db_?(?:name|host)|database)`, s.text) == "" {
 			continue
 		}
+		if dialects := findAll(`\bdialect: *["'](\w+)`, s.text); slices.Equal(dialects, []string{"sqlite"}) && !strings.Contains(address, "//") { // it ignores the host
+			continue
+		}
 		if slices.Contains(p.names, "Spring Boot") && extension(s.name) != ".java" {
 			if slices.ContainsFunc(slices.Collect(maps.Keys(p.spec.Env)), func(name string) bool { return strings.HasPrefix(name, "SPRING_") }) {
 				continue
@@ -76,12 +79,13 @@ func (p *project) reportLocalURLs(sources []sourceFile) {
 // A site gets a warning, because its build succeeds without them.
 func (p *project) reportLocalDefaults(sources []sourceFile) {
 	const fallback = `(?:(?:getenv|environ\.get|ENV\.fetch|\benv)\(["']|\benv\.|\$\{)([A-Z][A-Z0-9_]+)(?:(?:["'],|["']\) or| \|\|| \?\?)\s*["'\x60]|:)[\w+:]+://(?:[^\s/]*@)?(?:localhost|127\.0\.0\.1)\b`
+	const databaseHost = `(?:getenv|environ\.get|ENV\.fetch|\benv)\(["']((?:DB|DATABASE|REDIS|POSTGRES|MYSQL|MONGO)\w*HOST)["'],\s*["'](?:localhost|127\.0\.0\.1)["']`
 	var names []string
 	for _, s := range sources {
 		if !s.mayUseLoopback() || isToolConfig(s.name) || strings.Contains(strings.ToLower(s.name), "proxy") {
 			continue
 		}
-		names = append(names, slices.DeleteFunc(findAll(fallback, s.text), func(name string) bool { _, set := p.spec.Env[name]; return set })...)
+		names = append(names, slices.DeleteFunc(append(findAll(fallback, s.text), findAll(databaseHost, s.text)...), func(name string) bool { _, set := p.spec.Env[name]; return set })...)
 	}
 	switch list := errs.ClipTo(strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", "), 300); {
 	case list == "":
@@ -132,6 +136,16 @@ func (p *project) reportListener(sources []sourceFile) {
 		}
 		if port = cmp.Or(port, find(defaultsTo, s.text)); port != "" && !slices.Contains(databasePorts, port) {
 			p.warn(portWarning, s.name, port, defaultPort, port)
+			return
+		}
+	}
+}
+
+// reportLocalFlags warns about a Go flag for the application's domain that defaults to localhost. reportLocalURLs covers URLs.
+func (p *project) reportLocalFlags(sources []sourceFile) {
+	for _, d := range p.goFlags(sources) {
+		if find(`^((?:cookie_?)?domain)$`, d.name) != "" && find(`(localhost|127\.0\.0\.1)`, d.value) != "" {
+			p.warn("the flag %s in %s defaults to localhost, so links or cookies may not work. Set it to the project's domain in build.start in kontiki.yaml", d.flag, d.file)
 			return
 		}
 	}

@@ -57,6 +57,7 @@ func detectNode(p *project) error {
 	if err := p.nodeEntry(manifest, manager); err != nil {
 		return err
 	}
+	p.noteAuthVariables(manifest)
 	if manifest.Dependencies["puppeteer"] != "" && p.output == "" && p.settings.Image+p.settings.RuntimeImage == "" { // its own download stays in the build stage
 		p.runtimePackages = append(p.runtimePackages, "chromium")
 		p.env = append(p.env, "PUPPETEER_SKIP_DOWNLOAD=true")
@@ -198,6 +199,9 @@ func (p *project) addAssets(run bool) {
 	script := ""
 	if run {
 		script = p.buildScript(manifest, "npm", "build", "production", "heroku-postbuild", "build:prod", "build:css") // Laravel Mix has "production"
+	}
+	if run && script == "" && p.settings.Command == "" && manifest.uses("vite") && p.mentions(`\bbuild: *\{`, "vite.config.*") {
+		p.warn("package.json has no build script, so the assets that Vite is configured to build are missing. If the application needs them, run: npm pkg set scripts.build=\"vite build\"")
 	}
 	if !p.has("package.json") || run && script == "" && p.skipped == nil {
 		return

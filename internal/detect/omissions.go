@@ -186,7 +186,11 @@ func (p *project) reportMissingSettings(sources []sourceFile, names []string) {
 		if pattern == "" || extension(s.name) == ".php" && find(`\b(file_exists|is_file)\(`, s.text) != "" {
 			continue
 		}
-		for _, file := range findAll(pattern, s.text) {
+		files := findAll(pattern, s.text)
+		if find(`^(config(?:uration)?|settings)\.php$`, path.Base(s.name)) != "" { // a neighbor with any name, such as one that an installer creates
+			files = append(files, findAll(`^require(?:_once)?[ (]+["']([a-z_.-]+\.php)["']`, s.text)...)
+		}
+		for _, file := range files {
 			if len(names) < maxListedEntries/2 && !isAuxiliary(file) && !p.has(file) && !p.has(path.Join(path.Dir(s.name), file)) &&
 				!slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, "/"+file) }) {
 				create, base := "Create it", path.Base(file)
@@ -226,6 +230,14 @@ func (p *project) reportIgnoredSettings(sources []sourceFile) {
 			}
 			return
 		}
+	}
+}
+
+// reportIgnoredSpringSettings warns about Spring Boot's settings if Git ignores them and the source lacks them. No code names that file.
+func (p *project) reportIgnoredSpringSettings() {
+	file := find(`^(?:[\w/*-]*/)?(application\.(?:properties|ya?ml))[ \t]*$`, p.read(".gitignore"))
+	if file != "" && p.hasDir("src/main") && p.glob("src/main/resources/application.*l", "src/main/resources/application.properties") == nil {
+		p.warn("Git ignores src/main/resources/%s and the source lacks it, so the application may not start. Create it, read its secrets from variables, and remove it from .gitignore", file)
 	}
 }
 

@@ -51,7 +51,7 @@ func detectPython(p *project) error {
 	if p.needsStart() {
 		return noStart("Python", "for manage.py, a Flask or FastAPI application, main.py or app.py")
 	}
-	if p.has("manage.py") && p.first("requirements.txt", "pyproject.toml", "Pipfile", "requirements/production.txt", "requirements/prod.txt") == "" && p.settings.Image+p.settings.Command == "" {
+	if p.has("manage.py") && p.requirementsFile()+p.first("pyproject.toml", "Pipfile") == "" && p.settings.Image+p.settings.Command == "" {
 		p.warn("no requirements.txt lists the dependencies, so none is installed and the application does not start. Create it with: pip freeze >requirements.txt")
 	}
 	for _, server := range []string{"gunicorn", "uvicorn"} {
@@ -104,7 +104,7 @@ var pythonSupport = map[string]string{
 
 // pinnedPython requests an older version than the default if the project pins a package that predates it.
 func (p *project) pinnedPython() (r request) {
-	file := p.first("requirements.txt", "requirements/production.txt", "requirements/prod.txt", "pyproject.toml")
+	file := cmp.Or(p.requirementsFile(), p.first("pyproject.toml"))
 	scratch := project{tree: p.tree, dir: p.dir} // the installer is not chosen yet, so no manifest is recorded
 	for _, pin := range findAll(`^(?:[ \t]*["'])?([\w-]+==\d{1,4}(?:\.\d{1,4}){0,2})`, strings.ToLower(scratch.requirements(file))) {
 		name, version, _ := strings.Cut(pin, "==")
@@ -156,7 +156,7 @@ func (p *project) installPython(text string, manifest pyproject) string {
 		}
 		return pipfile
 	}
-	if file := p.first("requirements.txt", "requirements/production.txt", "requirements/prod.txt"); file != "" {
+	if file := p.requirementsFile(); file != "" {
 		use("pip", file, "pip install -r "+file)
 		return p.requirements(file)
 	}
@@ -167,6 +167,17 @@ func (p *project) installPython(text string, manifest pyproject) string {
 		p.prepare = []string{"pip install --editable ."}
 	}
 	return text
+}
+
+// requirementsFile returns the requirements for production, or "". Those that all environments share count only if nothing else
+// may install the dependencies or be the application.
+func (p *project) requirementsFile() string {
+	file := p.first("requirements.txt", "requirements/production.txt", "requirements/prod.txt")
+	if file != "" || p.settings.Image+p.settings.Command != "" || p.first("Pipfile", "Pipfile.lock", "uv.lock", "poetry.lock") != "" || p.has("package.json") && !p.has("manage.py") ||
+		find(`^(\[build-system|\[tool\.poetry|dependencies\s*=)`, p.read("pyproject.toml")) != "" {
+		return file
+	}
+	return p.first("requirements/base.txt", "requirements/common.txt")
 }
 
 // requirements returns the text of a requirements file and of those that it includes. It adds them and their local packages to

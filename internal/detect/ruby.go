@@ -67,8 +67,9 @@ func detectRuby(p *project) error {
 		return unsupported("Gemfile has no web server for config.ru", "run bundle add puma")
 	case p.has("config.ru"):
 		start = "bundle exec rackup --host 0.0.0.0 --port $PORT"
-	case p.has("app.rb") && uses("sinatra"):
-		start, from = "bundle exec ruby app.rb -o 0.0.0.0 -p $PORT", "app.rb"
+	case p.sinatraFile() != "" && uses("sinatra"):
+		from = p.sinatraFile()
+		start = "bundle exec ruby " + from + " -o 0.0.0.0 -p $PORT"
 	}
 	if p.needsStart() {
 		if p.start, p.startFrom = start, from; start == "" {
@@ -76,6 +77,14 @@ func detectRuby(p *project) error {
 		}
 	}
 	return nil
+}
+
+// sinatraFile returns the file that starts a Sinatra application, or "". Beside another stack, the less usual names may be tools.
+func (p *project) sinatraFile() string {
+	if p.first("package.json", "composer.json", "index.php", "go.mod", "Cargo.toml")+p.first(javaMarkers...) != "" {
+		return p.first("app.rb")
+	}
+	return p.first("app.rb", "main.rb", "server.rb")
 }
 
 // checkJekyllSettings warns about settings that were built into Jekyll 2.

@@ -128,6 +128,8 @@ func (p *project) findFixedPort() {
 		warned := len(p.warnings)
 		if !strings.Contains(text, "PORT") {
 			p.reportConfiguredPort()
+		}
+		if !strings.Contains(strings.ReplaceAll(text, `["PORT"]`, ""), "PORT") { // Go reads the environment with a call, not from a map
 			p.reportAddressFlag(text)
 		}
 		p.portUnknown = len(p.warnings) == warned

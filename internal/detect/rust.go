@@ -51,6 +51,9 @@ func detectRust(p *project) error {
 		p.because("Rust %s (%s)", version, tool.from)
 	} else {
 		p.because("the latest stable Rust (Cargo.toml)")
+		if old := find(`^name = "time"\nversion = "(0\.3\.(?:2\d|3[0-4]))"`, lock); old != "" && p.settings.Image == "" {
+			p.warn("Cargo.lock has time %s, which usually fails to compile since Rust 1.80. Run: cargo update time@%[1]s", old)
+		}
 	}
 	if len(programs) == 0 && p.settings.Command == "" {
 		return unsupported("Rust project has no binary target", "set build.command and build.start in kontiki.yaml")

@@ -9,22 +9,22 @@ import (
 	"strings"
 )
 
-// rustDefault is a constant, or the default of a command-line option.
-type rustDefault struct {
+// optionDefault is a constant, or the default of a command-line option.
+type optionDefault struct {
 	file, name, value string // name is in lowercase, with underscores
 	flag, variable    string // these override the value; "" if there is none
 }
 
 // rustDefaults returns the constants and clap's defaults, except those that the project overrides.
-func (p *project) rustDefaults(sources []sourceFile) (all []rustDefault) {
+func (p *project) rustDefaults(sources []sourceFile) (all []optionDefault) {
 	const (
 		constant = `\b(?:const|static) (\w+): [^=\n]+=\s*([^;]+);`
 		field    = `#\[(?:arg|clap|structopt)\(((?:"[^"]*"|[^"\]])*)\)\]\s*(?:#\[.*\s*)*(?:pub(?:\(\w+\))? )?(\w+):`
 		builder  = `\A(?:new|with_name)\("([\w-]+)"\)([^;]*)`
 	)
-	var constants, options []rustDefault
+	var constants, options []optionDefault
 	option := func(file, name, text string) {
-		d := rustDefault{file: file, name: name, value: find(`\bdefault_value\w*(?: = |\()([^\n]+)`, text), variable: find(`\benv(?: = |\()"(\w+)"`, text)}
+		d := optionDefault{file: file, name: name, value: find(`\bdefault_value\w*(?: = |\()([^\n]+)`, text), variable: find(`\benv(?: = |\()"(\w+)"`, text)}
 		if find(`(?:^|[ ,.])(long)(?:[,(]| =|$)`, text) != "" {
 			d.flag = "--" + cmp.Or(find(`\blong(?: = |\()"([\w-]+)"`, text), strings.ReplaceAll(name, "_", "-"))
 		}
@@ -38,7 +38,7 @@ func (p *project) rustDefaults(sources []sourceFile) (all []rustDefault) {
 			continue
 		}
 		for _, m := range regexp.MustCompile(constant).FindAllStringSubmatch(s.text, 50) {
-			constants = append(constants, rustDefault{file: s.name, name: m[1], value: m[2]})
+			constants = append(constants, optionDefault{file: s.name, name: m[1], value: m[2]})
 		}
 		for _, m := range regexp.MustCompile(field).FindAllStringSubmatch(s.text, 50) {
 			option(s.name, m[2], m[1])
@@ -51,7 +51,7 @@ func (p *project) rustDefaults(sources []sourceFile) (all []rustDefault) {
 	}
 	for i, d := range options {
 		name := find(`\A(?:\w+::)*([A-Z_]+)\b`, d.value)
-		if j := slices.IndexFunc(constants, func(c rustDefault) bool { return c.name == name }); j >= 0 {
+		if j := slices.IndexFunc(constants, func(c optionDefault) bool { return c.name == name }); j >= 0 {
 			options[i].value = constants[j].value
 			constants = slices.Delete(constants, j, j+1)
 		}
@@ -111,12 +111,12 @@ func (p *project) reportRustListener(sources []sourceFile) {
 	}
 }
 
-// findRustData records the directories for data that constants and options name.
-func (p *project) findRustData(sources []sourceFile) {
+// findDefaultData records the directories for data that constants and options name.
+func (p *project) findDefaultData(defaults []optionDefault) {
 	const data = `^(?:default_)?((?:data|storage|store|state|uploads?|db|database)(?:_?(?:dir|directory|folder|path|root))?)$`
-	for _, d := range p.rustDefaults(sources) {
-		dir := find(`\A(?:[\w:]+\()?"([\w./-]+)"`, d.value)
-		isPath := strings.Contains(dir, "/") || find(`(dir|folder|path|root)`, d.name) != ""
+	for _, d := range defaults {
+		dir := find(`\A(?:[\w:]+\()?"(?:file://)?([\w./-]+)"`, d.value)
+		isPath := strings.Contains(dir, "/") || strings.Contains(d.value, "file://") || find(`(dir|folder|path|root)`, d.name) != ""
 		if find(data, d.name) == "" || !isPath || path.Ext(strings.TrimLeft(path.Base(dir), ".")) != "" || dir == "" {
 			continue
 		}

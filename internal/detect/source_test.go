@@ -283,3 +283,71 @@ func TestRequiredSetupIsNamed(t *testing.T) {
 			[]string{"exec java -jar shop/target/*.jar", "!warning"}},
 	})
 }
+
+func TestSettingsForProductionAreNamed(t *testing.T) {
+	django := func(settings string) string { return djangoFiles + files("shop/settings.py", settings) }
+	drizzle := func(settings string) string {
+		return nodeFiles("@libsql/client", "start", "node app.js") + files("drizzle.config.ts", settings)
+	}
+	flags := files("go.mod", "module a", "main.go", `package main
+a := flag.String("listen", "localhost:9000", "")
+b := flag.String("store", "file://state", "")
+c := flag.String("domain", "localhost", "")
+mail(settings["PORT"])`)
+	spring := files("pom.xml", "spring-boot-maven-plugin", "src/main/java/A.java", "", ".gitignore", "**/application.yaml")
+	checkCases(t, map[string]productionCase{
+		"DEBUG unless off":    {django("DEBUG = os.getenv('DEV') != 'no'"), []string{"variable DEV is required; set it to no,"}},
+		"DEBUG unless hosted": {django("DEBUG = 'HOSTED' not in os.environ # a"), []string{"variable HOSTED is required; set it to 1,"}},
+		"DEBUG by a constant": {django("LIVE = os.environ.get('STAGE') == 'live'\nDEBUG = not LIVE"), []string{"variable STAGE is required; set it to live,"}},
+		"DEBUG is off":        {django("DEBUG = os.getenv('DEV') == 'yes'"), []string{"!enables DEBUG"}},
+		"off by default":      {django("DEBUG = os.getenv('DEV', 'no') != 'no'"), []string{"!enables DEBUG"}},
+		"fixed hosts":         {django("ALLOWED_HOSTS = ['shop.example', 'localhost']"), []string{"is a fixed list", "!warning: ALLOWED_HOSTS"}},
+		"any host":            {django("ALLOWED_HOSTS = ['shop.example', '*']"), []string{"!ALLOWED_HOSTS"}},
+		"default host":        {flaskWith("os.getenv('REDIS_HOST', 'localhost')\nos.getenv('HOST', 'localhost')"), []string{"on localhost: REDIS_HOST;"}},
+		"Zod":                 {expressWith("z.object({\nA_A: z.string(),\nB_B: z.string().optional(),\nC_C: z.url().transform((u) => {\n}).parse(process.env)"), []string{"without a default: A_A, C_C;"}},
+		"next-auth 4":         {nodeFiles("next next-auth=^4.1.0"), []string{"variable NEXTAUTH_URL is", "variable NEXTAUTH_SECRET is"}},
+		"next-auth 5":         {nodeFiles("next next-auth=5.0.0"), []string{"variable AUTH_URL is", "!NEXTAUTH"}},
+		"Drizzle's file":      {drizzle("dialect: 'sqlite'"), []string{"SQLite data in the database that drizzle.config.ts describes"}},
+		"Drizzle's server":    {drizzle("dialect: 'sqlite',\nauthToken: a"), []string{"!no volume"}},
+		"Drizzle, volume":     {drizzle("dialect: 'sqlite'") + files("kontiki.yaml", `volumes: ["data:/data"]`), []string{"!no volume"}},
+		"SQLite has no host":  {expressWith("new Sequelize({dialect: 'sqlite', host: 'localhost', database: 'a'})"), []string{"!database on localhost"}},
+		"Go flags":            {flags, []string{"--listen 0.0.0.0:$PORT", `["state:/app/state"]`, "the flag --domain in main.go", "!VOLUME"}},
+		"one Go flag set":     {flags + files("kontiki.yaml", "build: {start: 'bin/a --listen :$PORT'}"), []string{`["state:/app/state"]`, "the flag --domain"}},
+		"all Go flags set":    {flags + files("kontiki.yaml", "build: {start: 'bin/a --listen :$PORT --store /data --domain a.example'}"), []string{"!warning"}},
+		"Spring's settings":   {spring, []string{"Git ignores src/main/resources/application.yaml"}},
+		"other settings":      {spring + files("src/main/resources/application.properties", ""), []string{"!Git ignores"}},
+		"PHP's settings":      {files("index.php", "", "config.php", "require 'site.php';"), []string{"config.php includes site.php"}},
+		"translation":         {files("index.php", "", "lang/en.php", "$text['uploadFolder'] = 'Folder';"), []string{"!no volume"}},
+	})
+}
+
+func TestBuildsThatWouldFailAreCorrectedOrReported(t *testing.T) {
+	crate := func(version string) string {
+		return files("Cargo.toml", "[package]\nname = 'a'\n[dependencies]\naxum = '1'", "src/main.rs", "", "Cargo.lock", "name = \"time\"\nversion = \""+version+"\"")
+	}
+	vite := files("vite.config.js", "export default {build: {manifest: true}}")
+	shared := files("pyproject.toml", "[tool.ruff]", "requirements/base.txt", "flask", "app.py", "app = Flask(__name__)")
+	sinatra := files("Gemfile", "gem 'sinatra'", "server.rb", "")
+	checkCases(t, map[string]productionCase{
+		"old time crate":      {crate("0.3.30"), []string{"cargo update time@0.3.30"}},
+		"new time crate":      {crate("0.3.36"), []string{"!warning"}},
+		"no build script":     {crate("0.3.36") + vite + nodeFiles("vite"), []string{"npm pkg set scripts.build", "!/opt/node"}},
+		"build script":        {crate("0.3.36") + vite + nodeFiles("vite", "build", "vite build"), []string{"npm run build && cargo", "!warning"}},
+		"shared requirements": {shared, []string{"pip install -r requirements/base.txt", "gunicorn"}},
+		"listed elsewhere":    {shared + files("pyproject.toml", "[project]\ndependencies = ['flask']"), []string{"!base.txt"}},
+		"Sinatra":             {sinatra, []string{"bundle exec ruby server.rb -o"}},
+		"Sinatra as a tool":   {sinatra + nodeFiles("vite", "build", "vite build"), []string{"static site in dist"}},
+		"Hugo's paginate":     {files("hugo.toml", "paginate = 3"), []string{"hugo.toml sets paginate"}},
+		"Hugo's pagination":   {files("hugo.toml", "[pagination]\npagerSize = 3"), []string{"!warning"}},
+		"archived Debian":     {files("Gemfile", "ruby '2.7.2'\ngem 'pg'", "Procfile", "web: ruby a.rb"), []string{"archive.debian.org"}},
+	})
+}
+
+func TestHasArchivedDebian(t *testing.T) {
+	for image, want := range map[string]bool{"ruby:2.5": true, "ruby:3.0.1-slim": true, "node:16-slim": true, "python:3.8.2": true, "php:7.2-apache": true,
+		"ruby:2.7": false, "ruby:2.7.4": false, "node:18": false, "python:3.10.0": false, "node:16-bullseye": false, "node:lts": false, "node": false, "golang:1": false} {
+		if got := hasArchivedDebian(image); got != want {
+			t.Errorf("%s: got %t", image, got)
+		}
+	}
+}

@@ -27,7 +27,7 @@ type Stage struct {
 	base         string // the image that the chain of stages starts from
 	workdir      string // absolute, or "" for the base image's
 	env, volumes []string
-	exposes      bool
+	ports        []string
 }
 
 // ParseStage returns the stage that a build with the given target produces, or the zero value.
@@ -50,7 +50,7 @@ func ParseStage(dockerfile, target string) Stage {
 				current.workdir = path.Clean(dir)
 			}
 		case keyword == "EXPOSE":
-			current.exposes = true
+			current.ports = slices.Concat(current.ports, words)
 		case len(words) > 0:
 			named[current.Name] = current
 			current = named[strings.ToLower(words[0])]
@@ -71,8 +71,11 @@ func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 	if !bareImage.MatchString(s.base) {
 		return nil
 	}
-	if !s.exposes && c.Port == 0 && len(spec.Network.Ports) == 0 {
+	if len(s.ports) == 0 && c.Port == 0 && len(spec.Network.Ports) == 0 {
 		warnings = append(warnings, "the Dockerfile exposes no port, so the project gets no URL. If it serves HTTP, set port in kontiki.yaml, or pass --port")
+	} else if len(s.ports) == 1 && find(`^(8?443)(?:/tcp)?$`, s.ports[0]) != "" && c.Port == 0 && len(spec.Network.Ports) == 0 {
+		warnings = append(warnings, "the Dockerfile exposes only port "+s.ports[0]+", and Kontiki terminates TLS and sends plain HTTP to it. "+
+			"Turn off TLS in the application, and set port in kontiki.yaml to its HTTP port")
 	}
 	kept := slices.Concat(s.volumes, mountedPaths(spec), []string{"/tmp"})
 	if c.ImageVolumes == fsm.ImageVolumesFresh || len(c.Command) > 0 || strings.Contains(strings.Join(kept, ""), "$") {
@@ -91,11 +94,16 @@ func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 // and the settings for other platforms that are not applied.
 func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 	p := project{tree: &limitedTree{tree: tree}, dir: cmp.Or(spec.Build.Context, "."), spec: spec}
-	copied := findAll(`^[ \t]*COPY[ \t]+(?:--(?:chown|chmod|link)\S*[ \t]+)*(?:\./)?(\w[\w.-]*)[/ \t]`, dockerfile)
+	copied := findAll(`^[ \t]*COPY[ \t]+(?:--(?:chown|chmod|link)\S*[ \t]+)*(?:\./)?(\w[\w.-]*(?:/\w[\w.-]*)*)[/ \t]`, dockerfile)
 	if i := slices.IndexFunc(copied, func(name string) bool { return p.stat(name) == nil }); i >= 0 && p.tree.err == nil {
 		p.warn("the Dockerfile copies %s, which is not in the source, so a build that includes that step fails. Create it first, "+
 			"select another Dockerfile with build.dockerfile, or %s", errs.Clip(copied[i]), useAuto)
 	}
+	if image := find(`(?i)^[ \t]*FROM[ \t]+(?:--\S+[ \t]+)*((?:openjdk|java):[\w.-]+|centos(?::latest)?)(?:\s|$)`, dockerfile); image != "" {
+		p.warn("the Dockerfile uses %s, a deprecated image whose tags are being removed, so the build may fail. "+
+			"Replace it with a maintained one, such as eclipse-temurin for Java or almalinux for CentOS", errs.Clip(image))
+	}
+	p.reportIgnoredSpringSettings()
 	stage := ParseStage(dockerfile, spec.Build.Target)
 	if bareImage.MatchString(stage.base) && stage.Entrypoint+stage.Command == "" && len(spec.Container.Command)+len(spec.Container.Runtime.Entrypoint) == 0 && spec.Build.Output == "" {
 		p.reportNoCommand()
@@ -113,7 +121,7 @@ func (p *project) reportNoCommand() {
 	fix := "To run the application, "
 	others := p.glob("Dockerfile?*", "*.Dockerfile", "*/Dockerfile*")
 	for _, name := range others[:min(len(others), 10)] {
-		if s := ParseStage(p.read(name), ""); s.exposes && s.Entrypoint+s.Command != "" && !isAuxiliary(name) && find(`(?i)(dev|test|local)`, name) == "" {
+		if s := ParseStage(p.read(name), ""); len(s.ports) > 0 && s.Entrypoint+s.Command != "" && !isAuxiliary(name) && find(`(?i)(dev|test|local)`, name) == "" {
 			fix = "If " + name + " builds the application, set build.dockerfile in kontiki.yaml to it. Otherwise "
 			break
 		}

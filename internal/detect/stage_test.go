@@ -12,6 +12,8 @@ func TestDockerfileWarnings(t *testing.T) {
 	const database = `CMD ["-db", "/data/store.db"]`
 	for dockerfile, want := range map[string]string{
 		"FROM scratch":                                                        "exposes no port",
+		"FROM alpine\nEXPOSE 443":                                             "exposes only port 443",
+		"FROM alpine\nEXPOSE 80\nEXPOSE 443":                                  "",
 		"FROM nginx":                                                          "",
 		"FROM alpine:3\nEXPOSE 80":                                            "",
 		"FROM alpine AS a\nEXPOSE 80\nFROM a":                                 "",
@@ -74,6 +76,10 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"mount and VOLUME":     {image + "VOLUME /data", files("fly.toml", "[mounts]\ndestination = '/data'"), ""},
 		"no command":           {"FROM python", files("Dockerfile.dev", image+"EXPOSE 80"), `immediately. To run the application, set "command"`},
 		"another Dockerfile":   {"FROM python", files("Dockerfile.web", image+"EXPOSE 80"), "If Dockerfile.web builds the application, set build.dockerfile"},
+		"file in a folder":     {image + "COPY bin/shop /", files("bin/run.sh", ""), "copies bin/shop, which"},
+		"pattern in a folder":  {image + "COPY bin/shop* /\nCOPY bin/run.sh /\nCOPY bin/$ARCH /", files("bin/run.sh", ""), ""},
+		"removed image":        {"FROM openjdk:17 AS a\n" + image, "", "uses openjdk:17, a deprecated"},
+		"Spring's settings":    {image, files(".gitignore", "application.yml", "src/main/A.java", ""), "Git ignores src/main/resources/application.yml"},
 		"inherited command":    {"FROM nginx", data, ""},
 	} {
 		got := strings.Join(SourceWarnings(c.dockerfile, parseCase(c.tree, func(text string) []byte { return []byte(text) }), fsm.DefaultSpec()), "\n")

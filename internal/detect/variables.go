@@ -30,6 +30,13 @@ func (p *project) noteVariables(sources []sourceFile) {
 		if pattern := variableReads[extension(s.name)]; pattern != "" && !isToolConfig(s.name) {
 			names = slices.Concat(names, findAll(pattern, s.text), findAll(`^SECRET_KEY *= *os\.(?:getenv|environ\.get)\(["'](\w+)["']\)$`, s.text))
 		}
+		if strings.Contains(s.text, "process.env") { // the required fields of a Zod schema
+			for _, field := range findAll(`^([A-Z][A-Z0-9_]+: z\..*)(?:,|\.transform\(.*\{)$`, s.text) {
+				if name, rule, _ := strings.Cut(field, ":"); find(`(default|optional|nullish|catch)`, rule) == "" && name != "NODE_ENV" {
+					names = append(names, name)
+				}
+			}
+		}
 	}
 	noted := strings.Join(p.reasons, "\n")
 	names = slices.DeleteFunc(names, func(name string) bool {
@@ -73,4 +80,13 @@ func (p *project) requireVariable(name, how string) {
 // isToolConfig reports whether a file configures a build or test tool, as vite.config.ts does.
 func isToolConfig(name string) bool {
 	return !strings.Contains(name, "/") && strings.Contains(name, ".config.")
+}
+
+// noteAuthVariables names the variables that Auth.js reads itself, and requires in production behind a proxy.
+func (p *project) noteAuthVariables(manifest packageJSON) {
+	prefix := map[string]string{"4": "NEXTAUTH", "5": "AUTH"}[find(`^[\^~]?(\d+)\.`, manifest.version("next-auth"))]
+	if prefix != "" && p.output == "" {
+		p.requireVariable(prefix+"_SECRET", "unless the code gives next-auth a secret, create one with openssl rand -base64 32")
+		p.requireVariable(prefix+"_URL", "set it to the project's URL, or signing in with next-auth fails")
+	}
 }

@@ -146,3 +146,19 @@ func (p *project) lockedVersion(runtime string, known []string, lock string, lim
 	}
 	return tag
 }
+
+// firstOnDebian11 lists, for each series that has older images too, the first release whose official image is based on Debian 11.
+var firstOnDebian11 = map[string]string{"ruby": "2.6.8 2.7.4 3.0.2", "python": "3.6.14 3.7.11 3.8.11 3.9.6", "php": "7.3.29 7.4.22 8.0.9", "node": "17.0.0"}
+
+// hasArchivedDebian reports whether an official image is based on a Debian release that the package mirrors no longer have.
+func hasArchivedDebian(image string) bool {
+	runtime, tag, _ := strings.Cut(image, ":")
+	tag = find(`^(\d+(?:\.\d+){0,2})(?:-slim|-apache)?$`, tag)
+	version := append(numbers(tag), 999, 999)[:3]
+	for i, release := range strings.Fields(firstOnDebian11[runtime]) {
+		if first := numbers(release); tag != "" && slices.Compare(version, first) < 0 && (i == 0 || slices.Equal(version[:2], first[:2])) {
+			return true
+		}
+	}
+	return false
+}

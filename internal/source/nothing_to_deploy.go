@@ -43,8 +43,11 @@ func (s Survey) nothing() error {
 		}
 	}
 	module := ""
-	if s.has(path.Join(s.Root, "main.go")) && !s.has(path.Join(s.Root, "go.mod")) {
+	has := func(name string) bool { return s.has(path.Join(s.Root, name)) }
+	if has("main.go") && !has("go.mod") {
 		module = ". For a Go program, create go.mod with go mod init and go mod tidy"
+	} else if slices.ContainsFunc([]string{"config.ru", "app.rb", "main.rb", "server.rb"}, has) && !has("Gemfile") {
+		module = ". For a Ruby application, create a Gemfile with bundle init, and run bundle add with puma, rackup and the gems that the code requires"
 	}
 	return errs.New(errs.NoIndex, "nothing to deploy: looked for %s and %s %s", defaultDockerfile, indexFile, s.found()).
 		WithHint("add one of these files, or edit %s and set build.dockerfile (the Dockerfile's path) or build.output (the site's directory)%s", ProjectFile, module)

@@ -73,13 +73,13 @@ func TestUnbuiltSiteIsDetected(t *testing.T) {
 func TestTreesOfOtherToolsAreNamed(t *testing.T) {
 	for name, next := range map[string]string{
 		"Procfile": "add a Dockerfile", "netlify.toml": "often dist",
-		"vercel.json": "often dist", "fly.toml": "--image", "deno.json": "often dist", "main.go": "go mod init", "mix.exs": "add a Dockerfile", "mkdocs.yml": "often site/",
+		"vercel.json": "often dist", "fly.toml": "--image", "deno.json": "often dist", "main.go": "go mod init", "main.rb": "bundle init", "mix.exs": "add a Dockerfile", "mkdocs.yml": "often site/",
 		"README.md": "build.output",
 	} {
 		for from, s := range surveys(t, map[string]string{name: "x", "src/a": "x"}) {
 			_, err := s.Decide("", "")
 			if e := errs.From(err); e == nil || e.Code != errs.NoIndex || !strings.Contains(e.Message, name) || !strings.Contains(e.Hint, next) ||
-				strings.Contains(e.Message, "looked for") != (name == "README.md" || name == "main.go") {
+				strings.Contains(e.Message, "looked for") != (name == "README.md" || strings.HasPrefix(name, "main.")) {
 				t.Errorf("%s, %s: %v", name, from, err)
 			}
 			if warned := s.Warnings("", ""); len(warned) != 1 || !strings.Contains(warned[0], name) || !strings.Contains(warned[0], next) {
