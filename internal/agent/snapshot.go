@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"kontiki/errs"
@@ -18,11 +19,17 @@ const maxOptionalWait = 10 * time.Minute
 func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	s := a.cfg.Replica.State()
 	p, owner := s.Project(d.Project), s.Owner(d)
-	if a.cfg.Apps.Snapshot == nil || p == nil || owner == nil || d.Status != fsm.StatusRunning || d.Preview || owner.Operation != "" && !changesDatabaseImage(s, d) {
+	if a.cfg.Apps.Snapshot == nil || p == nil || owner == nil || d.Status != fsm.StatusRunning || d.Preview {
 		return nil
 	}
+	reuses := reusesVolume(p, owner, d)
+	newImage := reuses || changesDatabaseImage(s, d)
+	// Adding a database turns on the default policy in an older project, but only when the deployment goes live.
+	byDefault := p.SnapshotsByDefault(owner.Spec) || reuses && !owner.Spec.Snapshots.Enabled() && !owner.Spec.Snapshots.Off
 	switch {
-	case p.SnapshotsByDefault(owner.Spec) && (d.Tasks.Done < s.TaskCount(d) || changesDatabaseImage(s, d)) && len(s.VolumesBefore(p, owner)) > 0:
+	case owner.Operation != "" && !newImage:
+		return nil
+	case byDefault && (d.Tasks.Done < s.TaskCount(d) || newImage) && len(s.VolumesBefore(p, owner)) > 0:
 		return a.trySnapshot(ctx, p, owner, log)
 	case !owner.Spec.Snapshots.Enabled() || !d.HasVolumes() && s.TaskCount(d) == 0:
 		return nil
@@ -36,6 +43,13 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 func changesDatabaseImage(s *fsm.State, d *fsm.Deployment) bool {
 	live := s.Predecessor(d)
 	return live != nil && live.RunsDatabase() && live.Spec.SharesVolume(d.Spec) && live.IsImage() && d.IsImage() && live.Artifact.Image.ID != d.Artifact.Image.ID
+}
+
+// reusesVolume reports whether d is a database that owner adds on existing data. That counts as a new image even if the same tag
+// wrote the data, because the tag may have moved.
+func reusesVolume(p *fsm.Project, owner, d *fsm.Deployment) bool {
+	return owner.Operation == fsm.OperationAddDatabase && d.Attached != "" && owner.Update(d.Service) != nil &&
+		slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == d.Spec.Container.Volumes[0].Name && r.Missing == "" })
 }
 
 func (a *Agent) snapshot(ctx context.Context, owner *fsm.Deployment, log *stepLog) error {

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,6 +11,8 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/database/attach"
 )
 
 func withSchedule(s *fsm.Spec) { s.Snapshots.Every = 3_600_000 }
@@ -96,6 +99,63 @@ func TestDefaultSnapshotPrecedesANewDatabaseImage(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestSnapshotPrecedesADatabaseThatReusesAVolume(t *testing.T) {
+	const warns, fails = "warns", "fails"
+	for name, c := range map[string]struct {
+		policy                fsm.SnapshotPolicy
+		older, deleted, fresh bool // the project predates the default policy, has no live deployment, or has no volume to reuse
+		want                  string
+	}{
+		"default":            {want: warns},
+		"older project":      {older: true, want: warns},
+		"no live deployment": {deleted: true, want: warns},
+		"schedule":           {policy: fsm.SnapshotPolicy{Every: 3_600_000}, want: fails},
+		"off":                {policy: fsm.SnapshotPolicy{Off: true}},
+		"new volume":         {policy: fsm.SnapshotPolicy{Every: 3_600_000}, fresh: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+			if c.older {
+				log.Must(t, fsm.ProjectCreate{Name: "shop"})
+			}
+			log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+			if !c.deleted {
+				log.DeployImage(t, "shop", "n1", appSpec(withVolume, func(s *fsm.Spec) { s.Snapshots = c.policy }))
+			}
+			if !c.fresh {
+				log.Must(t, fsm.TrashAdd{Project: "shop", Name: "redis-data", Node: "n1", Reason: "found on the node"})
+				log.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{log.State().Trash()[0].ID}})
+			}
+			db, err := attach.Define(attach.Options{Engine: fsm.EngineRedis})
+			if err != nil {
+				t.Fatal(err)
+			}
+			db.Spec.Env = sealed(db.Env)
+			add := fsm.DatabaseAdd{ID: fsm.NewID(), Project: "shop", ReuseVolume: !c.fresh,
+				Database: fsm.DatabaseChange{Service: db.Service, Engine: db.Engine, Variable: db.Variable, Image: &fsm.Image{Reference: "docker.io/library/" + db.Image}, Spec: db.Spec}}
+			log.Must(t, add)
+
+			var got string
+			a := New(Config{Node: "n1", Replica: log.FSM, Apps: Apps{Snapshot: func(ctx context.Context, d *fsm.Deployment) ([]uint64, error) {
+				log.Must(t, fsm.SnapshotOrder{Project: "shop", Deployment: d.ID})
+				if v := log.State().VolumeSnapshot("shop", 1); v == nil || !slices.Contains(v.Volumes, "redis-data") {
+					t.Errorf("the snapshot is %+v", v)
+				}
+				got += warns
+				return nil, diskFull(ctx)
+			}}})
+			log.Run(t, add.ID, "n1", func(w *fsm.Deployment, _ *fsm.StepReport) {
+				if w.Phase == fsm.PhaseCopyingFiles && a.snapshotFirst(t.Context(), w, &stepLog{}) != nil {
+					got = fails
+				}
+			})
+			if got != c.want {
+				t.Errorf("a failed snapshot %q, want %q", got, c.want)
+			}
+		})
+	}
 }
 
 func TestFailedSnapshotStopsADeploymentButNotARollback(t *testing.T) {
