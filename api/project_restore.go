@@ -56,7 +56,7 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 			out = append(out, "volume "+r.Name+": "+warning)
 		}
 	}
-	switch v := s.LatestSnapshot(p.Name, r.Name, r.Node); {
+	switch v := s.LatestSnapshotAnywhere(p.Name, r.Name, r.Node); {
 	case v == nil:
 	case !source.Backup && v.Number == source.Snapshot && len(s.PlanReplays(v, []string{r.Name})) > 0:
 		out = append(out, "volume "+r.Name+": its database is rolled forward to the last archived commit or the first gap, so it can be newer than the other volumes; "+
@@ -81,7 +81,7 @@ func ImportedProjectOf(s *fsm.State, p *fsm.Project) ImportedProject {
 		if v := s.VolumeSnapshot(p.Name, p.RecoverySnapshot(r)); v != nil {
 			source.Snapshot, source.TakenAt = v.Number, v.Instant()
 		}
-		if v := s.LatestSnapshot(p.Name, r.Name, r.Node); v != nil && source.Backup {
+		if v := s.LatestSnapshotAnywhere(p.Name, r.Name, r.Node); v != nil && source.Backup {
 			source.SkippedSnapshot = v.Number
 		}
 		if r.Missing != "" {

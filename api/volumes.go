@@ -44,6 +44,8 @@ type Volume struct {
 	RestoreError string `json:"restore_error,omitempty"`
 	// Snapshot is the newest snapshot of the volume that can be restored.
 	Snapshot *fsm.VolumeSnapshot `json:"snapshot,omitempty"`
+	// SkippedSnapshot is the number of a newer snapshot than Snapshot whose only copy is in a bucket that is no longer configured.
+	SkippedSnapshot uint64 `json:"skipped_snapshot,omitempty"`
 	// ReplicatedSnapshot is the newest snapshot that would survive the loss of the volume's node.
 	ReplicatedSnapshot *fsm.VolumeSnapshot `json:"replicated_snapshot,omitempty"`
 	// WALArchived is set if a failover is expected to roll the volume's database forward from ReplicatedSnapshot, to its last archived commit.

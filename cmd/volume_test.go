@@ -87,3 +87,15 @@ func TestTrashListDoesNotCallAHiddenTrashEmpty(t *testing.T) {
 		}
 	}
 }
+
+func TestVolumeListSaysWhichSnapshotItSkips(t *testing.T) {
+	env := respondingNode(t, func(*http.Request) any {
+		return api.Volumes{Items: []api.Volume{{Project: "shop", Name: "data", Status: api.VolumeMissing, Snapshot: &fsm.VolumeSnapshot{Number: 1}, SkippedSnapshot: 2}}}
+	})
+	_, out, problems := (cmdline{args: strings.Fields("volume list shop"), env: env}).run(t)
+	for _, want := range []string{"has a newer snapshot, 2,", "restore shop --snapshot 2 --volume data", "newest available snapshot:\n  kontiki volume restore shop --snapshot 1 --volume data"} {
+		if !strings.Contains(out+problems, want) {
+			t.Errorf("%q is not in\n%s%s", want, out, problems)
+		}
+	}
+}

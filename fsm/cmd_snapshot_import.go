@@ -181,7 +181,8 @@ func nodesOf(records []VolumeRecord, name string) (nodes []string) {
 }
 
 // planRecoveries assigns to each missing volume its newest snapshot, unless the backup data in p.Kept is newer. Below
-// Level9, a data set from a backup is replaced only as a whole.
+// Level9, a data set from a backup is replaced only as a whole. Snapshots in S3 count even if snapshots_to is unset, because the restore
+// of a project has just read their catalog from the bucket that its backup records.
 func (t *tx) planRecoveries(p *Project, b SnapshotsImport) {
 	snapshots := t.state().VolumeSnapshots(p.Name)
 	newest := func(name, node string) (best *VolumeSnapshot) {

@@ -184,8 +184,10 @@ func (t *tx) abandonLineage(project string, r VolumeRecord) {
 	if !slices.ContainsFunc(s.Project(project).Volumes, func(o VolumeRecord) bool { return o.Name == r.Name && o.Node != r.Node }) {
 		node = "" // imported snapshots can name another node
 	}
-	if v := s.LatestSnapshot(project, r.Name, node); v != nil && t.has(feature.Lineage) {
-		t.markShrunk(v, VolumeShrink{Volume: r.Name})
+	for _, v := range slices.Compact([]*VolumeSnapshot{s.LatestSnapshot(project, r.Name, node), s.LatestSnapshotAnywhere(project, r.Name, node)}) {
+		if v != nil && t.has(feature.Lineage) {
+			t.markShrunk(v, VolumeShrink{Volume: r.Name})
+		}
 	}
 	t.forkLineage(project, []string{r.Name}, r.Node, 0)
 }

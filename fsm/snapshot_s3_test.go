@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/fsm"
 )
 
@@ -62,5 +63,54 @@ func TestAnUnconfiguredBucketIsListedAsSuch(t *testing.T) {
 	s := withUnconfiguredBucket(t, fsm.Level9, 1).State()
 	if v := s.WithS3Status(s.VolumeSnapshot("db", 2)); v.Replicated() || !slices.Equal(v.Locations(), []string{"n1", "S3 (not configured)"}) {
 		t.Errorf("the copies are on %v", v.Locations())
+	}
+}
+
+// withNewestOnlyInBucket returns a cluster with two snapshots of 100 MiB. The only copy of the second is in a bucket that is not configured.
+func withNewestOnlyInBucket(t *testing.T, level fsm.Level) snapshotLog {
+	l := newPolicyLog(t, level)
+	l.deployWith(api.Spec{})
+	for range 2 {
+		l.snapshotAfter(0, fsm.SnapshotOrder{Node: "n1"}, 100<<20)
+	}
+	l.leaveOnlyInBucket(2)
+	return l
+}
+
+func (l snapshotLog) leaveOnlyInBucket(number uint64) {
+	ref := l.State().VolumeSnapshot("db", number).Ref()
+	l.Must(l.t, fsm.SnapshotS3Copy{Ref: ref, S3: "s3://bucket/db"}, fsm.SnapshotCopy{Ref: ref, Node: "n1", Lost: true})
+}
+
+func TestLatestSnapshotAvoidsAnUnconfiguredBucket(t *testing.T) {
+	want := func(l snapshotLog, when string, number uint64) {
+		t.Helper()
+		if v := l.State().LatestSnapshot("db", "data", "n1"); v == nil || v.Number != number {
+			t.Errorf("%s: got %+v, want snapshot %d", when, v, number)
+		}
+	}
+	want(withNewestOnlyInBucket(t, fsm.Level8), "at level 8", 2)
+	l := withNewestOnlyInBucket(t, fsm.Level9)
+	want(l, "without the bucket", 1)
+	l.SetSnapshotsTo(t, "s3://bucket")
+	want(l, "with the bucket", 2)
+	l.SetSnapshotsTo(t, "")
+	l.leaveOnlyInBucket(1)
+	want(l, "without any other copy", 2)
+}
+
+func TestALossKeepsASnapshotOutsideAnUnconfiguredBucket(t *testing.T) {
+	shrunk, emptied := withNewestOnlyInBucket(t, fsm.Level9), withNewestOnlyInBucket(t, fsm.Level9)
+	shrunk.snapshotAfter(0, fsm.SnapshotOrder{Node: "n1"}, 0)
+	if s := shrunk.State(); !s.StillShrunk(s.VolumeSnapshot("db", 1), "data") {
+		t.Error("the alert would not name the snapshot that can be read")
+	}
+	emptied.startEmpty()
+	for name, l := range map[string]snapshotLog{"shrunk": shrunk, "accept-empty": emptied} {
+		for _, v := range l.State().VolumeSnapshots("db")[:2] {
+			if len(v.Shrunk) != 1 {
+				t.Errorf("%s: snapshot %d is not kept", name, v.Number)
+			}
+		}
 	}
 }

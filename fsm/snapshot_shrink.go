@@ -40,6 +40,7 @@ func (v *VolumeSnapshot) inLineage(volume string) bool {
 }
 
 // noteShrinks compares each volume of a new snapshot with its previous one, and marks that snapshot if most of the content is gone.
+// If that snapshot is only in a bucket that is no longer configured, the last one that can be read is compared too.
 func (t *tx) noteShrinks(v *VolumeSnapshot) {
 	if !t.has(feature.SafetySnapshots) {
 		return
@@ -48,21 +49,25 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 		if !v.inLineage(name) {
 			continue
 		}
-		var previous *VolumeSnapshot
+		var readable, previous *VolumeSnapshot
 		holds := 0
 		for _, old := range t.state().VolumeSnapshots(v.Project) {
 			if old.Number >= v.Number || old.Node != v.Node || !old.Restorable() || !old.inLineage(name) {
 				continue
 			}
-			previous = old
+			if previous = old; t.state().HasCopy(old) {
+				readable = old
+			}
 			if slices.ContainsFunc(old.Shrunk, func(x VolumeShrink) bool { return x.Volume == name && x.holds(t.now) }) {
 				holds++
 			}
 		}
-		if previous == nil || !previous.SizesOmitWAL || holds >= maxShrinkHolds || !lostMost(previous.Sizes[name], v.Sizes[name]) {
-			continue
+		for _, old := range slices.Compact([]*VolumeSnapshot{readable, previous}) {
+			if old != nil && old.SizesOmitWAL && holds < maxShrinkHolds && lostMost(old.Sizes[name], v.Sizes[name]) {
+				t.markShrunk(old, VolumeShrink{Volume: name, Size: v.Sizes[name]})
+				holds++
+			}
 		}
-		t.markShrunk(previous, VolumeShrink{Volume: name, Size: v.Sizes[name]})
 	}
 }
 
@@ -83,7 +88,11 @@ func (s *State) StillShrunk(v *VolumeSnapshot, volume string) bool {
 		if later.Number <= v.Number || later.Node != v.Node || !measured || !later.inLineage(volume) {
 			continue
 		}
-		if shrunk = lostMost(v.Sizes[volume], size); !shrunk {
+		lost := lostMost(v.Sizes[volume], size)
+		if !lost && !shrunk && !s.HasCopy(later) {
+			continue // v is still the last readable snapshot from before the loss
+		}
+		if shrunk = lost; !shrunk {
 			break
 		}
 	}

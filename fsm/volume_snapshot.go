@@ -169,8 +169,17 @@ func snapshotID(project string, number uint64) string {
 	return fmt.Sprintf("%s/%020d", project, number)
 }
 
-// LatestSnapshot returns the newest snapshot in the lineage of the given volume and node that has a copy, or nil.
+// LatestSnapshot returns the newest snapshot in the lineage of the given volume and node that has a copy, or nil. It returns one whose
+// only copy is in a bucket that is no longer configured only if there is no other.
 func (s *State) LatestSnapshot(project, volume, node string) *VolumeSnapshot {
+	if c := s.ChooseSnapshot(SnapshotQuery{Project: project, Volumes: []string{volume}, Node: node, Available: s.HasCopy}); c.Snapshot != nil {
+		return c.Snapshot
+	}
+	return s.LatestSnapshotAnywhere(project, volume, node)
+}
+
+// LatestSnapshotAnywhere is like LatestSnapshot, but counts a bucket that is no longer configured like any other copy.
+func (s *State) LatestSnapshotAnywhere(project, volume, node string) *VolumeSnapshot {
 	return s.ChooseSnapshot(SnapshotQuery{Project: project, Volumes: []string{volume}, Node: node}).Snapshot
 }
 

@@ -62,3 +62,26 @@ func TestDeletePlanNamesTheVolumesOfServices(t *testing.T) {
 		t.Errorf("after a snapshot, the plan is %+v", got)
 	}
 }
+
+func TestVolumeListNamesASnapshotInAnUnconfiguredBucket(t *testing.T) {
+	g := newGroup(t, 1, nil)
+	g.must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	g.deployShop(t, "1", "db1")
+	var ref fsm.SnapshotRef
+	for number := range uint64(2) {
+		g.must(t, fsm.SnapshotOrder{Project: "shop", Node: "n1"})
+		ref = g.replicas[0].State().VolumeSnapshot("shop", number+1).Ref()
+		g.must(t, fsm.SnapshotReport{Ref: ref, Root: "sha256:" + strings.Repeat("a", 64)})
+	}
+	want := func(snapshot, skipped uint64) {
+		t.Helper()
+		volumes, err := g.client(t, adminSecret, 0).Volumes(t.Context(), "shop")
+		if err != nil || volumes.Items[0].Snapshot.Number != snapshot || volumes.Items[0].SkippedSnapshot != skipped {
+			t.Errorf("got %+v, %v; want snapshot %d, skipping %d", volumes.Items, err, snapshot, skipped)
+		}
+	}
+	g.must(t, fsm.SnapshotS3Copy{Ref: ref, S3: "s3://bucket/shop"})
+	want(2, 0)
+	g.must(t, fsm.SnapshotCopy{Ref: ref, Node: "n1", Lost: true})
+	want(1, 2)
+}

@@ -50,7 +50,11 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 	}
 	for _, v := range volumes.Items {
 		if v.Status == api.VolumeMissing && v.Snapshot != nil {
-			a.Say("\nRestore %s from its newest snapshot:\n  kontiki volume restore %s --snapshot %d --volume %[1]s", v.Name, project, v.Snapshot.Number)
+			which := "newest"
+			if v.SkippedSnapshot != 0 {
+				which = "newest available"
+			}
+			a.Say("\nRestore %s from its %s snapshot:\n  kontiki volume restore %s --snapshot %d --volume %[1]s", v.Name, which, project, v.Snapshot.Number)
 		}
 		for _, m := range v.Manual {
 			a.Say("\nTo restore %s manually on %s, create the Docker volume there, copy the data into it, and confirm:\n  %s\n  kontiki volume restore %s --manual --volume %s --node %s --to %s",

@@ -92,6 +92,9 @@ func (s *Handlers) describeVolume(state *fsm.State, p *fsm.Project, r fsm.Volume
 		if size, known := v.Snapshot.Sizes[r.Name]; known {
 			v.Size = size
 		}
+		if newest := state.LatestSnapshotAnywhere(p.Name, r.Name, r.Node); newest.Number != v.Snapshot.Number {
+			v.SkippedSnapshot = newest.Number
+		}
 	}
 	v.WALArchived = state.ProtectedByWAL(v.ReplicatedSnapshot, r.Name, r.Node)
 	v.RestoreError, v.Standbys = state.RecoveryProblem(p, r), state.StandbyNodes(p.Name, r.Name)
