@@ -140,13 +140,39 @@ func (m *Snapshotter) checkVolumes(ctx context.Context, v *fsm.VolumeSnapshot) e
 	if err != nil {
 		return err
 	}
-	s := m.Replica.State()
+	s, report := m.Replica.State(), fsm.VolumesReport{Project: v.Project, Node: m.Node}
+	var missing error
 	for _, r := range s.Volumes(s.Project(v.Project)) {
-		if i := slices.Index(v.Volumes, r.Name); i >= 0 && r.Node == m.Node {
-			if r.Missing = r.Mismatch(found[i]); r.Missing != "" {
-				return fsm.VolumeMissing(v.Project, r)
-			}
+		i := slices.Index(v.Volumes, r.Name)
+		if i < 0 || r.Node != m.Node {
+			continue
+		}
+		if r.Missing = r.Mismatch(found[i]); r.Missing == "" {
+			continue
+		}
+		if missing == nil {
+			missing = fsm.VolumeMissing(v.Project, r)
+		}
+		// The deployment fails before it checks its own volumes, and accept-empty requires the loss to be recorded.
+		if v.Trigger == fsm.SnapshotDeployment && mayRecordLoss(s, v.Project, r) {
+			report.Volumes = append(report.Volumes, found[i])
 		}
 	}
-	return nil
+	if len(report.Volumes) > 0 {
+		if _, err := m.commit(ctx, report); err != nil {
+			return err
+		}
+	}
+	return missing
+}
+
+// mayRecordLoss reports whether a volume that was not found can be recorded as missing without the agent. The agent must stop a container
+// that mounts it first, a replicated database replaces its own volumes, and an image volume without an ID may still be an anonymous one.
+func mayRecordLoss(s *fsm.State, project string, r fsm.VolumeRecord) bool {
+	for w := range s.WorkloadsOf(project) {
+		if w.Live() && slices.ContainsFunc(w.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == r.Name }) {
+			return false
+		}
+	}
+	return s.GroupOfVolume(project, r.Name) == nil && (r.ID != "" || !fsm.Volume{Name: r.Name}.OfImage())
 }

@@ -1,6 +1,7 @@
 package snapshotter
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -46,4 +47,39 @@ func TestScheduleAndCopies(t *testing.T) {
 	if len(holders) != 3 || holders[0] != "n1" {
 		t.Errorf("the snapshot is assigned to %v", holders)
 	}
+}
+
+// prunedEngine has no volumes.
+type prunedEngine struct{ Engine }
+
+func (prunedEngine) FindVolumes(_ context.Context, _ string, names []string) (found []fsm.FoundVolume, _ error) {
+	for _, name := range names {
+		found = append(found, fsm.FoundVolume{Name: name})
+	}
+	return found, nil
+}
+
+func TestTheSnapshotBeforeADeploymentRecordsAPrunedVolume(t *testing.T) {
+	services := func(names ...string) (out []fsm.Service) {
+		for _, name := range names {
+			s := fsmtest.Service(name, "v1")
+			s.Spec.Network.Private, s.Spec.Container.Volumes = true, []fsm.Volume{{Name: name, Path: "/data"}}
+			out = append(out, s)
+		}
+		return out
+	}
+	log := fsmtest.NewReplicated(t, 1)
+	log.Deploy(services("again", "live"))
+	log.Deploy(services("live"))
+	d := log.Advance(log.Create(), services("again", "live"), func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseCopyingFiles })
+	log.Must(t, fsm.SnapshotOrder{Project: "shop", Deployment: d.ID})
+
+	m := &Snapshotter{Node: "n1", Replica: log.FSM, Propose: log.Propose, Engine: prunedEngine{}}
+	if err := m.checkVolumes(t.Context(), log.State().VolumeSnapshot("shop", 1)); err == nil || !strings.Contains(err.Error(), `"again" of project "shop" is missing`) {
+		t.Errorf("the snapshot fails with %v", err)
+	}
+	if missing, err := log.State().SelectMissing("shop", "", ""); len(missing) != 1 || missing[0].Name != "again" {
+		t.Fatalf("want only the volume that no container mounts to be missing, got %+v, %v", missing, err)
+	}
+	log.Must(t, fsm.VolumeAcceptEmpty{Project: "shop"})
 }
