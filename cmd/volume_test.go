@@ -99,3 +99,17 @@ func TestVolumeListSaysWhichSnapshotItSkips(t *testing.T) {
 		}
 	}
 }
+
+func TestTrashCommandsMarkAnEstimatedSize(t *testing.T) {
+	for _, measured := range []bool{false, true} {
+		env := respondingNode(t, func(*http.Request) any {
+			return api.Trash{Items: []api.TrashEntry{{TrashEntry: fsm.TrashEntry{ID: "e1", Project: "shop", Name: "data", Size: 4096, Measured: measured}}}}
+		})
+		for _, command := range []string{"list", "restore e1 --yes", "purge e1 --yes"} {
+			_, out, problems := (cmdline{args: strings.Fields("volume trash " + command), env: env}).run(t)
+			if out += problems; !strings.Contains(out, cli.Size(4096)) || strings.Contains(out, "at its last snapshot") == measured {
+				t.Errorf("%s, measured %t:\n%s", command, measured, out)
+			}
+		}
+	}
+}

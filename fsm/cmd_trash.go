@@ -144,8 +144,7 @@ func applyVolumeDelete(t *tx, cmd Command, b VolumeDelete) (any, error) {
 		return nil, err
 	}
 	for _, r := range records {
-		t.forkLineage(b.Project, []string{r.Name}, r.Node, 0) // a failover must not bring the data back
-		t.trashVolume(b.Project, r.Name, r.Node, "deleted by "+cmd.Actor)
+		t.discardVolume(b.Project, r, "deleted by "+cmd.Actor)
 	}
 	t.forgetMoves(b.Project, b.Name)
 	return nil, nil

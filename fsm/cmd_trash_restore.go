@@ -163,8 +163,7 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	var epoch uint64
 	for _, r := range replaced {
 		epoch = max(epoch, r.Epoch)
-		t.forkLineage(b.Project, []string{r.Name}, r.Node, 0)
-		t.trashVolume(b.Project, r.Name, r.Node, "replaced by a volume from the trash")
+		t.discardVolume(b.Project, r, "replaced by a volume from the trash")
 	}
 	for _, e := range entries {
 		if t.state().TrashEntryOf(b.Project, e.Name, e.Node, t.state().Project(b.Project).VolumeGeneration(e.Name, e.Node)) == nil &&

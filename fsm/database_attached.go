@@ -313,8 +313,7 @@ func (t *tx) finishDatabaseChange(d *Deployment) {
 	w := t.state().Workload(t.state().Deployment(d.Replaced), d.Updates[0].Name)
 	for _, r := range t.state().Project(d.Project).Volumes {
 		if w.mounts(r.Name) {
-			t.forkLineage(d.Project, []string{r.Name}, r.Node, 0) // a failover must not bring the data back
-			t.trashVolume(d.Project, r.Name, r.Node, "database "+w.Service+" removed by "+d.Actor)
+			t.discardVolume(d.Project, r, "database "+w.Service+" removed by "+d.Actor)
 		}
 	}
 }

@@ -265,3 +265,15 @@ func TestPromotionKeepsThePreviewsOwnSchedule(t *testing.T) {
 		}
 	}
 }
+
+func TestATrashEntryStartsWithTheSizeOfItsLastSnapshot(t *testing.T) {
+	for _, b := range []fsm.Body{fsm.VolumeDelete{Project: "db", Name: "data"}, fsm.ProjectDelete{Name: "db"}} {
+		l := newPolicyLog(t, fsm.Level9)
+		l.deployWith(api.Spec{})
+		l.snapshotAfter(0, fsm.SnapshotOrder{Node: "n1"}, 4096)
+		l.Must(t, fsm.ProjectStop{Project: "db"}, b)
+		if s := l.State(); s.Trash()[0].Size != 4096 || s.LatestSnapshot("db", "data", "n1") != nil {
+			t.Errorf("%s: the entry has %d bytes, and the lineage has %+v", b.Kind(), s.Trash()[0].Size, s.LatestSnapshot("db", "data", "n1"))
+		}
+	}
+}

@@ -144,6 +144,12 @@ func (t *tx) trashVolume(project, name, node, reason string) {
 	t.skipTrashed(project, name, node)
 }
 
+// discardVolume moves a recorded volume to the trash and ends its lineage, so that a failover does not bring the data back.
+func (t *tx) discardVolume(project string, r VolumeRecord, reason string) {
+	t.trashVolume(project, r.Name, r.Node, reason) // first, because it takes the size from a snapshot in the lineage
+	t.forkLineage(project, []string{r.Name}, r.Node, 0)
+}
+
 // UsesTrash reports whether a project's volumes go to the trash when it is deleted. Those of previews are disposable.
 func (s *State) UsesTrash(p *Project) bool { return s.Has(feature.Trash) && !IsPreviewName(p.Name) }
 

@@ -85,12 +85,15 @@ func (t *trashCmd) list(ctx context.Context, c *client.Client, args []string) er
 	return t.app.Table([]string{"id", "project", "volume", "node", "size", "age", "expires", "reason?"}, rows)
 }
 
+// trashSize describes an entry's size in the words of the plan that deleted it; see plantext.VolumeDelete.
 func trashSize(e api.TrashEntry) string {
 	switch {
 	case e.Missing:
 		return "missing"
 	case !e.Measured && e.Size == 0:
-		return "unknown"
+		return "size unknown"
+	case !e.Measured:
+		return cli.Size(e.Size) + " at its last snapshot"
 	}
 	return cli.Size(e.Size)
 }
