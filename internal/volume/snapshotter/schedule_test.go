@@ -122,3 +122,38 @@ func TestScheduleBacksOffWhileThePauseIsTooLong(t *testing.T) {
 		}
 	}
 }
+
+// The snapshot before a deployment has no base of a database that the deployment starts.
+func TestTheSnapshotBeforeADeploymentDoesNotCoverANewVolume(t *testing.T) {
+	for _, manual := range []bool{false, true} {
+		log := withDefaultSchedule(t)
+		create := func(b fsm.Body) {
+			log.Must(t, b)
+			s := log.State()
+			log.Must(t, fsm.SnapshotReport{Ref: s.VolumeSnapshot("db", s.Project("db").LastSnapshot).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+		}
+		isDue := func() bool { s := log.State(); return due(s, s.Project("db"), "n1", s.LogTime) }
+		log.Must(t, fsm.TrashAdd{Project: "db", Name: "files", Node: "n1", Reason: "found on the node"})
+		log.Must(t, fsm.TrashRestore{Project: "db", IDs: []string{log.State().Trash()[0].ID}})
+		create(fsm.SnapshotOrder{Project: "db", Node: "n1"})
+		if create(fsm.SnapshotOrder{Project: "db", Deployment: log.State().Project("db").Active}); isDue() {
+			t.Error("a snapshot is due although the deployment adds no volume")
+		}
+
+		spec := fsm.DefaultSpec()
+		spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "files", Path: "/files"}}
+		log.DeployImage(t, "db", "n1", spec)
+		create(fsm.SnapshotOrder{Project: "db", Deployment: log.State().Project("db").Active})
+		if v := log.State().VolumeSnapshot("db", 3); !covers(v, []string{"data", "files"}) || !isDue() {
+			t.Errorf("no snapshot is due after the deployment's, which has %v", v.Volumes)
+		}
+		if manual {
+			create(fsm.SnapshotCreate{Project: "db"})
+		} else {
+			create(fsm.SnapshotOrder{Project: "db", Node: "n1"})
+		}
+		if isDue() {
+			t.Errorf("a snapshot is still due after another one (manual: %t)", manual)
+		}
+	}
+}
