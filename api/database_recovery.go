@@ -1,6 +1,10 @@
 package api
 
-import "kontiki/fsm"
+import (
+	"strings"
+
+	"kontiki/fsm"
+)
 
 // Kinds of alerts about the WAL archive of a project's databases.
 const (
@@ -54,4 +58,16 @@ type CloneTarget struct {
 	Project string `json:"project"`
 	Service string `json:"service,omitempty"` // default: the project's only PostgreSQL database
 	Preview uint64 `json:"preview,omitempty"` // number of a preview deployment of that project
+}
+
+// RecoverCommitsHint says how to recover the archived commits that a failover or a restore has left out. until is the time of the
+// last one, or 0 if that is unknown.
+func RecoverCommitsHint(project, service string, until fsm.Time) string {
+	name := strings.TrimSpace(project + " " + service)
+	const discards = "to recover the later commits and discard what the database has written since, "
+	if until == 0 {
+		return discards + "make the missing WAL available, find the end of the previous range with `kontiki db status " + name +
+			"`, and run: kontiki db restore " + name + " --at TIME --switch"
+	}
+	return discards + "fix the cause and run: kontiki db restore " + name + " --at " + until.Std().UTC().Format("2006-01-02T15:04:05.000Z") + " --switch"
 }

@@ -55,3 +55,50 @@ func TestNodeFailoverDoesNotWaitForAServiceWhoseDatabaseIsStopped(t *testing.T) 
 		})
 	}
 }
+
+func TestNodeFailoverFailsIfItLeavesOutArchivedCommits(t *testing.T) {
+	const snapshot, gap, last, began fsm.Time = 1.7e12, 1.7e12 + 10_000, 1.7e12 + 20_123, 1.7e12 + 60_000
+	for name, tt := range map[string]struct {
+		replay   fsm.Replay
+		archived fsm.Time
+		code     int
+		want     string
+	}{
+		"complete":        {fsm.Replay{Until: last}, last, cli.ExitOK, "was rolled forward"},
+		"no later commit": {fsm.Replay{}, snapshot, cli.ExitOK, "no later commit"},
+		"failed":          {fsm.Replay{Error: "no intact copy"}, last, 1, "kontiki db restore shop orders --at 2023-11-14T22:13:40.123Z --switch"},
+		"gap":             {fsm.Replay{Until: gap, Error: "the WAL archive has a gap"}, gap, 1, "kontiki db restore shop orders --at TIME --switch"},
+		"second database": {fsm.Replay{Error: "no intact copy"}, last, 1, "kontiki db restore shop orders --at 2023"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tt.replay.Volume = "data"
+			done := fsm.Failover{From: "n2", To: "n1", Snapshot: 1, SnapshotAt: snapshot, CreatedAt: began, Phase: fsm.FailoverComplete, Replays: []fsm.Replay{tt.replay}}
+			if name == "second database" {
+				done.Replays = []fsm.Replay{{Volume: "events", Error: "no intact copy"}, tt.replay}
+			}
+			plan := fsm.FailoverPlan{Project: "shop", From: "n2", To: "n1", Snapshot: &fsm.VolumeSnapshot{Number: 1}, Replays: []fsm.Replay{{Volume: "data"}}}
+			mux := http.NewServeMux()
+			for route, response := range map[string]any{
+				"GET /api/cluster/peers/n2/failover": api.FailoverPlans{Items: []fsm.FailoverPlan{plan}},
+				"POST /api/projects/shop/failover":   done,
+				"GET /api/projects/shop":             fsm.Project{Failover: &done},
+				"GET /api/repairs":                   api.Page[fsm.Repair]{},
+				"GET /api/projects/shop/databases": api.Databases{Items: []api.Database{{Service: "events", Mode: fsm.PostgresArchived, Volumes: []string{"events"}},
+					{Service: "orders", Mode: fsm.PostgresArchived, Volumes: []string{"data"}}}},
+				"GET /api/projects/shop/databases/{service}/status": api.DatabaseStatus{Recovery: &api.DatabaseRecovery{Ranges: []api.TimeRange{{From: snapshot, Until: tt.archived}, {From: began + 1000, Until: began + 2000}}}},
+			} {
+				mux.HandleFunc(route, func(w http.ResponseWriter, _ *http.Request) {
+					if err := json.NewEncoder(w).Encode(response); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			server := httptest.NewServer(mux)
+			defer server.Close()
+			code, out, notes := cmdline{args: []string{"node", "failover", "n2", "--yes"}, env: map[string]string{"KONTIKI_SERVER": server.URL, "KONTIKI_TOKEN": "x"}}.run(t)
+			if code != tt.code || !strings.Contains(out+notes, "Project shop failed over") || !strings.Contains(out+notes, tt.want) {
+				t.Errorf("exit code %d, want %d and %q:\n%s%s", code, tt.code, tt.want, out, notes)
+			}
+		})
+	}
+}

@@ -57,6 +57,17 @@ func (s *State) DatabaseIn(v *VolumeSnapshot, volume string) (Database, error) {
 	return Database{}, errs.New(errs.Conflict, "no PostgreSQL service of project %q uses volume %s", v.Project, volume)
 }
 
+// PostgresServiceOf returns the name of the live PostgreSQL service that mounts a volume. It returns "" if there is none, or if
+// that is the project's single container.
+func (s *State) PostgresServiceOf(p *Project, volume string) string {
+	for _, db := range s.Databases(p) {
+		if db.Engine == EnginePostgres && db.Workload.mounts(volume) {
+			return db.Service
+		}
+	}
+	return ""
+}
+
 func (v *VolumeSnapshot) hasBase(volume string) bool {
 	return slices.ContainsFunc(v.Bases, func(b DatabaseBase) bool { return b.Volume == volume })
 }

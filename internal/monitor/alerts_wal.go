@@ -14,10 +14,11 @@ const incompleteReplayFor = fsm.Time(24 * 60 * 60_000)
 // walAlerts returns alerts for WAL that cannot be archived, was dropped, or was left out by a restore.
 func (o View) walAlerts() (out []api.Alert) {
 	for p := range o.State.Projects("") {
-		var failing, dropped, incomplete []string
+		var failing, dropped, incomplete, hints []string
 		for _, r := range p.Volumes {
 			if x := r.IncompleteReplay; x != nil && r.Missing == "" && o.now() < x.RestoredAt+incompleteReplayFor {
 				incomplete = append(incomplete, fmt.Sprintf("the database in volume %s was recovered up to %s (%s)", r.Name, alertTime(x.Until), x.Error))
+				hints = append(hints, api.RecoverCommitsHint(p.Name, o.State.PostgresServiceOf(p, r.Name), 0))
 			}
 		}
 		for _, x := range o.State.ArchiveProblems(p) {
@@ -41,7 +42,7 @@ func (o View) walAlerts() (out []api.Alert) {
 		if len(incomplete) > 0 {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertWALReplayIncomplete, Object: p.Name, Project: p.Name,
 				Message: fmt.Sprintf("project %s was restored without its latest commits: %s", p.Name, strings.Join(incomplete, "; ")),
-				Hint:    "if a node or bucket has the missing WAL, make it available and run kontiki db restore. To see the recoverable range: kontiki db status " + p.Name})
+				Hint:    strings.Join(hints, "; ")})
 		}
 	}
 	return out

@@ -66,3 +66,33 @@ func TestARestoreThatStopsAtAGapRaisesAnAlert(t *testing.T) {
 	restore(fsm.Replay{Volume: "orders", Until: 4e12})
 	want(0, "")
 }
+
+func TestSwitchingToARecoveryResolvesTheAlertOfAnIncompleteReplay(t *testing.T) {
+	log := fsmtest.NewArchived(t, "orders", "users")
+	base := log.AddBases(t, "shop", "", fsm.DatabaseBase{Service: "orders", Volume: "orders", Archive: "a", Timeline: 1, Time: 100})
+	finishRestore := func(replays ...fsm.Replay) {
+		t.Helper()
+		for r := log.State().Project("shop").Restore; r.Active(); r = log.State().Project("shop").Restore {
+			log.Must(t, fsm.RestoreReport{Project: "shop", ID: r.ID, Phase: r.Phase, Replays: replays})
+			replays = nil
+		}
+	}
+	alerts := func() []api.Alert { return View{State: log.State(), Now: log.State().LogTime}.walAlerts() }
+	log.StartRecovery(t, "shop", "orders")
+	finishRestore(fsm.Replay{Volume: "orders", Until: 150, Error: "gap"})
+
+	// kontiki db restore --at
+	log.Must(t, fsm.DatabaseRecover{Project: "shop", Volume: "orders", Target: fsm.PointInTime{Service: "orders", Base: base.Number, Time: 200}})
+	recovered := log.State().VolumeSnapshot("shop", log.State().Project("shop").LastSnapshot)
+	log.Must(t, fsm.SnapshotReport{Ref: recovered.Ref(), Root: base.Root})
+	if got := alerts(); len(got) != 1 || got[0].Kind != api.AlertWALReplayIncomplete || !strings.HasSuffix(got[0].Hint, "kontiki db restore shop orders --at TIME --switch") {
+		t.Fatalf("before the switch, the alerts are %+v", got)
+	}
+
+	// kontiki db restore --switch
+	log.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: recovered.Number})
+	finishRestore()
+	if got := alerts(); len(got) > 0 {
+		t.Errorf("after the switch, the alerts are %+v", got)
+	}
+}

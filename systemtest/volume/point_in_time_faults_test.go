@@ -155,10 +155,16 @@ func TestPointInTimeRecoveryAfterAMoveAndAFailover(t *testing.T) {
 	third.Kill(t)
 	a.AwaitState(t, third, fsm.NodeLost)
 	repair := damageWAL(t, first, second)
-	harness.WantText(t, a.messages("node", "failover", third.Name, "--yes"), "was not rolled forward", "no intact copy")
+	failover := a.Command(t, "node", "failover", third.Name, "--yes")
+	failover.Stderr = nil
+	out, err := failover.CombinedOutput()
+	_, hint, found := strings.Cut(string(out), "run: kontiki db restore ")
+	if harness.WantText(t, string(out), "was not rolled forward", "no intact copy"); failover.ProcessState.ExitCode() != 1 || !found {
+		t.Fatalf("the failover returned %v:\n%s", err, out)
+	}
 	a.wantOrders("shop", "{[1,31)}")
 	repair()
-	a.CLI(t, "db", "restore", "shop", "--at", lastCommit, "--switch", "--yes")
+	a.CLI(t, strings.Fields("db restore "+hint+" --yes")...)
 	a.wantOrders("shop", "{[1,41)}")
 }
 

@@ -35,7 +35,8 @@ func newNodeFailover(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "failover <node> [project]", Short: "Restart a lost node's stateful services on other nodes, from snapshots", Args: cobra.RangeArgs(1, 2),
 		Long: `Moves services with volumes from a lost node to other nodes, restoring each from its newest snapshot. Everything written after that snapshot
-is lost, except the commits that PostgreSQL has archived. The command shows the age of each snapshot and asks for confirmation.
+is lost, except the commits that PostgreSQL has archived. The command shows the age of each snapshot and asks for confirmation. If archived
+commits cannot be replayed, the database starts without them, and the command exits with code 1 and shows how to recover them.
 
 Make sure that the node's machine is off. A node that is only cut off from the cluster keeps running these services, unless they have
 automatic failover. If the node returns, it stops them and keeps their data as stale volumes.
@@ -96,8 +97,12 @@ func (f *failoverCmd) run(ctx context.Context, node string) error {
 		if err := f.app.Confirm(f.yes, fmt.Sprintf("%s. Is node %s powered off?", loss, node)); err != nil {
 			return err
 		}
-		done, err = f.execute(ctx, c, usable, plans.Wait.Std())
-		failed = append(failed, err)
+		var failures []error
+		done, failures = f.execute(ctx, c, usable, plans.Wait.Std())
+		failed = append(failed, failures...)
+	}
+	for i := 1; i < len(failed) && ctx.Err() == nil; i++ { // only the first is printed as the command's error
+		f.app.Notice("error: %s", failed[i])
 	}
 	if err := errors.Join(failed...); err != nil || !f.app.JSON {
 		return err
@@ -106,12 +111,12 @@ func (f *failoverCmd) run(ctx context.Context, node string) error {
 }
 
 // execute starts all failovers and then waits for each. It continues after a failure.
-func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm.FailoverPlan, lease time.Duration) (done []fsm.Failover, failed error) {
+func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm.FailoverPlan, lease time.Duration) (done []fsm.Failover, failed []error) {
 	if lease > 0 {
 		lease = lease.Truncate(time.Second) + 2*time.Second
 		f.app.Notice("Waiting %s for the lost node's lease to expire, so that its services do not run twice", lease)
 		if err := backoff.For(ctx, lease); err != nil {
-			return nil, err
+			return nil, []error{err}
 		}
 	}
 	var started []fsm.FailoverPlan
@@ -121,27 +126,53 @@ func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm
 			in.PlanDigest = p.Digest
 		}
 		if _, err := c.StartFailover(ctx, p.Project, in); err != nil && !failedOverAutomatically(ctx, c, p) {
-			failed = errors.Join(failed, fmt.Errorf("failover of project %s failed: %w", p.Project, err))
+			failed = append(failed, fmt.Errorf("failover of project %s failed: %w", p.Project, err))
 			continue
 		}
 		started = append(started, p)
 	}
 	for _, p := range started {
 		result, err := f.await(ctx, c, p)
-		if failed = errors.Join(failed, err); err != nil && result.Phase != fsm.FailoverComplete {
-			continue
+		if err != nil {
+			if failed = append(failed, err); result.Phase != fsm.FailoverComplete {
+				continue
+			}
 		}
 		f.app.Say("Project %s failed over to node %s from snapshot %d", p.Project, result.To, result.Snapshot)
 		for _, r := range result.Replays {
-			f.app.Notice("Project %s: %s", p.Project, r.Result())
+			if r.Error != "" {
+				failed = append(failed, incompleteReplay(ctx, c, p, result, r))
+			} else {
+				f.app.Notice("Project %s: %s", p.Project, r.Result())
+			}
 		}
 		done = append(done, result)
 		if len(p.Remaining) > 0 {
-			failed = errors.Join(failed, errs.New(errs.Conflict, "project %s still has volumes on node %s: %s", p.Project, p.From, strings.Join(p.Remaining, ", ")).
+			failed = append(failed, errs.New(errs.Conflict, "project %s still has volumes on node %s: %s", p.Project, p.From, strings.Join(p.Remaining, ", ")).
 				WithHint("fail them over from their own snapshot: kontiki node failover %s %s", p.From, p.Project))
 		}
 	}
 	return done, failed
+}
+
+// incompleteReplay returns the error for a database that was not rolled forward to its last archived commit. Its hint has the
+// command that recovers the later commits, with their time if the archive lists them.
+func incompleteReplay(ctx context.Context, c *client.Client, plan fsm.FailoverPlan, f fsm.Failover, r fsm.Replay) error {
+	var service string
+	databases, _ := c.Databases(ctx, plan.Project) // the hint is less specific without them
+	if i := slices.IndexFunc(databases.Items, func(d api.Database) bool { return d.Mode != "" && slices.Contains(d.Volumes, r.Volume) }); i >= 0 {
+		service = databases.Items[i].Service
+	}
+	var until fsm.Time
+	if status, err := c.DatabaseStatus(ctx, plan.Project, service); err == nil && status.Recovery != nil {
+		for _, x := range status.Recovery.Ranges {
+			if x.From < f.CreatedAt && x.Until > f.LostAfter(r.Volume) { // a later range has the data from after the failover
+				until = max(until, x.Until)
+			}
+		}
+	}
+	return errs.New(errs.Conflict, "project %s failed over without its latest commits: %s", plan.Project, r.Result()).
+		WithHint("%s", api.RecoverCommitsHint(plan.Project, service, until))
 }
 
 // failedOverAutomatically reports whether the leader has started the planned failover in the meantime.
