@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 )
 
 func TestLostNodeOffersFailover(t *testing.T) {
@@ -53,4 +54,32 @@ func TestAFailoverFormIsRefusedOnceThereIsANewerSnapshot(t *testing.T) {
 	if wantText(t, "the response", body, "has changed since it was shown"); c.State().Project("db").Failover != nil {
 		t.Error("the failover has started")
 	}
+}
+
+func TestFailoverPagesDescribeTheWALReplay(t *testing.T) {
+	c := newCluster(t)
+	c.Log = fsmtest.NewArchived(t, "orders")
+	v := c.AddBases(t, "shop", "", fsm.DatabaseBase{Service: "orders", Volume: "orders", Archive: "a", Timeline: 1, Time: 100})
+	c.Must(t, fsm.SnapshotCopy{Ref: v.Ref(), Node: "n2"}, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost, Reason: "no contact"})
+	const page, volumes = "/nodes/n1", "/projects/shop/volumes"
+	operator := c.cookie(t, c.tokenFor(t, fsm.Operator))
+	wantText(t, page, c.text(t, operator, page), "The database in volume orders is rolled forward to its last archived commit.", "will be lost, except for archived commits.")
+
+	res, body := c.submit(t, operator, page, "/nodes/n1/failover/shop", url.Values{"confirm": {"n1"}})
+	wantRedirect(t, "failover", res, body, volumes)
+	c.Must(t, fsm.FailoverReport{Project: "shop", ID: c.State().Project("shop").Failover.ID, Replays: &[]fsm.Replay{{Volume: "orders", Until: 4e12}}})
+	wantText(t, volumes, c.text(t, operator, volumes), "are not included, unless they were replayed.",
+		"The database in volume orders was rolled forward, and lost only the commits after 2096-10-02 07:06:40 UTC.")
+}
+
+func TestVolumesPageDescribesTheWALReplayOfARestore(t *testing.T) {
+	c := newCluster(t)
+	c.Log = fsmtest.NewArchived(t, "orders")
+	c.AddBases(t, "shop", "", fsm.DatabaseBase{Service: "orders", Volume: "orders", Archive: "a", Timeline: 1, Time: 100})
+	c.StartRecovery(t, "shop", "orders")
+	id := c.State().Project("shop").Restore.ID
+	c.Must(t, fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreVerifying, Replays: []fsm.Replay{{Volume: "orders", Until: 4e12, Error: "the WAL archive has a gap"}}},
+		fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreStopping}, fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreWriting})
+	const page = "/projects/shop/volumes"
+	wantText(t, page, c.text(t, c.as(t, fsm.Grant{Role: fsm.Viewer}), page), "The database in volume orders was rolled forward", "the WAL archive has a gap.")
 }
