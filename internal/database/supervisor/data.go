@@ -229,7 +229,9 @@ func (s *supervisor) serverStatus(pid int) string {
 // checkVersion refuses data that the image's programs cannot read.
 func (s *supervisor) checkVersion() error {
 	content, err := os.ReadFile(s.inData("PG_VERSION"))
-	if version := strings.TrimSpace(string(content)); err == nil && version != strconv.Itoa(s.major) {
+	if version := strings.TrimSpace(string(content)); version == rewindMarker {
+		return refuse("the data may be inconsistent, because pg_rewind did not finish: use another member's volume, or restore a snapshot")
+	} else if err == nil && version != strconv.Itoa(s.major) {
 		return refuse("the data is from PostgreSQL %s, but the image has version %d: deploy version %[1]s again, run kontiki db dump, and import the dump into a new database", version, s.major)
 	}
 	return err

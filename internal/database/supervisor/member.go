@@ -101,9 +101,6 @@ const (
 	handOverStop = 10 * time.Second
 )
 
-// rewindStop is how long pg_rewind may continue after its epoch has ended or its container has been told to stop.
-const rewindStop = 20 * time.Second
-
 // runMember carries out orders until ctx is done. It starts no server before the first, because the data may have been
 // replaced since the state was stored.
 func (s *supervisor) runMember(ctx context.Context) {

@@ -113,6 +113,17 @@ func (p *process) await(d time.Duration) bool {
 	}
 }
 
+// contextSwitches matches the counters in /proc/PID/status.
+var contextSwitches = regexp.MustCompile(`ctxt_switches:\s*\d+`)
+
+// activity returns a text that changes whenever the process reads, writes or is scheduled, as it is while it syncs files.
+func (p *process) activity() string {
+	dir := "/proc/" + strconv.Itoa(p.pid)
+	transferred, _ := os.ReadFile(dir + "/io") // empty if the process is gone
+	status, _ := os.ReadFile(dir + "/status")  // likewise
+	return fmt.Sprintf("%s%s", transferred, contextSwitches.FindAll(status, -1))
+}
+
 func (p *process) outcome() string {
 	if p.status.Signaled() {
 		return "was terminated by " + unix.SignalName(p.status.Signal())
@@ -122,6 +133,11 @@ func (p *process) outcome() string {
 
 // run runs a program in the C locale. It returns the beginning of its output, also after an error.
 func (c *children) run(ctx context.Context, argv ...string) (string, error) {
+	return c.runWatched(ctx, func(*process) {}, argv...)
+}
+
+// runWatched is like run, and calls watch in a new goroutine once the program has started.
+func (c *children) runWatched(ctx context.Context, watch func(*process), argv ...string) (string, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return "", err
@@ -134,6 +150,7 @@ func (c *children) run(ctx context.Context, argv ...string) (string, error) {
 		return "", err
 	}
 	defer context.AfterFunc(ctx, p.kill)()
+	go watch(p)
 	out, _ := io.ReadAll(io.LimitReader(r, 64<<10)) // the exit status says whether it worked
 	_, _ = io.Copy(io.Discard, r)
 	<-p.done

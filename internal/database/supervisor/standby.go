@@ -3,12 +3,10 @@
 package supervisor
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"kontiki/fsm"
@@ -286,62 +284,4 @@ func (m *member) checkRoom(ctx context.Context, address string) error {
 		return fmt.Errorf("copying the primary requires %d MB, but the disk has %d MB free: delete stale volumes or other data", (number(size[0])+almostFull)>>20, free>>20)
 	}
 	return nil
-}
-
-// rewind undoes the WAL that the primary does not have. The member is not eligible.
-func (m *member) rewind(ctx context.Context, address string) error {
-	// The position may have been read without SQL. Until crash recovery ends, the control file does not say how far the data has
-	// changed, so pg_rewind would miss the pages that were written after the last checkpoint.
-	if c, err := m.readControl(ctx); err != nil || c.state != "in archive recovery" {
-		return cmp.Or(err, errStarting)
-	}
-	logger.Printf("rewinding member %s from %s", m.Member, m.r.Position)
-	m.r.Fenced = false
-	m.announce(failover.Rewinding)
-	// Before version 16, pg_rewind takes each side's timeline from its last checkpoint.
-	conn, err := m.connectPrimary(ctx, m.Order, address, "options='-c statement_timeout=0'")
-	if err != nil {
-		return err
-	}
-	defer hangUp(conn)
-	if _, err := execute(ctx, conn, "checkpoint"); err != nil {
-		return err
-	}
-	// The server has replayed its WAL as a standby, so pg_rewind need not run crash recovery. The restartpoint makes the
-	// shutdown record how far it got.
-	m.checkpoint(ctx, time.Minute)
-	m.stop(time.Minute)
-	c, err := m.readControl(ctx)
-	switch {
-	case err != nil:
-		return err
-	case c.state != "shut down in recovery" && c.state != "shut down":
-		return errors.New("the standby did not shut down cleanly")
-	case m.major < 16 && c.redo.Timeline != m.r.Position.Timeline:
-		return m.giveUp(errors.New("cannot be rewound, because its timeline has no checkpoint"))
-	}
-	if err := errors.Join(m.writePassword(), m.save(func(st *state) { st.Changing = failover.Rewinding })); err != nil {
-		return err
-	}
-	if err := fault.Point("postgres.rewind.before"); err != nil {
-		return err
-	}
-	// An interrupted rewind destroys the data, and an update stops the former primary just when it may be rewinding.
-	finish, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(rewindStop, cancel) })()
-	out, err := m.children.run(finish, m.program("pg_rewind"), "--target-pgdata", m.data, "--source-server", m.conninfo(address)+libpqOptions+" dbname=postgres options='-c jit=off'", "--no-ensure-shutdown")
-	switch {
-	case err != nil && strings.HasPrefix(out, "pg_rewind: error: connection to server"): // nothing has changed
-		return errors.Join(err, m.save(func(st *state) { st.Changing = "" }))
-	case err != nil:
-		return m.giveUp(err)
-	case !exists(m.inData("backup_label")):
-		return m.giveUp(fmt.Errorf("pg_rewind found nothing to do: %s", out))
-	}
-	if err := fault.Point("postgres.rewind.after"); err != nil {
-		return err
-	}
-	m.notify()
-	return m.save(func(st *state) { st.Changing, st.Following = "", m.Epoch })
 }
