@@ -83,7 +83,8 @@ func (s *State) GroupWorkloads(g *DatabaseGroup) (active, next *Deployment) {
 }
 
 // MemberContainer returns the workload whose container runs the group's member on a node, and the container's address. During an
-// update, that is the new workload as soon as it has an address there. w is nil if there is no container.
+// update, that is the new workload as soon as it has an address there, and after a failed one until the node has reverted it.
+// w is nil if there is no container.
 func (s *State) MemberContainer(g *DatabaseGroup, node string) (w *Deployment, addr netip.Addr) {
 	pool, ok := s.NetworkPool()
 	n := s.Network().Nodes[node]
@@ -92,7 +93,7 @@ func (s *State) MemberContainer(g *DatabaseGroup, node string) (w *Deployment, a
 	}
 	for _, e := range n.Endpoints {
 		d := s.Deployment(e.Deployment)
-		if d == nil || e.OneOff != "" || d.Project != g.Project || d.Service != g.Service || !d.Replicated() || d.Status.InVain() {
+		if d == nil || e.OneOff != "" || d.Project != g.Project || d.Service != g.Service || !d.Replicated() || d.Status.InVain() && !s.awaitsRevert(g, d, node) {
 			continue
 		}
 		if w == nil || d.CreateIndex > w.CreateIndex {

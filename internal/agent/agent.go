@@ -241,7 +241,7 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 		}
 		key := jobKey{kind: "repair", id: r.ID, attempt: r.Attempt}
 		a.start(ctx, key, func(ctx context.Context) {
-			if a.backOff.wait(ctx, r) != nil {
+			if a.backOff.wait(ctx, r) != nil || a.awaitRevertTurn(ctx, r) != nil {
 				return
 			}
 			switch r.Kind {

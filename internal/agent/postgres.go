@@ -10,8 +10,10 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/loop"
+	"kontiki/internal/database/failover"
 	"kontiki/internal/secret"
 )
 
@@ -51,6 +53,39 @@ func (a *Agent) awaitTurn(ctx context.Context, d *fsm.Deployment, env map[string
 		defer cancel()
 		// The new primary may need this member to confirm its first commit.
 		_ = a.awaitState(limited, func(s *fsm.State) bool { return !leads(s) && (s.GroupOf(d) == nil || s.GroupOf(d).Routed() != nil) })
+	}
+	return a.awaitRewind(ctx, d, log)
+}
+
+// memberPoll is how often a node asks its member's supervisor while it waits for it.
+const memberPoll = 250 * time.Millisecond
+
+// memberReport returns the report of the supervisor in a workload's container, or the zero value if it does not respond.
+func (a *Agent) memberReport(ctx context.Context, w *fsm.Deployment) (r failover.Report) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if s, err := a.cfg.Apps.Postgres.FindSupervisor(ctx, w); err == nil {
+		r, _ = s.Report(ctx) // the zero value says so
+	}
+	return r
+}
+
+// awaitRewind waits while this node's member runs pg_rewind in a container that d is about to replace. The stop grace period may be
+// too short for that, and an interrupted rewind requires a new copy of the database.
+func (a *Agent) awaitRewind(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
+	for announced := false; ctx.Err() == nil; announced = true {
+		s := a.cfg.Replica.State()
+		g := s.GroupOf(d)
+		if g == nil {
+			break
+		}
+		if w, _ := s.MemberContainer(g, a.cfg.Node); w == nil || w.ID == d.ID || a.memberReport(ctx, w).Role != failover.Rewinding {
+			break
+		}
+		if !announced {
+			log.line("info", "waiting for pg_rewind to finish")
+		}
+		_ = backoff.For(ctx, memberPoll) // the loop checks ctx
 	}
 	return ctx.Err()
 }

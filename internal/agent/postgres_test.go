@@ -21,6 +21,10 @@ func (anyPostgres) CheckPostgresImage(context.Context, *fsm.Deployment, *fsm.Dep
 	return nil
 }
 
+func (anyPostgres) FindSupervisor(context.Context, *fsm.Deployment) (engine.Supervisor, error) {
+	return engine.Supervisor{}, errors.ErrUnsupported
+}
+
 func databaseAgent(r *fsmtest.Replicated, node string) *Agent {
 	seal := func(_ context.Context, _, value string) (fsm.Sealed, error) {
 		return fsm.Sealed{Key: "k1", Box: []byte(value)}, nil

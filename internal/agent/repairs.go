@@ -116,6 +116,7 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 	for _, h := range held {
 		report.Digests = append(report.Digests, h.Digest)
 	}
+	a.awaitRevertedMember(ctx, d)
 	if err := a.follow(ctx, r.Project); err != nil || d.IsImage() || r.Object != fsm.ObjectDeep {
 		return err
 	}

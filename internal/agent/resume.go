@@ -37,7 +37,7 @@ func (a *Agent) resume(ctx context.Context, was *fsm.Deployment) {
 	if was.Status == fsm.StatusActive {
 		d = s.ActiveFor(was)
 	}
-	if d == nil || !d.Live() || !d.Serves(a.cfg.Node) {
+	if d == nil || !d.Live() || !d.Serves(a.cfg.Node) || s.AwaitsRevertTurn(d, a.cfg.Node) {
 		return
 	}
 	log := &stepLog{logger: a.cfg.Logger}

@@ -26,7 +26,9 @@ func (p *planner) planHealth() {
 			}
 		} else if !p.displaced(d) {
 			for i := range after {
-				p.updateInstance(d, &after[i], held[InstanceID{after[i].Node, d.ID}])
+				if !p.s.AwaitsRevertTurn(d, after[i].Node) { // as during the update, the member runs in another container
+					p.updateInstance(d, &after[i], held[InstanceID{after[i].Node, d.ID}])
+				}
 			}
 			p.requireObservation(after)
 		} else if p.s.GroupOf(d) == nil && !p.markStopped(d, after) {

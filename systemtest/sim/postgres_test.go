@@ -227,13 +227,16 @@ func (e nodeEngine) serveOrder(c *container, conn net.Conn) {
 	defer conn.Close()
 	var order failover.Order
 	request, err := http.ReadRequest(bufio.NewReader(conn))
-	if err != nil || json.NewDecoder(request.Body).Decode(&order) != nil {
+	if err != nil || request.Method == http.MethodPut && json.NewDecoder(request.Body).Decode(&order) != nil {
 		return
 	}
 	var report []byte
 	e.mu.Lock()
 	if s := c.server(); s != nil && slices.Contains(e.containers, c) {
-		report, _ = json.Marshal(s.Order(order)) // it has only plain fields
+		if request.Method == http.MethodPut {
+			s.Order(order)
+		}
+		report, _ = json.Marshal(s.Report()) // it has only plain fields
 	}
 	e.mu.Unlock()
 	if report != nil {

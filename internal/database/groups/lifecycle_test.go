@@ -15,6 +15,7 @@ import (
 	"kontiki/internal/network"
 	"kontiki/internal/reconcile"
 	"kontiki/internal/reconcile/placement"
+	"kontiki/inventory"
 )
 
 // cluster checks how the state machine, the reconciler and the network plan treat a group.
@@ -296,6 +297,51 @@ func TestAnUpdateReplacesThePrimaryLast(t *testing.T) {
 	if w, _ := c.State().MemberContainer(c.Group(), "n2"); w.ID != c.Workload("db").ID {
 		t.Errorf("the route leads to deployment #%d", w.Number)
 	}
+}
+
+func TestAFailedUpdateKeepsServingUntilItIsReverted(t *testing.T) {
+	c := failedOver(t, 3)
+	live, id := c.Workload("db"), c.Create()
+	c.Advance(id, replicated("1", "2"), func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseHealthCheck })
+	updated := c.address("n2")
+	c.Must(t, fsm.DeploymentCancel{ID: id})
+	o := reconcile.Observation{Inventories: map[string]inventory.Report{"n2": {Holdings: []inventory.Holding{
+		{Project: "shop", Deployment: live.ID, Release: true, Current: true, Webroot: true, Container: &inventory.Container{State: "missing"}}}}}}
+	for _, b := range reconcile.Plan(c.State(), o) {
+		if note, ok := b.(fsm.HealthNote); ok && slices.ContainsFunc(note.Instances, func(i fsm.InstanceNote) bool { return i.Status == fsm.HealthUnhealthy }) {
+			t.Errorf("the primary counts as missing: %+v", note)
+		}
+	}
+	for _, node := range []string{"n1", "n3"} {
+		c.wantWishes(nil, "{[] []}")
+		for _, r := range slices.Collect(c.State().PendingRepairs(node)) {
+			c.Must(t, fsm.RepairReport{ID: r.ID, Node: node, Attempt: r.Attempt})
+		}
+		if w, _ := c.State().MemberContainer(c.Group(), node); w.ID != live.ID || c.address("n2") != updated {
+			t.Errorf("%s has the container of %s, and the primary's address is %s, want %s", node, w.ID, c.address("n2"), updated)
+		}
+	}
+	c.wantWishes(nil, "{[n2] []}")
+	c.Repair()
+	c.wantWishes(nil, "{[] []}")
+	c.want("n1 n2 n3", "n2", "")
+}
+
+func TestAFailedUpdateLeavesAPrimaryThatItDidNotReplace(t *testing.T) {
+	c := failedOver(t, 3)
+	id := c.Create()
+	c.Advance(id, replicated("1", "2"), func(w *fsm.Deployment, r fsm.StepReport) bool {
+		return w.Phase == fsm.PhaseCopyingFiles && r.Node == "n2"
+	})
+	c.Must(t, fsm.DeploymentCancel{ID: id})
+	if starting, waiting := c.State().RevertOrder(c.Group()); fmt.Sprint(starting, waiting) != "[n2] [n1 n3]" {
+		t.Errorf("%v are starting, and %v are waiting", starting, waiting)
+	}
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
+	if _, waiting := c.State().RevertOrder(c.Group()); fmt.Sprint(waiting) != "[n3]" {
+		t.Errorf("while n1 is away, %v are waiting", waiting)
+	}
+	c.wantWishes(nil, "{[] []}")
 }
 
 func TestAnUpdateDoesNotPromoteAMemberThatItSkips(t *testing.T) {

@@ -34,6 +34,9 @@ func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placemen
 	if active == nil {
 		return w
 	}
+	if starting, waiting := s.RevertOrder(g); len(starting) == 0 && slices.Equal(waiting, []string{g.PrimaryNode()}) {
+		w.Leave = append(w.Leave, g.PrimaryNode())
+	}
 	var replace []fsm.DatabaseMember
 	for _, m := range g.Members {
 		n := s.Node(m.Node)

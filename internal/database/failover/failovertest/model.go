@@ -112,6 +112,9 @@ func (s *Server) Order(o failover.Order) failover.Report {
 	return s.report
 }
 
+// Report returns the supervisor's last report.
+func (s *Server) Report() failover.Report { return s.report }
+
 // Write begins a commit, if the server accepts clients. A local commit does not wait for a standby.
 func (s *Server) Write(local bool) bool {
 	if !s.primary || !s.report.Ready {
