@@ -5,6 +5,7 @@ package database
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -130,6 +131,53 @@ func TestReplicationIsAdoptedUpdatedAndRemoved(t *testing.T) {
 	c.CLI(t, primary, "projects", "delete", bank, "--yes")
 	c.CLI(t, primary, "volume", "trash", "purge", "--project", bank, "--yes")
 	c.AwaitRemoved(t, bank, c.Engine(c.Nodes[0]), c.Engine(c.Nodes[1]), c.Engine(c.Nodes[2]))
+}
+
+// The web application fails after all members have been updated.
+func TestAFailedUpdateIsRevertedWithASwitchover(t *testing.T) {
+	if !harness.InNamespace(t) {
+		return
+	}
+	c := harness.StartReplicated(t, harness.ReplicatedOptions{})
+	app := harness.ReplicatedApp{Version: "v1", Mode: fsm.PostgresReplicated}
+	c.AwaitLive(t, c.Deploy(t, app))
+	c.AwaitProtected(t)
+	writers := c.StartWriters(t, 50*time.Millisecond)
+	writers.Check(t)
+
+	began := time.Now()
+	app.DB, app.Web = "command: [postgres, -c, work_mem=7MB]", "entrypoint: [/missing]"
+	if d := harness.Follow(t, c.Client(t), c.Deploy(t, app).ID, 4*time.Minute); d.Status != fsm.StatusFailed {
+		t.Fatalf("the deployment is %s", d.Status)
+	}
+	var last *harness.Node // the node whose member was restarted last
+	harness.Await(t, "all members are reverted", 4*time.Minute, func() error {
+		var latest time.Time
+		for _, n := range c.Nodes {
+			ids := c.MemberContainers(t, n)
+			if len(ids) != 1 {
+				return fmt.Errorf("%s runs the members %v", n.Name, ids)
+			}
+			out, err := exec.CommandContext(t.Context(), "docker", "--host", c.Engine(n), "inspect", "--format", "{{.State.StartedAt}} {{.Config.Cmd}}", ids[0]).Output()
+			started, command, _ := strings.Cut(string(out), " ")
+			at, _ := time.Parse(time.RFC3339Nano, started) // zero after an error
+			if at.Before(began) || strings.Contains(command, "work_mem") {
+				return fmt.Errorf("the member on %s is %q: %v", n.Name, out, err)
+			}
+			if at.After(latest) {
+				last, latest = n, at
+			}
+		}
+		return nil
+	})
+	if primary := c.AwaitProtected(t); primary == last {
+		t.Errorf("the member on %s was restarted without a switchover", last.Name)
+	}
+	writers.Check(t)
+	t.Logf("the update and its revert paused writes for at most %s", writers.LongestPause(began))
+	if got := c.SQL(t, "SHOW work_mem"); got != "4MB" {
+		t.Errorf("work_mem is %s", got)
+	}
 }
 
 // dataVolume returns the name of the Docker volume of a node's member.

@@ -107,6 +107,7 @@ type ReplicatedApp struct {
 	Mode    fsm.PostgresMode // "" for an ordinary container
 	DBEnv   string           // further variables of the service db, as in "A: b, C: d"
 	DB      string           // further keys of the service db, one per line, without indentation
+	Web     string           // one further key of the service web
 }
 
 // Deploy starts a deployment of the project.
@@ -126,6 +127,7 @@ func (c *ReplicatedCluster) Deploy(t *testing.T, app ReplicatedApp) fsm.Deployme
     stop_grace_period: 1s
     depends_on:
       db: {condition: service_healthy}
+    %s
   db:
     image: %s
     environment: {POSTGRES_PASSWORD: correct-horse, %s}
@@ -134,7 +136,7 @@ func (c *ReplicatedCluster) Deploy(t *testing.T, app ReplicatedApp) fsm.Deployme
     %s
 volumes:
   data:
-`, app.Version, c.image, app.DBEnv, strings.ReplaceAll(app.DB, "\n", "\n    "))
+`, app.Version, app.Web, c.image, app.DBEnv, strings.ReplaceAll(app.DB, "\n", "\n    "))
 	return c.DeployUpload(t, ReplicatedProject, dockertest.Tree(t, map[string][]byte{"compose.yaml": []byte(file)}), api.Deploy{})
 }
 
