@@ -34,15 +34,15 @@ func (m *member) rewind(ctx context.Context, address string) error {
 	if c, err := m.readControl(ctx); err != nil || c.state != "in archive recovery" {
 		return cmp.Or(err, errStarting)
 	}
-	logger.Printf("rewinding member %s from %s", m.Member, m.r.Position)
-	m.r.Fenced = false
-	m.announce(failover.Rewinding)
-	// Before version 16, pg_rewind takes each side's timeline from its last checkpoint.
 	conn, err := m.connectPrimary(ctx, m.Order, address, "options='-c statement_timeout=0'")
 	if err != nil {
 		return err
 	}
 	defer hangUp(conn)
+	logger.Printf("rewinding member %s from %s", m.Member, m.r.Position)
+	m.r.Fenced = false
+	m.announce(failover.Rewinding) // only with a primary, because updates wait for this role to end
+	// Before version 16, pg_rewind takes each side's timeline from its last checkpoint.
 	if _, err := execute(ctx, conn, "checkpoint"); err != nil {
 		return err
 	}
@@ -84,14 +84,14 @@ func (m *member) runRewind(ctx context.Context, address string) error {
 	}
 	// The session is idle while pg_rewind reads the local files and WAL.
 	source := m.conninfo(address) + libpqOptions + " dbname=postgres options='-c jit=off -c idle_session_timeout=0'"
-	out, err := m.children.runWatched(context.WithoutCancel(ctx), watch, m.program("pg_rewind"), "--target-pgdata", m.data, "--source-server", source, "--no-ensure-shutdown")
+	out, err := m.children.runWatched(context.WithoutCancel(ctx), watch, m.program("pg_rewind"), "--target-pgdata", m.data, "--source-server", source, "--no-ensure-shutdown", "--progress")
 	switch {
 	case err != nil && strings.HasPrefix(out, "pg_rewind: error: connection to server"): // nothing has changed
 		return errors.Join(err, m.endRewind(m.state.Following))
-	case err != nil:
+	case err != nil && (!strings.Contains(out, "connected to server") || strings.Contains(out, "need to copy")): // it prints the latter before it writes
 		return m.giveUp(err)
-	case !exists(m.inData("backup_label")): // nothing has changed, so the stale volume stays usable
-		return errors.Join(m.giveUp(fmt.Errorf("pg_rewind found nothing to do: %s", out)), m.writeVersion(strconv.Itoa(m.major)))
+	case err != nil || !exists(m.inData("backup_label")): // nothing has changed, so the stale volume stays usable
+		return errors.Join(m.giveUp(cmp.Or(err, fmt.Errorf("pg_rewind found nothing to do: %s", out))), m.writeVersion(strconv.Itoa(m.major)))
 	}
 	if err := fault.Point("postgres.rewind.after"); err != nil {
 		return err

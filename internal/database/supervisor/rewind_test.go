@@ -54,15 +54,17 @@ func TestTheActivityOfAProcessChangesWhenItWorks(t *testing.T) {
 	}
 }
 
-func TestDataIsUsableOnlyAfterACompleteRewind(t *testing.T) {
+func TestPartlyRewoundDataIsUnusable(t *testing.T) {
 	for name, tt := range map[string]struct {
-		script string
-		usable bool
+		script         string
+		member, usable bool // whether the member can continue, and whether PostgreSQL can start on its data
 	}{
-		"complete":      {`touch "$2/backup_label"`, true},
-		"no connection": {`echo "pg_rewind: error: connection to server failed"; exit 1`, true},
-		"failed":        {`exit 1`, false},
-		"killed":        {`touch "$2/backup_label"; kill -9 $$`, false},
+		"complete":      {`touch "$2/backup_label"`, true, true},
+		"no connection": {`echo "pg_rewind: error: connection to server failed"; exit 1`, true, true},
+		"missing WAL":   {`echo "pg_rewind: connected to server"; exit 1`, false, true},
+		"failed copy":   {`echo "pg_rewind: connected to server"; echo "pg_rewind: need to copy 1 MB"; exit 1`, false, false},
+		"failed":        {`exit 1`, false, false},
+		"killed":        {`touch "$2/backup_label"; kill -9 $$`, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := &member{supervisor: &supervisor{image: &image{bin: t.TempDir(), data: t.TempDir(), dir: t.TempDir(), major: 17}, children: testChildren()}}
@@ -77,7 +79,7 @@ func TestDataIsUsableOnlyAfterACompleteRewind(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			stop() // a stop does not interrupt it
 			result := m.runRewind(ctx, "primary:5432")
-			if intact := m.state.Changing == "" && m.state.Damage == ""; intact != tt.usable || (m.checkVersion() == nil) != tt.usable {
+			if intact := m.state.Changing == "" && m.state.Damage == ""; intact != tt.member || (m.checkVersion() == nil) != tt.usable {
 				t.Errorf("the rewind returned %v; the state is %+v, and the check of the data returns %v", result, m.state, m.checkVersion())
 			}
 			if err := crashed.checkVersion(); err == nil || !strings.Contains(err.Error(), "pg_rewind did not finish") {
