@@ -174,13 +174,15 @@ func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment, started, spre
 	for try := 1; ; try++ {
 		began := time.Now()
 		switch failed = a.checkApp(ctx, d); {
-		case failed == nil || isStillStarting(failed) && a.passed.since(d.ID, started): // see newServiceUptime
+		case failed == nil:
+			return nil, nil
+		case isStillStarting(failed) && !d.Replicated() && a.passed.since(d.ID, started): // see newServiceUptime
 			return nil, nil
 		case a.overlapsPause(ctx, d, began, failed):
 			return nil, errPaused
 		case errs.CodeOf(failed) != errs.Unhealthy:
 			return nil, failed
-		case hasEnded(failed) || isRestarting(failed) || try >= tries:
+		case hasEnded(failed) || isRestarting(failed) || isStillStarting(failed) || try >= tries:
 			return failed, nil
 		}
 		pause := pauseAfter(try, interval)

@@ -3,11 +3,17 @@ package agent
 import (
 	"context"
 	"slices"
+	"sync"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/loop"
 )
+
+// revertOutage is how long a member may be unready before its node reverts it out of turn. Its restart then costs nothing, and the
+// members before it may be waiting for it.
+const revertOutage = 30 * time.Second
 
 // awaitRevertTurn delays the repairs that undo a failed update of a replicated database, so that its members restart one at a time,
 // and the primary's after a switchover. It holds no lock or slot.
@@ -17,9 +23,15 @@ func (a *Agent) awaitRevertTurn(ctx context.Context, r *fsm.Repair) error {
 	if r.Kind != fsm.RepairPlace && r.Kind != fsm.RepairCleanup || d == nil || s.GroupOf(d) == nil || a.cfg.Apps.Postgres == nil {
 		return nil
 	}
-	for range loop.Changes(ctx, a.cfg.Replica.Changed) {
+	waiting, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		defer stop()
+		a.awaitMemberOutage(waiting, d)
+	})
+	for range loop.Changes(waiting, a.cfg.Replica.Changed) {
 		var last obstacle
-		loop.Await(ctx, switchoverWait, a.cfg.Replica.Changed, func() bool {
+		loop.Await(waiting, switchoverWait, a.cfg.Replica.Changed, func() bool {
 			last = a.revertObstacle(d)
 			return last != awaitsPrimary
 		})
@@ -27,12 +39,23 @@ func (a *Agent) awaitRevertTurn(ctx context.Context, r *fsm.Repair) error {
 			break
 		}
 	}
+	stop()
+	wg.Wait()
 	if g := a.cfg.Replica.State().GroupOf(d); g != nil {
 		if live, _ := a.cfg.Replica.State().GroupWorkloads(g); live != nil {
 			return a.awaitRewind(ctx, live, &stepLog{logger: a.cfg.Logger})
 		}
 	}
 	return ctx.Err()
+}
+
+// awaitMemberOutage waits until this node's member of d's group has not been ready for revertOutage.
+func (a *Agent) awaitMemberOutage(ctx context.Context, d *fsm.Deployment) {
+	for ready := time.Now(); time.Since(ready) < revertOutage && backoff.For(ctx, time.Second) == nil; {
+		if w := a.memberWorkload(d); w != nil && a.memberReport(ctx, w).Ready {
+			ready = time.Now()
+		}
+	}
 }
 
 // obstacle is what a node waits for before it reverts its member.

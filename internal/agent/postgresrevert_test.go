@@ -12,7 +12,9 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/database/failover"
@@ -60,7 +62,10 @@ type revert struct {
 
 // startRevert cancels an update at the report for which at returns true.
 func startRevert(t *testing.T, at func(*fsm.Deployment, fsm.StepReport) bool) *revert {
-	x := &revert{Replicated: fsmtest.NewReplicated(t, 3), t: t, members: map[string]*fakeMember{"n1": {}, "n2": {}, "n3": {}}}
+	x := &revert{Replicated: fsmtest.NewReplicated(t, 3), t: t, members: map[string]*fakeMember{}}
+	for _, node := range []string{"n1", "n2", "n3"} {
+		x.members[node] = &fakeMember{report: failover.Report{Ready: true}}
+	}
 	x.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
 	x.Protect("n2", "n3")
 	id := x.Create()
@@ -117,9 +122,11 @@ func (x *revert) want(when, nodes string) {
 func TestAFailedUpdateIsRevertedOneMemberAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x, ready := startRevert(t, afterAllMembers), failover.Report{Ready: true}
+		x.members["n2"].set(failover.Report{})
 		x.run()
 		pass(2 * switchoverWait)
 		x.want("while the first standby starts", "n2")
+		x.members["n3"].set(failover.Report{})
 		x.members["n2"].set(ready)
 		x.want("while the second standby starts", "n2 n3")
 		x.members["n3"].set(ready)
@@ -140,7 +147,7 @@ func TestTheMemberThatFailedAnUpdateIsRevertedFirst(t *testing.T) {
 		x := startRevert(t, func(w *fsm.Deployment, next fsm.StepReport) bool {
 			return w.Phase == fsm.PhaseCopyingFiles && next.Node == "n3"
 		})
-		x.members["n1"].set(failover.Report{Ready: true}) // it still has its container
+		x.members["n3"].set(failover.Report{}) // n1 still has its container
 		x.run()
 		x.want("while n2 has the only standby", "n1 n3")
 		x.members["n3"].set(failover.Report{Ready: true})
@@ -157,6 +164,35 @@ func TestOnlyALongOutageEndsTheOrderOfARevert(t *testing.T) {
 		pass(switchoverWait)
 		x.want("without a primary", "n1 n2 n3")
 	})
+}
+
+func TestAMemberThatIsDownIsRevertedOutOfTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := startRevert(t, afterAllMembers)
+		x.members["n1"].set(failover.Report{})
+		x.members["n2"].set(failover.Report{}) // it cannot become ready without the primary
+		x.run()
+		x.want("at first", "n2")
+		x.want("with the primary down", "n1 n2")
+	})
+}
+
+func TestAMemberThatIsNoLongerReadyIsNotHealthy(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 3)
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	db, a := startDatabase(r, fsm.PostgresReplicated, "2"), databaseAgent(r, "n2")
+	a.cfg.Apps.Containers = unreadyMember{}
+	started := time.Now()
+	a.passed.note(db.ID, started)
+	if failed, err := a.checkTimes(t.Context(), db, started, started); !isStillStarting(failed) || err != nil {
+		t.Errorf("the checks return %v, %v", failed, err)
+	}
+}
+
+type unreadyMember struct{ apps }
+
+func (unreadyMember) CheckContainer(context.Context, *fsm.Deployment) (bool, error) {
+	return false, young{errs.New(errs.Unhealthy, "the standby is not streaming")}
 }
 
 func TestAnUpdateWaitsForARewind(t *testing.T) {

@@ -37,8 +37,11 @@ func (a *Agent) resume(ctx context.Context, was *fsm.Deployment) {
 	if was.Status == fsm.StatusActive {
 		d = s.ActiveFor(was)
 	}
-	if d == nil || !d.Live() || !d.Serves(a.cfg.Node) || s.AwaitsRevertTurn(d, a.cfg.Node) {
+	if d == nil || !d.Live() || !d.Serves(a.cfg.Node) {
 		return
+	}
+	if w := a.memberWorkload(d); w != nil && w.Status.InVain() {
+		return // the pending repairs revert the member; see awaitRevertTurn
 	}
 	log := &stepLog{logger: a.cfg.Logger}
 	_, _, err = a.ensureServed(ctx, a.repairSlots, d, log)
