@@ -84,8 +84,7 @@ func TestSystemTruncatedBackupReplacesNothing(t *testing.T) {
 	t.Cleanup(s.Close)
 	file, passphrase := clitest.WriteFile(t, "cluster.age", "the one of yesterday"), clitest.WriteFile(t, "passphrase", "a passphrase for tests\n")
 	run := func(file string) (int, string) {
-		// Deriving the key takes 256 MiB, and a busy machine can stall the process for longer than a dial may take.
-		code, _, messages := cmdline{patience: 20 * time.Second, args: []string{"backup", file, "--passphrase-file", passphrase}, env: map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}}.run(t)
+		code, _, messages := cmdline{args: []string{"backup", file, "--passphrase-file", passphrase}, env: map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}}.run(t)
 		return code, messages
 	}
 	send = whole.Bytes()[:whole.Len()-1]

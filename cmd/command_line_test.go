@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"flag"
 	"os"
@@ -11,7 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/google/go-cmp/cmp"
+	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
 
 	"kontiki/cmd/internal/cli"
@@ -19,6 +20,16 @@ import (
 )
 
 var rewrite = flag.Bool("rewrite", false, "update the golden files")
+
+// How long a command retries a request. The time counts from the first failure.
+const (
+	// longRetry outlasts a dial that times out on a busy machine.
+	longRetry = 20 * time.Second
+	// shortRetry is for a command that must give up after it has reached a server. It allows a few retries.
+	shortRetry = time.Second
+	// noRetry is for a command that must give up because nothing listens.
+	noRetry = time.Millisecond
+)
 
 // cmdline is a CLI invocation and its environment.
 type cmdline struct {
@@ -28,7 +39,7 @@ type cmdline struct {
 	terminal bool
 	screen   bool          // standard output is a terminal
 	job      bool          // no controlling terminal
-	patience time.Duration // how long to retry a request; 0 for almost no time
+	patience time.Duration // 0 for longRetry
 }
 
 func (l cmdline) run(t *testing.T) (code int, out, problems string) {
@@ -38,7 +49,7 @@ func (l cmdline) run(t *testing.T) (code int, out, problems string) {
 	}
 	var stdout, stderr bytes.Buffer
 	code = Execute(t.Context(), l.args, cli.Env{In: strings.NewReader(l.in), Out: &stdout, Err: &stderr, Terminal: l.terminal, Screen: l.screen, Attended: !l.job,
-		Getenv: func(key string) string { return l.env[key] }, Patience: max(l.patience, 50*time.Millisecond)})
+		Getenv: func(key string) string { return l.env[key] }, Patience: cmp.Or(l.patience, longRetry)})
 	return code, stdout.String(), stderr.String()
 }
 
@@ -74,7 +85,7 @@ func golden(t *testing.T, file, got string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(string(want), got); diff != "" {
+	if diff := gocmp.Diff(string(want), got); diff != "" {
 		t.Errorf("%s differs (-want +got); to update it: go test ./cmd -rewrite\n%s", path, diff)
 	}
 }
@@ -142,19 +153,22 @@ func TestUsageErrorsExitWith2AndAHint(t *testing.T) {
 
 func TestUnreachableNodesExitWith3(t *testing.T) {
 	free := freeAddresses(t, 1)
-	code, _, problems := kontiki(t, "peers", "--server", free[0])
+	run := func(args ...string) (code int, out, problems string) {
+		return cmdline{args: append(args, "--server", free[0]), patience: noRetry}.run(t)
+	}
+	code, _, problems := run("peers")
 	if code != cli.ExitUnreachable || !strings.Contains(problems, "no node is reachable") || !strings.Contains(problems, "next: ") {
 		t.Errorf("exit code %d:\n%s", code, problems)
 	}
-	code, _, problems = kontiki(t, "--json", "peers", "--server", free[0])
+	code, _, problems = run("--json", "peers")
 	if code != cli.ExitUnreachable || !strings.HasPrefix(problems, `{"error":{"code":"unavailable"`) {
 		t.Errorf("with --json exit code %d:\n%s", code, problems)
 	}
-	code, _, problems = kontiki(t, "login", "--no-browser", "--server", free[0])
+	code, _, problems = run("login", "--no-browser")
 	if code != cli.ExitUnreachable || !strings.Contains(problems, "no node is reachable") || !strings.Contains(problems, "next: ") {
 		t.Errorf("login: exit code %d:\n%s", code, problems)
 	}
-	code, out, _ := kontiki(t, "version", "--server", free[0])
+	code, out, _ := run("version")
 	if code != cli.ExitOK || !strings.Contains(out, "unreachable") {
 		t.Errorf("version without a node: exit code %d:\n%s", code, out)
 	}

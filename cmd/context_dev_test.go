@@ -38,7 +38,11 @@ func TestCommandsFindADevNode(t *testing.T) {
 	first, stopFirst := startDev(t, env)
 	want := func(code int, env map[string]string, args string, words ...string) {
 		t.Helper()
-		got, out, messages := cmdline{args: strings.Fields(args), env: env}.run(t)
+		l := cmdline{args: strings.Fields(args), env: env}
+		if code == cli.ExitUnreachable {
+			l.patience = noRetry
+		}
+		got, out, messages := l.run(t)
 		if got != code {
 			t.Errorf("kontiki %s: exit code %d, want %d", args, got, code)
 		}
@@ -87,7 +91,7 @@ func TestCommandsNeverBypassARunningDevNode(t *testing.T) {
 	defer place.Release()
 	fails := func(says string) {
 		t.Helper()
-		code, _, messages := cmdline{args: []string{"status"}, env: env}.run(t)
+		code, _, messages := cmdline{args: []string{"status"}, env: env, patience: noRetry}.run(t)
 		if code != cli.ExitUnreachable || !strings.Contains(messages, says) || !strings.Contains(messages, "to use https://127.0.0.1:1: KONTIKI_CONTEXT="+stored) {
 			t.Errorf("exit code %d, and it prints %s", code, messages)
 		}
@@ -139,7 +143,7 @@ func TestStaleAndSharedDevContextsAreIgnored(t *testing.T) {
 		if err := os.Chmod(file, tt.mode); err != nil {
 			t.Fatal(err)
 		}
-		_, _, messages := cmdline{args: []string{"status"}, env: env}.run(t)
+		_, _, messages := cmdline{args: []string{"status"}, env: env, patience: noRetry}.run(t)
 		if !strings.Contains(messages, "127.0.0.1:1") || !strings.Contains(messages, tt.says) || tt.says == "" && strings.Contains(messages, "--dev") {
 			t.Errorf("%s: it prints %s", tt.name, messages)
 		}

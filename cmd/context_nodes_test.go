@@ -144,7 +144,7 @@ func TestContextCachesOnlyItsOwnCluster(t *testing.T) {
 func TestOtherClustersContextIsReported(t *testing.T) {
 	nodes, _ := clusterNodes(t, 1)
 	file := clitest.WriteFile(t, "context.yaml", "server: "+nodes[0].URL+"\nca: "+strings.Repeat("ab", 32)+"\n")
-	l := cmdline{args: []string{"peers"}, env: map[string]string{"KONTIKI_CONTEXT": file}}
+	l := cmdline{args: []string{"peers"}, env: map[string]string{"KONTIKI_CONTEXT": file}, patience: shortRetry}
 	code, _, messages := l.run(t)
 	if code == cli.ExitOK || strings.Contains(messages, "token join") || !strings.Contains(messages, "fingerprint") || !strings.Contains(messages, "kontiki context set --ca") {
 		t.Errorf("exit code %d:\n%s", code, messages)

@@ -31,7 +31,7 @@ func TestLostConnectionReportsThatTheDeploymentContinues(t *testing.T) {
 		node.ServeHTTP(w, r)
 	}))
 	defer server.Close()
-	code, _, messages := cmdline{args: []string{"deploy", "--image", "x", "-p", "shop", "--server", server.URL}}.run(t)
+	code, _, messages := cmdline{args: []string{"deploy", "--image", "x", "-p", "shop", "--server", server.URL}, patience: shortRetry}.run(t)
 	for _, want := range []string{"stopped watching; the deployment continues", "next: kontiki status " + end.ID, "no node is reachable"} {
 		if code != cli.ExitUnreachable || !strings.Contains(messages, want) {
 			t.Errorf("exit code %d, %q is missing from:\n%s", code, want, messages)

@@ -73,7 +73,8 @@ func TestAnIncompleteBackupOfAnEarlierVersionReplacesNothing(t *testing.T) {
 func TestNewPassphraseWithWhitespaceGetsAWarning(t *testing.T) {
 	const passphrase = "seven green bottles"
 	for _, content := range []string{passphrase + " \n", passphrase + "\n  \n", " " + passphrase} {
-		_, _, stderr := cmdline{args: []string{"backup", "-", "--passphrase-file", clitest.WriteFile(t, "passphrase", content)}}.run(t)
+		args := []string{"backup", "-", "--passphrase-file", clitest.WriteFile(t, "passphrase", content), "--server", freeAddresses(t, 1)[0]}
+		_, _, stderr := cmdline{args: args, patience: noRetry}.run(t)
 		if !strings.Contains(stderr, "starts or ends with whitespace") {
 			t.Errorf("no warning for a new backup with %q: %s", content, stderr)
 		}

@@ -56,7 +56,7 @@ func TestAdminTokenIsCreatedOnANode(t *testing.T) {
 	// Do the same manually, without passing the token as an argument.
 	fresh := map[string]string{"HOME": t.TempDir()}
 	server := "https://" + at.API
-	if code, _, messages := (cmdline{args: []string{"status", "--server", server}, env: fresh}).run(t); code != cli.ExitUnreachable || !strings.Contains(messages, "--ca") {
+	if code, _, messages := (cmdline{args: []string{"status", "--server", server}, env: fresh, patience: shortRetry}).run(t); code != cli.ExitUnreachable || !strings.Contains(messages, "--ca") {
 		t.Errorf("without a fingerprint, exit code %d:\n%s", code, messages)
 	}
 	set := cmdline{args: []string{"context", "set", "--server", server, "--ca", data + "/tls/ca.crt", "--token-file", "-"}, env: fresh, in: secret}

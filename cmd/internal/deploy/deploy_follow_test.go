@@ -26,7 +26,7 @@ func TestWorkerHasNoURL(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(map[string]any{"base_domain": "example.org", "items": []api.Peer{}}) // fails only if the client has disconnected
 	}))
 	defer s.Close()
-	c, err := client.New(client.Config{Addresses: []string{s.URL}, Patience: time.Second})
+	c, err := client.New(client.Config{Addresses: []string{s.URL}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestDeployPrintsTheProjectDomains(t *testing.T) {
 				fmt.Fprintf(w, `{"base_domain":"example.org","items":[{"id":"n1","ingress_addr":"10.0.0.1:8080"}],"domains":%s,"from":%q%s}`, row.domains, from, row.settings)
 			}))
 			defer s.Close()
-			c, err := client.New(client.Config{Addresses: []string{s.URL}, Patience: time.Second})
+			c, err := client.New(client.Config{Addresses: []string{s.URL}})
 			if err != nil {
 				t.Fatal(err)
 			}
