@@ -21,6 +21,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/loopback"
 )
 
 func start(t *testing.T, h http.HandlerFunc) string {
@@ -48,9 +49,12 @@ func refuse(w http.ResponseWriter, code errs.Code) {
 
 // dead returns the address of a node that is down.
 func dead(t *testing.T) string {
-	s := httptest.NewServer(http.NotFoundHandler())
-	s.Close()
-	return s.URL
+	t.Helper()
+	address, err := loopback.Address() // the port of a closed server could be given to the next one
+	if err != nil {
+		t.Fatal(err)
+	}
+	return "http://" + address
 }
 
 func TestNewRejectsInvalidAddresses(t *testing.T) {

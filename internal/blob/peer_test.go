@@ -15,6 +15,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/loopback"
 	"kontiki/internal/peer"
 )
 
@@ -148,16 +149,18 @@ func TestInjectedFaultsBetweenNodes(t *testing.T) {
 }
 
 func TestUnreachableNode(t *testing.T) {
-	server := httptest.NewServer(nil)
-	server.Close()
-	s := openStore(t)
-	_, err := s.Fetch(t.Context(), http.DefaultClient, server.URL, digestOf("x"))
+	address, err := loopback.Address()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, url := openStore(t), "http://"+address
+	_, err = s.Fetch(t.Context(), http.DefaultClient, url, digestOf("x"))
 	wantCode(t, err, errs.Unavailable)
 	ref := mustPut(t, s, "x")
-	wantCode(t, s.Push(t.Context(), http.DefaultClient, server.URL, ref.Digest), errs.Unavailable)
+	wantCode(t, s.Push(t.Context(), http.DefaultClient, url, ref.Digest), errs.Unavailable)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := s.Push(ctx, http.DefaultClient, server.URL, ref.Digest); !errors.Is(err, context.Canceled) {
+	if err := s.Push(ctx, http.DefaultClient, url, ref.Digest); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
 }
