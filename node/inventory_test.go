@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -30,7 +31,11 @@ func TestDeletedSiteFilesAreRepaired(t *testing.T) {
 		site := filepath.Join(n.cfg.DataDir, "static", "hello")
 		await(t, "current to follow", func() error { _, err := os.Stat(filepath.Join(site, "current", "index.html")); return err })
 		for _, gone := range []string{filepath.Join(site, "releases", d.ID), filepath.Join(site, "current"), filepath.Join(n.cfg.DataDir, "www", "hello")} {
-			if err := os.RemoveAll(gone); err != nil {
+			err := os.RemoveAll(gone)
+			for errors.Is(err, syscall.ENOTEMPTY) { // the node has repaired the release before its directory was removed
+				err = os.RemoveAll(gone)
+			}
+			if err != nil {
 				t.Fatal(err)
 			}
 			await(t, gone+" to be back", func() error {

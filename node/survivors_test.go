@@ -34,15 +34,19 @@ func TestSystemRecoverIsRefusedWhileAQuorumExists(t *testing.T) {
 	}
 	refused := func(code errs.Code, words ...string) {
 		t.Helper()
-		_, looked := PreviewRecovery(t.Context(), RecoverOptions{DataDir: cfg.DataDir, Start: "the command that starts it"})
-		_, err := Recover(t.Context(), RecoverOptions{DataDir: cfg.DataDir, Start: "the command that starts it"})
-		for _, err := range []error{looked, err} {
+		await(t, "the advice", func() error { // it differs during an election
+			_, looked := PreviewRecovery(t.Context(), RecoverOptions{DataDir: cfg.DataDir, Start: "the command that starts it"})
+			_, err := Recover(t.Context(), RecoverOptions{DataDir: cfg.DataDir, Start: "the command that starts it"})
+			if errs.CodeOf(looked) != code || errs.CodeOf(err) != code {
+				t.Fatalf("got %v and %v, want the code %s", looked, err, code)
+			}
 			for _, word := range words {
-				if errs.CodeOf(err) != code || !strings.Contains(err.Error(), word) {
-					t.Errorf("got %v, want %q", err, word)
+				if !strings.Contains(looked.Error(), word) || !strings.Contains(err.Error(), word) {
+					return fmt.Errorf("got %w and %w, want %q", looked, err, word)
 				}
 			}
-		}
+			return nil
+		})
 	}
 	stop(first)
 	refused(errs.Conflict, "running nodes: n2, n3, n4, n5", "the command that starts it", "kontiki peers remove n1")
