@@ -89,6 +89,7 @@ func TestSystemOnDemandSiteAfterNodeLoss(t *testing.T) {
 	if err != nil || now.OnDemand() || len(now.Instances) != 2 || !now.Serves(lost.Name) {
 		t.Fatalf("it is to stay, and is %+v, %v", now, err)
 	}
+	c.SetNodeTimeouts(t, "30s", "30s") // a node that stalls must keep its replicas
 	lost.Start(t)
 	c.AwaitReady(t, lost)
 	c.AwaitMembers(t)

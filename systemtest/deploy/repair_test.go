@@ -22,7 +22,7 @@ import (
 // container with some of Kontiki's labels is left alone.
 func TestSystemContainersAreRepaired(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine})
+	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine, Settings: harness.SlowNodeAway})
 	image := c.SlowImage(t, "")
 	foreign := dockertest.Create(t, "", "foreign-"+strings.ToLower(c.ID), image, map[string]string{"kontiki.cluster": c.ID, "kontiki.project": "shop"})
 	last := c.Nodes[2]

@@ -17,7 +17,7 @@ import (
 func TestSystemTroubleshooting(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 1, harness.Options{Engines: []string{""}, Settings: map[string]any{
-		"node_away": "1s", "node_lost": "3s", "max_attempts": 2, "retry_backoff": "100ms"}})
+		"node_away": "30s", "max_attempts": 2, "retry_backoff": "100ms"}})
 	first := c.Nodes[0] // the only one with an engine
 	for _, name := range []string{"n2", "n3"} {
 		n := c.AddNode(t, filepath.Join(filepath.Dir(first.Dir), name), name)
@@ -59,6 +59,7 @@ func TestSystemTroubleshooting(t *testing.T) {
 	runbook(t, c, "A project is unhealthy")
 	well()
 
+	c.SetNodeTimeouts(t, "1s", "3s") // only now, or a stall of the first node would fail the deployments for another reason
 	c.Nodes[2].Kill(t)
 	runbook(t, c, "A node is down")
 	c.Nodes[1].Kill(t)

@@ -53,7 +53,7 @@ func TestSystemRestoreWithoutRegistry(t *testing.T) {
 	c.CLI(t, n, "projects", "restore", "shop", file, "--identity-file", key, "--yes")
 	awaitFile(t, n, "shop", "/data/file", "kept")
 
-	c.CLI(t, n, "volume", "snapshot", "shop")
+	c.CLI(t, n, "volume", "snapshot", "shop", "--max-pause", "1m")
 	snapshots, err := c.Client(t).Snapshots(t.Context(), "shop")
 	if err != nil {
 		t.Fatal(err)
