@@ -1,8 +1,10 @@
 package manual
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/systemtest/harness"
@@ -52,6 +54,12 @@ func TestSystemClusterIsSetUpOverSSH(t *testing.T) {
 	run(0, create+"--yes", "The cluster is ready with a, b")
 	run(0, "kontiki node add root@c --no-docker --yes; kontiki node add root@c --no-docker --yes", "join root@c as node c", "No changes")
 	run(0, "mkdir site; for page in old new; do echo $page > site/index.html; kontiki deploy site -p shop -y; done", "(3/3 replicas)")
+	harness.Await(t, "node c has switched to the second deployment", 20*time.Second, func() error {
+		if page := c.Run(t, "curl -sH 'Host: shop.apps.test' http://127.0.0.1/"); strings.TrimSpace(page) != "new" {
+			return fmt.Errorf("it responds with %q", page)
+		}
+		return nil
+	})
 	harness.WantText(t, c.Run(t, "for host in shop d1--shop; do curl -sw '%{http_code} ' -o /dev/null -H \"Host: $host.apps.test\" http://127.0.0.1/; done"), "200 403")
 
 	workstation.Run(t, "mv /home/admin/*.deb kontiki.deb")
