@@ -4,17 +4,23 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"kontiki/api"
+	"kontiki/internal/base/backoff"
 )
 
 // Upgrade returns the steps that install a package on the nodes of the cluster with the given ID, one at a time and the leader last.
 func Upgrade(ctx context.Context, c Cluster, id string, hosts []*Host, packages Packages) (steps []Step, err error) {
+	all := func(api.Peer) bool { return true }
 	peers, err := c.Peers(ctx)
+	// A busy node can miss a status request.
+	for try := 1; try < 5 && err == nil && checkReady(peers.Items, all) != nil && backoff.For(ctx, 500*time.Millisecond) == nil; try++ {
+		peers, err = c.Peers(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
-	all := func(api.Peer) bool { return true }
 	hosts = slices.Clone(hosts)
 	if i := slices.IndexFunc(hosts, func(h *Host) bool {
 		return slices.ContainsFunc(peers.Items, func(p api.Peer) bool { return p.ID == h.Name && p.Role == api.RoleLeader })

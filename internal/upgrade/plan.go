@@ -96,6 +96,9 @@ func (p *Plan) add(check, result, hint, format string, args ...any) {
 // queryNode queries this machine's node, or reads its Raft log if it is stopped.
 func (u *Upgrader) queryNode(ctx context.Context, data string, p *Plan) error {
 	status, err := u.Node.Inspect(ctx, data)
+	for try := 1; try < 5 && err == nil && missesNode(status.ClusterStatus); try++ { // a busy node can miss a status request
+		status, err = u.Node.Inspect(ctx, data)
+	}
 	if errs.CodeOf(err) == errs.Conflict && status.Node != "" { // the node is running but does not respond
 		p.add("node", resultWarning, "check the node's log", "node %s is running but not responding: %s", status.Node, status.Unready)
 		err = nil
@@ -105,6 +108,10 @@ func (u *Upgrader) queryNode(ctx context.Context, data string, p *Plan) error {
 	}
 	p.status, p.Node, p.Cluster, p.Level = status, status.Node, status.Cluster, status.Level
 	return err
+}
+
+func missesNode(cluster api.ClusterStatus) bool {
+	return slices.ContainsFunc(cluster.Peers, func(p api.Peer) bool { return !p.Reachable })
 }
 
 // queryCluster queries the API, which requires a token. It is needed for older nodes, which do not report the cluster

@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -68,6 +69,22 @@ func TestBinaryMustSupportTheClusterLevel(t *testing.T) {
 		p.checkLevel()
 		if got := p.Checks[0]; got.Result != tt.result || (got.Hint != "") != (tt.result == resultRefused) {
 			t.Errorf("level %d, node supports %d: %+v", tt.level, tt.nodeSupports, got)
+		}
+	}
+}
+
+func TestANodeThatMissesOneStatusRequestIsNotDown(t *testing.T) {
+	for misses, want := range map[int]bool{1: false, 100: true} {
+		u, p := &Upgrader{}, &Plan{}
+		u.Node.Inspect = func(context.Context, string) (NodeStatus, error) {
+			if misses--; misses >= 0 {
+				return NodeStatus{ClusterStatus: clusterOf("L", "F", "F!")}, nil
+			}
+			return NodeStatus{ClusterStatus: clusterOf("L", "F", "F")}, nil
+		}
+		err := u.queryNode(t.Context(), "data", p)
+		if down := downNodes(p.status.ClusterStatus, ""); err != nil || (len(down) > 0) != want {
+			t.Errorf("the nodes %v are down, want any: %t; the error is %v", down, want, err)
 		}
 	}
 }
