@@ -82,6 +82,14 @@ func (s *State) GroupWorkloads(g *DatabaseGroup) (active, next *Deployment) {
 	return active, next
 }
 
+// MemberWorkload returns the workload whose container runs the member of d's group on a node, or nil; see MemberContainer.
+func (s *State) MemberWorkload(d *Deployment, node string) (w *Deployment) {
+	if g := s.GroupOf(d); g != nil {
+		w, _ = s.MemberContainer(g, node)
+	}
+	return w
+}
+
 // MemberContainer returns the workload whose container runs the group's member on a node, and the container's address. During an
 // update, that is the new workload as soon as it has an address there, and after a failed one until the node has reverted it.
 // w is nil if there is no container.

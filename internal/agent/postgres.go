@@ -60,15 +60,6 @@ func (a *Agent) awaitTurn(ctx context.Context, d *fsm.Deployment, env map[string
 // memberPoll is how often a node asks its member's supervisor while it waits for it.
 const memberPoll = 250 * time.Millisecond
 
-// memberWorkload returns the workload whose container runs this node's member of d's group, or nil.
-func (a *Agent) memberWorkload(d *fsm.Deployment) (w *fsm.Deployment) {
-	s := a.cfg.Replica.State()
-	if g := s.GroupOf(d); g != nil {
-		w, _ = s.MemberContainer(g, a.cfg.Node)
-	}
-	return w
-}
-
 // memberReport returns the report of the supervisor in a workload's container, or the zero value if it does not respond.
 func (a *Agent) memberReport(ctx context.Context, w *fsm.Deployment) (r failover.Report) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -83,7 +74,7 @@ func (a *Agent) memberReport(ctx context.Context, w *fsm.Deployment) (r failover
 // too short for that, and an interrupted rewind requires a new copy of the database.
 func (a *Agent) awaitRewind(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	for announced := false; ctx.Err() == nil; announced = true {
-		if w := a.memberWorkload(d); w == nil || w.ID == d.ID || a.memberReport(ctx, w).Role != failover.Rewinding {
+		if w := a.cfg.Replica.State().MemberWorkload(d, a.cfg.Node); w == nil || w.ID == d.ID || a.memberReport(ctx, w).Role != failover.Rewinding {
 			break
 		}
 		if !announced {

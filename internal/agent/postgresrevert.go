@@ -52,7 +52,7 @@ func (a *Agent) awaitRevertTurn(ctx context.Context, r *fsm.Repair) error {
 // awaitMemberOutage waits until this node's member of d's group has not been ready for revertOutage.
 func (a *Agent) awaitMemberOutage(ctx context.Context, d *fsm.Deployment) {
 	for ready := time.Now(); time.Since(ready) < revertOutage && backoff.For(ctx, time.Second) == nil; {
-		if w := a.memberWorkload(d); w != nil && a.memberReport(ctx, w).Ready {
+		if w := a.cfg.Replica.State().MemberWorkload(d, a.cfg.Node); w != nil && a.memberReport(ctx, w).Ready {
 			ready = time.Now()
 		}
 	}

@@ -40,7 +40,7 @@ func (a *Agent) resume(ctx context.Context, was *fsm.Deployment) {
 	if d == nil || !d.Live() || !d.Serves(a.cfg.Node) {
 		return
 	}
-	if w := a.memberWorkload(d); w != nil && w.Status.InVain() {
+	if w := s.MemberWorkload(d, a.cfg.Node); w != nil && w.Status.InVain() {
 		return // the pending repairs revert the member; see awaitRevertTurn
 	}
 	log := &stepLog{logger: a.cfg.Logger}

@@ -555,3 +555,26 @@ func TestAnImportSaysThatTheWALIsNotReplayed(t *testing.T) {
 		t.Errorf("the warnings are %q", got)
 	}
 }
+
+func TestWALIsCollectedFromAMemberThatAwaitsItsRevert(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 3)
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	r.Protect("n2", "n3")
+	id := r.Create()
+	r.Advance(id, fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "2"), func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseHealthCheck })
+	r.Must(t, fsm.DeploymentCancel{ID: id})
+
+	c := newCluster(t, "n1")
+	a, failed := c.nodes["n1"], r.State().Deployment(fsm.ChildID(id, "db"))
+	live, _ := r.State().GroupWorkloads(r.State().GroupOf(failed))
+	running := a.Connect
+	a.Replica, a.Connect = r.FSM, func(ctx context.Context, w *fsm.Deployment) (archiver.Client, error) {
+		if w.ID != failed.ID {
+			return archiver.Client{}, errors.New("the container is not running")
+		}
+		return running(ctx, w)
+	}
+	if _, _, err := a.connect(t.Context(), live); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -50,11 +51,7 @@ func creating(s *fsm.State, p *fsm.Project) bool {
 
 // drain moves the files in a workload's spool to this node. A database that is down is not an error: it has its own alerts.
 func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) error {
-	var status archiver.Status
-	client, err := a.Connect(ctx, w)
-	if err == nil {
-		status, err = client.Status(ctx)
-	}
+	client, status, err := a.connect(ctx, w)
 	files := status.Files
 	own.state.Lock()
 	if status.Files = nil; err == nil {
@@ -88,6 +85,19 @@ func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) er
 		return a.ensureBase(ctx, own, p, status.Archive, len(files) > 0)
 	}
 	return nil
+}
+
+// connect returns the client and the status of a workload's database on this node. During an update or its revert, the member of a
+// replicated database may run in the container of another workload.
+func (a *Archive) connect(ctx context.Context, w *fsm.Deployment) (client archiver.Client, status archiver.Status, err error) {
+	for _, in := range slices.Compact([]*fsm.Deployment{w, cmp.Or(a.Replica.State().MemberWorkload(w, a.Node), w)}) {
+		if client, err = a.Connect(ctx, in); err == nil {
+			if status, err = client.Status(ctx); err == nil {
+				break
+			}
+		}
+	}
+	return client, status, err
 }
 
 // healthy reports whether a workload's replica on this node is healthy. w may be nil.
@@ -163,7 +173,7 @@ func (a *Archive) flushHere(ctx context.Context, workload string) error {
 	if w == nil || s.Project(w.Project) == nil || a.Connect == nil {
 		return errs.New(errs.NotFound, "the database does not run on node %s", a.Node)
 	}
-	client, err := a.Connect(ctx, w)
+	client, _, err := a.connect(ctx, w)
 	if err != nil {
 		return err
 	}
