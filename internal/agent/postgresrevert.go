@@ -58,7 +58,7 @@ func (a *Agent) awaitMemberOutage(ctx context.Context, d *fsm.Deployment) {
 	}
 }
 
-// obstacle is what a node waits for before it reverts its member.
+// obstacle is the reason why a node cannot revert its member yet.
 type obstacle int
 
 const (

@@ -68,7 +68,7 @@ func TestPartlyRewoundDataIsUnusable(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := &member{supervisor: &supervisor{image: &image{bin: t.TempDir(), data: t.TempDir(), dir: t.TempDir(), major: 17}, children: testChildren()}}
-			// The copy is what a power failure during the rewind would leave.
+			// The copy simulates a power failure during the rewind.
 			crashed := &member{supervisor: &supervisor{image: &image{data: t.TempDir(), dir: t.TempDir(), major: 17}}}
 			script := "#!/bin/sh\ncp \"$2/PG_VERSION\" " + strconv.Quote(crashed.data) + "\ncp " + strconv.Quote(m.inDir("state.json")) + " " + strconv.Quote(crashed.dir) + "\n" + tt.script
 			for path, content := range map[string]string{m.program("pg_rewind"): script, m.inData("PG_VERSION"): "17\n"} {
