@@ -61,6 +61,9 @@ type Container struct {
 	// Busy is set for an unhealthy database that may be recovering or importing data, which a restart would interrupt.
 	Busy bool `json:"busy,omitempty"`
 
+	// Retrying is set for an unhealthy container whose health check has not yet failed for all of its retries.
+	Retrying bool `json:"retrying,omitempty"`
+
 	// Judged is a copy of Health in decoded values. It is never encoded.
 	//
 	// Deprecated: Use Health.

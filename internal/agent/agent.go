@@ -110,7 +110,7 @@ type Agent struct {
 	taskLocks map[string]bool // deployments whose task lock this node holds
 	stopOrder stopOrder
 
-	passed     passed
+	checks     checkHistory
 	replaced   replacedProcesses
 	verified   verified
 	zombies    zombies

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"kontiki/errs"
@@ -15,7 +14,7 @@ import (
 )
 
 // maxTries is the maximum number of consecutive failed checks before a container is unhealthy. The limit is low because
-// the leader is waiting for this node's inventory.
+// the leader is waiting for this node's inventory. A restart waits for all the retries in the spec.
 const maxTries = 3
 
 // retrySpan is the longest time over which those checks are spread for a container that has been healthy. It outlasts
@@ -131,6 +130,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		return c, true
 	}
 	var failed error
+	began := time.Now()
 	if found.Unhealthy {
 		failed = errs.New(errs.Unhealthy, "health check failed")
 	} else if failed, err = a.checkTimes(ctx, d, found.Started, spreadUntil); err != nil {
@@ -155,11 +155,19 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	if isPending(failed) {
 		period = max(period, a.startLimit())
 	}
-	wasHealthy := a.passed.since(d.ID, found.Started)
+	wasHealthy := a.checks.passedSince(d.ID, found.Started)
 	if isStillStarting(failed) || !found.Unhealthy && !hasEnded(failed) && time.Since(found.Started) < period && !wasHealthy {
 		c.Health = fsm.HealthStarting
-	} else if d.RunsDatabase() && !d.Replicated() && !hasEnded(failed) { // a member's supervisor reports its recovery as starting
+		return c, true
+	}
+	if d.Replicated() || hasEnded(failed) { // a member's supervisor reports its recovery as starting
+		return c, true
+	}
+	if d.RunsDatabase() {
 		c.Busy = c.AsSpec && !wasHealthy || a.cfg.Apps.Importing != nil && a.cfg.Apps.Importing(d.ID)
+	}
+	if h := d.Spec.Health; c.AsSpec && !found.Unhealthy { // the engine counts the retries of its own checks
+		c.Retrying = time.Since(a.checks.fail(d.ID, began, found.Started)) < time.Duration(h.Retries-1)*h.Interval.Std()
 	}
 	return c, true
 }
@@ -176,7 +184,7 @@ func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment, started, spre
 		switch failed = a.checkApp(ctx, d); {
 		case failed == nil:
 			return nil, nil
-		case isStillStarting(failed) && !d.Replicated() && a.passed.since(d.ID, started): // see newServiceUptime
+		case isStillStarting(failed) && !d.Replicated() && a.checks.passedSince(d.ID, started): // see newServiceUptime
 			return nil, nil
 		case a.overlapsPause(ctx, d, began, failed):
 			return nil, errPaused
@@ -186,7 +194,7 @@ func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment, started, spre
 			return failed, nil
 		}
 		pause := pauseAfter(try, interval)
-		if a.passed.since(d.ID, started) {
+		if a.checks.passedSince(d.ID, started) {
 			pause = max(pause, min(interval, time.Until(spreadUntil)/time.Duration(tries-try)))
 		}
 		if err := backoff.For(ctx, pause); err != nil {
@@ -203,29 +211,6 @@ func (a *Agent) maskedFor(ctx context.Context, d *fsm.Deployment, text string) s
 		return "health check failed"
 	}
 	return log.masked(text)
-}
-
-// passed records when the last check that each container passed began. The zero value is ready to use.
-type passed struct {
-	mu sync.Mutex
-	at map[string]time.Time // keyed by deployment ID
-}
-
-func (p *passed) note(deployment string, began time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.at == nil || len(p.at) >= maxCopied {
-		p.at = map[string]time.Time{}
-	}
-	p.at[deployment] = began
-}
-
-// since reports whether the deployment's container has passed a check that began at or after t.
-func (p *passed) since(deployment string, t time.Time) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	at, ok := p.at[deployment]
-	return ok && !at.Before(t)
 }
 
 // isOf reports whether the list contains the container with the given ID.

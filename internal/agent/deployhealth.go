@@ -89,7 +89,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			ended = err
 		}
 		if err == nil || isStillStarting(err) && ended == nil && time.Since(began) >= newServiceUptime && d.Service != "" && a.cfg.Replica.State().ActiveFor(d) == nil {
-			a.passed.note(d.ID, checked)
+			a.checks.pass(d.ID, checked)
 			return nil
 		}
 		if ctx.Err() != nil {
@@ -203,7 +203,7 @@ func (a *Agent) checkApp(ctx context.Context, d *fsm.Deployment) error {
 		err = a.cfg.Prober.Probe(ctx, d)
 	}
 	if err == nil {
-		a.passed.note(d.ID, began)
+		a.checks.pass(d.ID, began)
 	}
 	return err
 }

@@ -183,7 +183,7 @@ func TestAMemberThatIsNoLongerReadyIsNotHealthy(t *testing.T) {
 	db, a := startDatabase(r, fsm.PostgresReplicated, "2"), databaseAgent(r, "n2")
 	a.cfg.Apps.Containers = unreadyMember{}
 	started := time.Now()
-	a.passed.note(db.ID, started)
+	a.checks.pass(db.ID, started)
 	if failed, err := a.checkTimes(t.Context(), db, started, started); !isStillStarting(failed) || err != nil {
 		t.Errorf("the checks return %v, %v", failed, err)
 	}

@@ -196,3 +196,39 @@ func (s *stage) orderOf(node string, b fsm.RepairOrder) *fsm.Repair {
 	s.t.Fatalf("the order %+v is nowhere", b)
 	return nil
 }
+
+// An application whose health check needs its database must not be restarted by a short outage of that database.
+func TestALiveContainerGetsAllItsRetries(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.run(1, func(s *fsm.Spec) { s.Health.Retries, s.Health.Interval = 5, 30_000 })
+		pass(time.Hour)
+		failing := true
+		s.disk.set(func() {
+			s.disk.check = func(c *appContainer) error {
+				if failing {
+					return sick(c, id(1))
+				}
+				return nil
+			}
+		})
+		want := func(when string, after time.Duration, health fsm.HealthStatus, retrying bool) {
+			t.Helper()
+			pass(after)
+			if c := s.look(inventory.Query{}).Holdings[0].Container; c.Health != health || c.Retrying != retrying {
+				t.Errorf("%s, the container is %+v", when, c)
+			}
+		}
+		want("after the first failure", 0, fsm.HealthUnhealthy, true)
+		want("before the last retry", 100*time.Second, fsm.HealthUnhealthy, true)
+		s.disk.set(func() { failing = false })
+		want("after its recovery", 0, fsm.HealthHealthy, false)
+		s.disk.set(func() { failing = true })
+		want("after a new failure", time.Minute, fsm.HealthUnhealthy, true)
+		want("after all retries", 2*time.Minute, fsm.HealthUnhealthy, false)
+		s.disk.set(func() { s.disk.containers["shop/"+id(1)].Started = time.Now() })
+		want("after a restart", time.Second, fsm.HealthStarting, false)
+		want("after the start period", time.Minute, fsm.HealthUnhealthy, true)
+		s.disk.set(func() { s.disk.containers["shop/"+id(1)].Unhealthy = true })
+		want("once the engine has marked it unhealthy", 0, fsm.HealthUnhealthy, false)
+	})
+}

@@ -76,6 +76,8 @@ func assessContainer(c *inventory.Container, works bool) finding {
 	switch {
 	case c.Busy:
 		return finding{status: fsm.HealthUnhealthy, reason: said("the database is unhealthy, and is not restarted because it may be recovering or importing data")}
+	case c.Retrying:
+		return finding{status: fsm.HealthUnhealthy, reason: said("the container is unhealthy, and will be restarted unless it recovers"), part: fsm.ObjectContainer}
 	case c.Health == fsm.HealthUnhealthy || !works && c.Health != fsm.HealthStarting:
 		return finding{fsm.HealthUnhealthy, said("the container is unhealthy"), fsm.RepairRestart, fsm.ObjectContainer}
 	case !c.AsSpec:

@@ -16,7 +16,7 @@ import (
 func (s *script) keepVerbs() map[string]func(args []string) error {
 	w := s.w
 	return map[string]func(args []string) error{
-		// container <node> <project> <deployment> <state> <judged> [restarts=<n>] [otherwise] [<words>…]
+		// container <node> <project> <deployment> <state> <judged> [restarts=<n>] [otherwise] [retrying] [<words>…]
 		"container": s.container,
 		// stray <node> <kind> <id> [<project> [<deployment>]]
 		"stray": func(a []string) error { return s.zombie(a[0], a[1], a[2], append(a[3:], "", "")) },
@@ -109,6 +109,8 @@ func (s *script) container(a []string) error {
 			c.Restarts = n
 		case "otherwise":
 			c.AsSpec = false
+		case "retrying":
+			c.Retrying = true
 		default:
 			words = append(words, word)
 		}
