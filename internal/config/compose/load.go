@@ -193,6 +193,11 @@ func (l *loader) canonical(d *document, s scope) (err error) {
 	if err := l.jobsAsServices(d); err != nil {
 		return err
 	}
+	if name := topLevelService(d.model); name != "" {
+		l.fail(d.origins.find(keyPath{name}), `add the top-level key services and indent the services below it, then declare each named volume under the top-level key volumes`,
+			"a service must be below the key services; version 1 of the compose file format is not supported")
+		return errReported
+	}
 	services := child(d.model, "services")
 	if len(services) > 4*fsm.MaxServices { // allow more than the limit here, because profiles may disable some services
 		l.fail(d.origins.find(keyPath{"services"}), "split the application into several projects", "the application has more than %d services", fsm.MaxServices)
@@ -228,7 +233,22 @@ func (l *loader) canonical(d *document, s scope) (err error) {
 	return nil
 }
 
-// validateSchema is like schema.Validate, which returns any one of several errors. It returns that of the first service and key.
+// topLevelService returns the first top-level key that defines a service, if the model has no key services.
+func topLevelService(model map[string]any) string {
+	if _, ok := model["services"]; ok {
+		return ""
+	}
+	for _, key := range slices.Sorted(maps.Keys(model)) {
+		service := child(model, key)
+		if (service["image"] != nil || service["build"] != nil) && schema.Validate(map[string]any{key: map[string]any{}}) != nil {
+			return key
+		}
+	}
+	return ""
+}
+
+// validateSchema is like schema.Validate, which returns any one of several errors. It returns that of the first service and
+// key, or else of the first top-level key.
 func validateSchema(model map[string]any) error {
 	failed := schema.Validate(model)
 	if failed == nil {
@@ -241,6 +261,11 @@ func validateSchema(model map[string]any) error {
 			if err := schema.Validate(map[string]any{"services": map[string]any{name: map[string]any{key: service[key]}}}); err != nil {
 				return err
 			}
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(model)) {
+		if err := schema.Validate(map[string]any{key: model[key]}); err != nil {
+			return err
 		}
 	}
 	return failed
