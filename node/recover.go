@@ -26,6 +26,8 @@ type RecoverOptions struct {
 	Start   string // the command that starts the node, for hints
 	// KeepRunning keeps the other nodes that still run in the cluster.
 	KeepRunning bool
+	// MustKeep lists the nodes that the confirmed preview kept. The recovery is refused if it would remove one.
+	MustKeep []string
 }
 
 // Recovery describes the cluster that can be recovered from one node's data.
@@ -102,6 +104,10 @@ func previewRecovery(ctx context.Context, o RecoverOptions) (r Recovery, lc loca
 	var kept []string
 	if err == nil && o.KeepRunning {
 		kept, err = member.Followers(ctx, lc.Client, s, log, running)
+	}
+	if i := slices.IndexFunc(o.MustKeep, func(n string) bool { return !slices.Contains(kept, n) }); err == nil && i >= 0 {
+		err = errs.New(errs.Conflict, "node %q no longer responds, so the recovery would remove it; nothing was changed", o.MustKeep[i]).
+			WithHint("check that node, then run the command again")
 	}
 	r = describeRecovery(s, id.NodeID, kept...)
 	r.Cluster, r.Index, r.Running = id.ClusterID, log.Last, running

@@ -134,7 +134,12 @@ func TestSystemRecoverKeepsRunningNodes(t *testing.T) {
 
 	slices.SortStableFunc(survivors, func(a, b *started) int { return cmp.Compare(b.cluster.Status().Last, a.cluster.Status().Last) })
 	stop(survivors[0])
-	done, err := Recover(t.Context(), RecoverOptions{DataDir: survivors[0].cfg.DataDir, KeepRunning: true})
+	options := RecoverOptions{DataDir: survivors[0].cfg.DataDir, KeepRunning: true, MustKeep: []string{survivors[1].ID(), "n7"}}
+	if _, err := Recover(t.Context(), options); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), `"n7" no longer responds`) {
+		t.Fatalf("recovery without a node that the preview kept: %v", err)
+	}
+	options.MustKeep[1] = survivors[2].ID()
+	done, err := Recover(t.Context(), options)
 	if err != nil || len(done.Kept) != 2 || !slices.Equal(done.Leave, []string{"n1", "n2", "n3", "n7"}) || len(done.Missing) > 0 {
 		t.Fatalf("the recovery is %+v: %v", done, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"kontiki/cluster"
 	"kontiki/errs"
@@ -14,6 +15,9 @@ import (
 
 // A recovery is safe only if the quorum is permanently lost. Otherwise it would result in two clusters with the same
 // ID, projects and keys. The functions in this file therefore query the other nodes first.
+
+// surveyTimeout is generous, because an overloaded node that is taken for dead would be removed with its data.
+const surveyTimeout = 10 * time.Second
 
 // Survivor is another node of the cluster that is still running.
 type Survivor struct {
@@ -34,7 +38,7 @@ func Survivors(ctx context.Context, client peer.Client, self string, s *fsm.Stat
 		sent++
 		go func() {
 			var r response
-			err := client.Do(ctx, peer.URL(n.ID, n.ClusterAddr), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, &r.status)
+			err := client.Do(ctx, peer.URL(n.ID, n.ClusterAddr), peer.Call{Path: "/cluster/status", Within: surveyTimeout}, &r.status)
 			switch {
 			case err == nil && n.ID == self:
 				r.err = duplicateNodeError(n.ID, n.ClusterAddr)

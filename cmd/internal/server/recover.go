@@ -81,6 +81,7 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 	if err := r.app.Confirm(r.yes, describeLoss(found)+" Recover as "+result+"?"); err != nil {
 		return err
 	}
+	options.MustKeep = found.Kept
 	done, err := node.Recover(ctx, options)
 	if err != nil {
 		return err
