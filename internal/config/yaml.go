@@ -78,6 +78,9 @@ func bad(file string, line int, key, hint, format string, args ...any) error {
 var quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 
 // parse parses a document whose root is a mapping. An empty document is an empty mapping.
+//
+// Compose files are read with Docker Compose's parser instead. That one implements YAML 1.1, and rejects files that every version
+// of Kontiki accepts, such as JSON with an escaped slash or surrogate pair.
 func parse(file string, content []byte, example string) (*item, error) {
 	hint := "see the example: " + example
 	if len(content) > maxFileSize {
