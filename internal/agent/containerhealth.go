@@ -21,6 +21,12 @@ const maxTries = 3
 // a brief failure, and the delay with which the engine reports an exit. All containers of an inventory share it.
 const retrySpan = 2 * time.Second
 
+// reportTime is how long before a request's deadline the checks end, so that the leader still receives the inventory.
+const reportTime = 2 * time.Second
+
+// minCheckTime is how long a check must have run to count as failed when that deadline interrupts it.
+const minCheckTime = 10 * time.Second
+
 const stateMissing = "missing" // state of a container that does not exist
 
 // best returns the container that serves the given project and deployment, or nil. Among duplicates it prefers a
@@ -130,10 +136,10 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		return c, true
 	}
 	var failed error
-	began := time.Now()
+	started := a.checks.observeStart(d.ID, found.Started)
 	if found.Unhealthy {
 		failed = errs.New(errs.Unhealthy, "health check failed")
-	} else if failed, err = a.checkTimes(ctx, d, found.Started, spreadUntil); err != nil {
+	} else if failed, err = a.checkTimes(ctx, d, started, spreadUntil); err != nil {
 		if ctx.Err() == nil && err != errPaused {
 			a.cfg.Logger.Warn("cannot inspect a container", "project", d.Project, "deployment", d.ID, "error", err)
 		}
@@ -155,8 +161,8 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	if isPending(failed) {
 		period = max(period, a.startLimit())
 	}
-	wasHealthy := a.checks.passedSince(d.ID, found.Started)
-	if isStillStarting(failed) || !found.Unhealthy && !hasEnded(failed) && time.Since(found.Started) < period && !wasHealthy {
+	wasHealthy := a.checks.passedSince(d.ID, started)
+	if isStillStarting(failed) || !found.Unhealthy && !hasEnded(failed) && time.Since(started) < period && !wasHealthy {
 		c.Health = fsm.HealthStarting
 		return c, true
 	}
@@ -167,7 +173,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		c.Busy = c.AsSpec && !wasHealthy || a.cfg.Apps.Importing != nil && a.cfg.Apps.Importing(d.ID)
 	}
 	if h := d.Spec.Health; c.AsSpec && !found.Unhealthy { // the engine counts the retries of its own checks
-		c.Retrying = time.Since(a.checks.fail(d.ID, began, found.Started)) < time.Duration(h.Retries-1)*h.Interval.Std()
+		c.Retrying = a.checks.fail(d.ID) < time.Duration(h.Retries-1)*h.Interval.Std()
 	}
 	return c, true
 }
@@ -175,15 +181,29 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 // errPaused is the result of a health check that does not count; see overlapsPause.
 var errPaused = errors.New("the health check was interrupted by a volume snapshot")
 
-// checkTimes checks a container until it passes or runs out of retries. failed is the last check's failure. err is set
-// if the container cannot be checked at all.
+// checkTimes checks a container until it passes, or runs out of retries or time. failed is the last check's failure. err
+// is set if the container cannot be checked at all.
 func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment, started, spreadUntil time.Time) (failed, err error) {
+	limited := ctx
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		limited, cancel = context.WithDeadline(ctx, deadline.Add(-reportTime))
+		defer cancel()
+	}
 	tries, interval := min(d.Spec.Health.Retries, maxTries), d.Spec.Health.Interval.Std()
 	for try := 1; ; try++ {
-		began := time.Now()
-		switch failed = a.checkApp(ctx, d); {
+		began, previous := time.Now(), failed
+		failed = a.checkApp(limited, d)
+		interrupted := limited.Err() != nil && time.Since(began) < minCheckTime
+		switch {
 		case failed == nil:
 			return nil, nil
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case interrupted && previous == nil:
+			return nil, errs.New(errs.Timeout, "the health check did not finish before the request's deadline")
+		case interrupted:
+			return previous, nil
 		case isStillStarting(failed) && !d.Replicated() && a.checks.passedSince(d.ID, started): // see newServiceUptime
 			return nil, nil
 		case a.overlapsPause(ctx, d, began, failed):
