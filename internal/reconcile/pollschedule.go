@@ -122,12 +122,16 @@ func (l *Loop) pollUnhealthy(s *fsm.State, o Observation, now time.Time) {
 			h := &r.Holdings[i]
 			id := InstanceID{node, h.Deployment}
 			d := s.Deployment(h.Deployment)
-			if assess(h).status == fsm.HealthHealthy && outageOf(h) == "" || d == nil || !d.Live() || !d.Serves(node) {
+			v := assess(h)
+			if v.status == fsm.HealthHealthy && outageOf(h) == "" || d == nil || !d.Live() || !d.Serves(node) {
 				delete(l.unhealthy, id)
 				continue
 			}
-			f := o.Failures[id][assess(h).part]
-			l.schedulePoll(node, h.Project, now.Add(max(l.pollDelay(id), f.pause()-f.Since)))
+			delay := l.pollDelay(id)
+			if f := o.Failures[id][v.part]; v.repair != "" {
+				delay = max(delay, f.pause()-f.Since)
+			}
+			l.schedulePoll(node, h.Project, now.Add(delay))
 		}
 	}
 }

@@ -11,12 +11,12 @@ import (
 )
 
 // finding is the assessment of an instance: its health status, the reason, the repair to order ("" for none) and the part
-// to repair.
+// that is affected.
 type finding struct {
 	status fsm.HealthStatus
 	reason string
 	repair fsm.RepairKind
-	part   string // component to repair, such as the container; stored in RepairOrder.Object
+	part   string // component that is not healthy, such as the container; stored in RepairOrder.Object
 }
 
 // assess returns the health of an instance from its node's report.
@@ -83,7 +83,7 @@ func assessContainer(c *inventory.Container, works bool) finding {
 	case !c.AsSpec:
 		return finding{fsm.HealthDegraded, said("the container does not match its spec"), fsm.RepairPlace, fsm.ObjectContainer}
 	case c.Health == fsm.HealthStarting:
-		return finding{status: fsm.HealthStarting, reason: said("the container is starting")}
+		return finding{status: fsm.HealthStarting, reason: said("the container is starting"), part: fsm.ObjectContainer}
 	}
 	return finding{status: fsm.HealthHealthy}
 }

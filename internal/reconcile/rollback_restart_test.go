@@ -147,3 +147,17 @@ func TestUnhealthyInItsWindowIsRestartedWhenTheRollbackIsRefused(t *testing.T) {
 		}
 	})
 }
+
+// A container that never passes a check is not healthy during its start period, so the delay between its restarts grows.
+func TestStartPeriodDoesNotResetTheBackoff(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		newCrasher(s)
+		l := s.live("d1", 40*time.Second)
+		l.pass(20 * time.Minute)
+		before := l.restarts
+		l.pass(2 * longestPause)
+		if n := l.restarts - before; n != 2 {
+			t.Errorf("after %d restarts, there were %d more in twice the longest delay", before, n)
+		}
+	})
+}
