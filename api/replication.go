@@ -1,6 +1,10 @@
 package api
 
-import "kontiki/fsm"
+import (
+	"slices"
+
+	"kontiki/fsm"
+)
 
 // Replication is the status of a replicated PostgreSQL service, as its members report it now.
 type Replication struct {
@@ -22,6 +26,8 @@ type Replication struct {
 	Members   []ReplicationMember `json:"members"`
 	// LastFailover describes the last failure of a primary.
 	LastFailover fsm.GroupFailover `json:"last_failover,omitzero"`
+	// Revert is set while members are reverted after a failed update.
+	Revert *fsm.Revert `json:"revert,omitempty"`
 }
 
 // Summary says whether the database accepts writes, and which failures it tolerates.
@@ -31,12 +37,64 @@ func (r Replication) Summary() string {
 		return "tolerates the loss of any node"
 	case r.Primary == "":
 		return "no primary (" + string(r.Phase) + ")"
+	case !r.Writable && !r.responds():
+		return "no member responds"
 	case !r.Writable:
 		return "writes are blocked"
 	case !r.Synchronous:
 		return "not protected yet: commits do not wait for a standby"
 	}
 	return "writes stop if another member fails"
+}
+
+func (r Replication) responds() bool {
+	return slices.ContainsFunc(r.Members, func(m ReplicationMember) bool { return m.Responds })
+}
+
+// Confirm takes the stored health of the database, and returns it unless it says that requests succeed while r shows no writes.
+// The stored health changes only once the leader has declared a failure, which takes several seconds.
+func (r Replication) Confirm(stored fsm.Condition) fsm.Condition {
+	switch {
+	case r.Writable || !stored.Status.Serving():
+		return stored
+	case r.Primary != "" && !r.responds():
+		return fsm.Condition{Status: fsm.HealthUnknown, Reason: r.Summary()}
+	}
+	return fsm.Condition{Status: fsm.HealthUnhealthy, Reason: r.Summary()}
+}
+
+// Replications holds the status of replicated databases, of any projects.
+type Replications []Replication
+
+// ConfirmService is Replication.Confirm for any service.
+func (all Replications) ConfirmService(project, service string, stored fsm.Condition) fsm.Condition {
+	for _, r := range all {
+		if r.Project == project && r.Service == service {
+			return r.Confirm(stored)
+		}
+	}
+	return stored
+}
+
+// ConfirmProject returns p, or a copy with the health of one of its databases that accepts no writes.
+func (all Replications) ConfirmProject(p *fsm.Project) *fsm.Project {
+	for _, r := range all {
+		if health := r.Confirm(p.Health); r.Project == p.Name && health != p.Health {
+			c := *p
+			c.Health = fsm.Condition{Status: health.Status, Reason: "service " + r.Service + ": " + health.Reason}
+			return &c
+		}
+	}
+	return p
+}
+
+// ConfirmServices updates the health in the Services of a deployment, which may be nil.
+func (all Replications) ConfirmServices(d *fsm.Deployment) {
+	for i := 0; d != nil && i < len(d.Services); i++ {
+		if s := &d.Services[i]; s.Status == fsm.StatusActive {
+			s.Health = all.ConfirmService(d.Project, s.Name, s.Health)
+		}
+	}
 }
 
 // ReplicationRole is the role of a member.

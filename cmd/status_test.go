@@ -1,12 +1,15 @@
 package cmd
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
 	"kontiki/api"
 	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 )
 
 func TestStatsShowUnknownValues(t *testing.T) {
@@ -22,5 +25,44 @@ func TestStatsShowUnknownValues(t *testing.T) {
 	code, out, _ := cmdline{args: []string{"stats"}, env: k.env()}.run(t)
 	if code != cli.ExitOK || strings.Count(out, "unknown: there is no leader") != 4 {
 		t.Errorf("exit code %d:\n%s", code, out)
+	}
+}
+
+// The stored health is healthy throughout: writes stop after the project has been read.
+func TestStatusShowsBlockedWritesAndReverts(t *testing.T) {
+	c := fsmtest.NewReplicated(t, 3)
+	c.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	c.Protect("n2", "n3")
+	failed, next, s := c.CancelUpdate(), c.Create(), c.State()
+	env := respondingNode(t, func(r *http.Request) any {
+		switch path := strings.TrimPrefix(r.URL.Path, "/api/"); {
+		case path == "projects/shop":
+			return s.Project("shop")
+		case path == "deployments":
+			return api.Page[*fsm.Deployment]{Items: []*fsm.Deployment{s.WithServices(s.Deployment(next))}}
+		case strings.HasPrefix(path, "deployments/"):
+			return s.WithServices(s.Deployment(strings.TrimPrefix(path, "deployments/")))
+		case strings.HasSuffix(path, "/replication"):
+			return api.Replication{Project: "shop", Service: "db", Primary: "n1", Members: []api.ReplicationMember{{Responds: true}}, Revert: s.RevertOf(c.Group())}
+		case path == "repairs":
+			return api.Page[*fsm.Repair]{Items: []*fsm.Repair{s.WithDeployment(&fsm.Repair{Project: "shop", Deployment: c.Workload("db").ID})}}
+		}
+		return errs.New(errs.NotFound, "not found")
+	})
+	const revert, waiting = "after deployment #2 (3 remaining): the configuration of #2 is still running on n2, n3, n1", "for service db to be reverted after deployment #2"
+	for args, texts := range map[string][]string{
+		"status shop":        {"unhealthy: service db: writes are blocked", "db #1 unhealthy", revert, waiting},
+		"status shop --json": {`"well":"unhealthy","reason":"service db: writes are blocked"`},
+		"status " + failed:   {revert},
+		"status " + next:     {waiting},
+		"db members shop":    {revert},
+		"repairs":            {"shop/db #1"},
+	} {
+		code, out, problems := cmdline{args: strings.Fields(args), env: env}.run(t)
+		for _, want := range texts {
+			if code != cli.ExitOK || !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+				t.Errorf("kontiki %s exits with code %d, and does not print %q:\n%s%s", args, code, want, out, problems)
+			}
+		}
 	}
 }

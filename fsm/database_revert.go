@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
 
 // When the update of a replicated database fails, each node is ordered to clean up the failed workload and to place the live one
 // again. The nodes take turns, and the failed workload's containers keep running their members until then.
@@ -65,4 +69,96 @@ func (s *State) AwaitsRevertTurn(w *Deployment, node string) bool {
 	}
 	_, waiting := s.RevertOrder(g)
 	return slices.Contains(waiting, node)
+}
+
+// RevertedBy returns the failed workload whose update of a replicated database a repair undoes, or nil if it is another repair.
+func (s *State) RevertedBy(r *Repair) *Deployment {
+	if r.Kind != RepairPlace || r.Object != "" {
+		return nil
+	}
+	live := s.Deployment(r.Deployment)
+	if live == nil || !live.Replicated() {
+		return nil
+	}
+	for w := range s.WorkloadsOf(r.Project) {
+		// The command that ended the workload also ordered the repair; see tx.abort.
+		if w.Service == live.Service && w.Status.InVain() && w.FinishedAt == r.OrderedAt && w.CreateIndex < r.CreateIndex {
+			return w
+		}
+	}
+	return nil
+}
+
+// PendingRevert returns the failed workload that a node has yet to replace with the container of live, or nil.
+func (s *State) PendingRevert(live *Deployment, node string) *Deployment {
+	if !live.Replicated() {
+		return nil
+	}
+	for r := range s.PendingRepairs(node) {
+		if r.Deployment != live.ID {
+			continue
+		}
+		if failed := s.RevertedBy(r); failed != nil {
+			return failed
+		}
+	}
+	return nil
+}
+
+// Revert is the progress of undoing a failed update of a replicated database. It omits the members on unreachable nodes.
+type Revert struct {
+	Service string `json:"service"`
+	Number  uint64 `json:"number"` // of the deployment that failed or was cancelled
+	// Restarting lists the nodes that are starting their member with the previous configuration.
+	Restarting []string `json:"restarting,omitempty"`
+	// Waiting lists the nodes whose member still runs the failed deployment's configuration, in the order of their turns.
+	Waiting []string `json:"waiting,omitempty"`
+}
+
+// String describes the revert's progress.
+func (r Revert) String() string {
+	var parts []string
+	if len(r.Restarting) > 0 {
+		parts = append(parts, "restarting on "+strings.Join(r.Restarting, ", "))
+	}
+	if len(r.Waiting) > 0 {
+		parts = append(parts, fmt.Sprintf("the configuration of #%d is still running on %s", r.Number, strings.Join(r.Waiting, ", ")))
+	}
+	return fmt.Sprintf("reverting the members of service %s after deployment #%d (%d remaining): %s", r.Service, r.Number,
+		len(r.Restarting)+len(r.Waiting), strings.Join(parts, "; "))
+}
+
+// RevertOf returns the revert that is in progress in a group, or nil.
+func (s *State) RevertOf(g *DatabaseGroup) *Revert {
+	live := s.Workload(s.ActiveOf(s.Project(g.Project)), g.Service)
+	if live == nil {
+		return nil
+	}
+	r := Revert{Service: g.Service}
+	unaffected := func(node string) bool {
+		failed := s.PendingRevert(live, node)
+		if failed != nil {
+			r.Number = max(r.Number, failed.Number)
+		}
+		return failed == nil
+	}
+	starting, waiting := s.RevertOrder(g)
+	r.Restarting, r.Waiting = slices.DeleteFunc(starting, unaffected), slices.DeleteFunc(waiting, unaffected)
+	if r.Number == 0 {
+		return nil
+	}
+	return &r
+}
+
+// revertsOf returns the reverts in progress that d caused or, if d is active, all of its project.
+func (s *State) revertsOf(d *Deployment) (out []Revert) {
+	if !d.IsParent() || d.Status != StatusActive && !d.Status.InVain() {
+		return nil
+	}
+	for g := range s.DatabaseGroupsOf(d.Project) {
+		if r := s.RevertOf(g); r != nil && (d.Status == StatusActive || r.Number == d.Number) {
+			out = append(out, *r)
+		}
+	}
+	return out
 }

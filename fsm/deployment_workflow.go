@@ -58,7 +58,7 @@ func (t *tx) prepareExclusive(d *Deployment) {
 			}
 			if r.Kind == RepairPlace && r.Project == d.Project && (other == nil || !other.OwnHostOnly() || d.Spec.SharesVolume(other.Spec)) {
 				c := *r
-				c.State, c.FinishedAt, c.Message = StepAbandoned, t.now, t.sprintf("replaced by the newer deployment %s", d.ID)
+				c.State, c.FinishedAt, c.Message = StepAbandoned, t.now, t.sprintf("replaced by the newer deployment %s", t.deploymentName(d))
 				put(t, tableRepairs, &c, &c.Indexes)
 			}
 		}
@@ -165,7 +165,7 @@ func (t *tx) replacePreviews(d *Deployment) {
 			put(t, tableDeployments, c, &c.Indexes)
 			continue
 		}
-		reason := t.sprintf("the project's volumes are now in use by deployment %s", d.ID)
+		reason := t.sprintf("the project's volumes are now in use by deployment %s", t.deploymentName(d))
 		c.Collected = true
 		t.event(c, "", eventCollected, reason)
 		put(t, tableDeployments, c, &c.Indexes)
@@ -249,7 +249,11 @@ func (t *tx) abort(d *Deployment, status Status, code eventCode, args ...string)
 	if status == StatusFailed && !d.IsChild() {
 		t.notifyDeployment(d, NoticeFailed)
 	}
-	t.orderCleanups(d, nodes, "the deployment "+string(status))
+	reason := "the deployment " + string(status)
+	if status != StatusFailed && t.has(feature.RepairWording) {
+		reason = "the deployment was " + string(status)
+	}
+	t.orderCleanups(d, nodes, reason)
 	t.restartReplaced(d)
 }
 
@@ -269,7 +273,7 @@ func (t *tx) restartReplaced(d *Deployment) {
 		for _, n := range nodes {
 			if was.Serves(n) {
 				t.orderOnce(&Repair{Kind: RepairPlace, Node: n, Project: d.Project, Deployment: was.ID,
-					Reason: t.sprintf("stopped for deployment %s, which did not go live", d.ID)})
+					Reason: t.sprintf("stopped for deployment %s, which did not go live", t.deploymentName(d))})
 			}
 		}
 	}

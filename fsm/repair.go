@@ -1,5 +1,11 @@
 package fsm
 
+import (
+	"fmt"
+
+	"kontiki/internal/base/feature"
+)
+
 // RepairKind is what a repair does.
 type RepairKind string
 
@@ -25,7 +31,10 @@ type Repair struct {
 	Node       string     `json:"node"`
 	Project    string     `json:"project,omitempty"`
 	Deployment string     `json:"deployment,omitempty"`
-	Digest     string     `json:"digest,omitempty"`
+	// Service and Number identify Deployment for users. They are set only in API responses; see State.WithDeployment.
+	Service string `json:"service,omitempty" cbor:"-"`
+	Number  uint64 `json:"number,omitempty" cbor:"-"`
+	Digest  string `json:"digest,omitempty"`
 	// Object depends on Kind. For RepairRemove it is the kind:id to remove, and for RepairPlace the part to repair. For
 	// RepairFetchBlob it is ObjectDamaged if a corrupt copy is being replaced.
 	Object  string    `json:"object,omitempty"`
@@ -34,6 +43,33 @@ type Repair struct {
 	Attempt int       `json:"attempt"`
 	Outcome
 	Indexes
+}
+
+// WithDeployment returns a repair as the API shows it: a copy with Service and Number, unless its deployment has been pruned.
+func (s *State) WithDeployment(r *Repair) *Repair {
+	d := s.Deployment(r.Deployment)
+	if d == nil || d.Project != r.Project {
+		return r
+	}
+	c := *r
+	c.Service, c.Number = d.Service, d.Number
+	return &c
+}
+
+// Target returns the repair's project, followed by a slash and the service if that is known.
+func (r *Repair) Target() string {
+	if r.Service == "" {
+		return r.Project
+	}
+	return r.Project + "/" + r.Service
+}
+
+// deploymentName returns how a repair's reason refers to a deployment.
+func (t *tx) deploymentName(d *Deployment) string {
+	if t.has(feature.RepairWording) {
+		return fmt.Sprint("#", d.Number)
+	}
+	return d.ID
 }
 
 // Outcome holds a repair's timestamps and result message.

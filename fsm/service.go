@@ -101,6 +101,9 @@ type Membership struct {
 	Members []Member `json:"members,omitempty"` // a parent's services, sorted by name
 	// Services is set only in API responses; see State.WithServices.
 	Services []ServiceStatus `json:"services,omitempty" cbor:"-"`
+	// Reverting is set only in API responses: on a failed or cancelled deployment while its update of replicated databases is being
+	// undone, and meanwhile on the active one.
+	Reverting []Revert `json:"reverting,omitempty" cbor:"-"`
 	// Parent is the ID of the deployment that created this child. The child has the same number as its parent, and may
 	// outlive the parent.
 	Parent  string `json:"parent,omitempty"`
@@ -121,7 +124,8 @@ type Membership struct {
 	PlacementReason string `json:"placement_reason,omitempty"`
 	// NodeUsage is a copy of DeploymentStart.Usage. It is cleared once the deployment has been placed.
 	NodeUsage map[string]NodeUsage `json:"-" cbor:"node_usage,omitempty"`
-	// WaitingFor describes what blocks a running deployment that has finished its current phase, or is "".
+	// WaitingFor describes what blocks a running deployment that has finished its current phase, or is "". In API responses, it
+	// also describes the repair that a queued deployment waits for.
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Rechecked is set once a child deployment has been asked to repeat its health check before going live.
 	Rechecked bool `json:"-" cbor:"rechecked,omitempty"`

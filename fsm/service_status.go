@@ -31,12 +31,17 @@ type ServiceStatus struct {
 
 // WithServices returns a deployment as the API shows it. For a parent it returns a copy with Services filled in. The copy
 // also has the artifact and instances of the main service, so that clients that predate services see it as a deployment of
-// that service.
+// that service. For a queued deployment that waits for a repair, it returns a copy with WaitingFor.
 func (s *State) WithServices(d *Deployment) *Deployment {
+	if waitingFor := s.queuedFor(d); waitingFor != "" {
+		d = d.clone()
+		d.WaitingFor = waitingFor
+	}
 	if !d.IsParent() {
 		return d
 	}
 	c, main := *d, d.mainService()
+	c.Reverting = s.revertsOf(d)
 	for _, w := range s.Workloads(d) {
 		status := w.serviceStatus()
 		status.Routes, status.Passthrough = d.Member(w.Service).Routes, s.passthroughRoutes(d, w.Service)

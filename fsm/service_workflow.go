@@ -328,7 +328,8 @@ func (t *tx) activateChild(c *Deployment) {
 
 // servicesHealth returns the health of a parent deployment, which is the worst health of its services. A service is
 // essential if it handles requests or is a dependency of an essential service. If there are essential services, a failure of
-// any other service makes the parent degraded but not unhealthy. Stopped services do not count, unless all are stopped.
+// any other service, except a replicated database, makes the parent degraded but not unhealthy. Stopped services do not count,
+// unless all are stopped.
 func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 	essential := map[string]bool{}
 	for _, m := range slices.Backward(StartOrder(d.Members)) {
@@ -351,7 +352,7 @@ func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 			continue
 		}
 		otherServes := slices.ContainsFunc(s.replicas(*d.Member(w.Service)), func(o *Deployment) bool { return o.Health.Status.Serving() })
-		if otherServes || len(essential) > 0 && !essential[w.Service] {
+		if otherServes || len(essential) > 0 && !essential[w.Service] && !w.Replicated() {
 			status = HealthDegraded
 		}
 		if slices.Index(bySeverity, status) > slices.Index(bySeverity, worst) {

@@ -47,7 +47,7 @@ type Operations struct {
 	// Imports restores projects from backups and imports snapshots from S3.
 	Imports volumes.Imports
 	// Replication reports on replicated databases. It may be nil.
-	Replication databases.Replication
+	Replication rest.Replication
 	// VolumeData restores missing volumes. It is nil if the node cannot restore volumes.
 	VolumeData volumes.VolumeData
 	// VolumeArchives imports and exports volumes. It is nil if the node has no snapshot store.

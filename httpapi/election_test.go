@@ -45,6 +45,10 @@ func (caughtUp) Status(_ context.Context, _ *fsm.State, g *fsm.DatabaseGroup) (r
 	return r
 }
 
+func (caughtUp) Blocked(context.Context, *fsm.State, []*fsm.DatabaseGroup) api.Replications {
+	return nil
+}
+
 func (caughtUp) PlanPromotion(context.Context, *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, error) {
 	return fsm.DatabaseAcceptLoss{}, nil
 }

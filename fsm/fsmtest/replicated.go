@@ -134,18 +134,35 @@ func (r *Replicated) startContainer(w *fsm.Deployment, node string) {
 func (r *Replicated) Repair() {
 	r.t.Helper()
 	for n := range r.State().Nodes() {
-		for _, repair := range slices.Collect(r.State().PendingRepairs(n.ID)) {
-			if n.State != fsm.NodeReady || r.State().Repair(repair.ID).State != fsm.StepPending {
-				continue
-			}
-			report := fsm.RepairReport{ID: repair.ID, Node: n.ID, Attempt: repair.Attempt}
-			if repair.Kind == fsm.RepairPlace {
-				r.startContainer(r.State().Deployment(repair.Deployment), n.ID)
-				report.Instance = fsm.Instance{Node: n.ID}
-			}
-			r.Must(r.t, report)
+		if n.State == fsm.NodeReady {
+			r.RepairOn(n.ID)
 		}
 	}
+}
+
+// RepairOn completes the pending repairs of one node.
+func (r *Replicated) RepairOn(node string) {
+	r.t.Helper()
+	for _, repair := range slices.Collect(r.State().PendingRepairs(node)) {
+		if r.State().Repair(repair.ID).State != fsm.StepPending {
+			continue
+		}
+		report := fsm.RepairReport{ID: repair.ID, Node: node, Attempt: repair.Attempt}
+		if repair.Kind == fsm.RepairPlace {
+			r.startContainer(r.State().Deployment(repair.Deployment), node)
+			report.Instance = fsm.Instance{Node: node}
+		}
+		r.Must(r.t, report)
+	}
+}
+
+// CancelUpdate cancels an update of db after it has replaced every member, which starts a revert. It returns the deployment's ID.
+func (r *Replicated) CancelUpdate() string {
+	r.t.Helper()
+	id := r.Create()
+	r.Advance(id, PostgresServices(fsm.PostgresReplicated, "1", id), func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseHealthCheck })
+	r.Must(r.t, fsm.DeploymentCancel{ID: id})
+	return id
 }
 
 // Protect adds members on the nodes, and admits them.

@@ -79,7 +79,11 @@ func deployment(v *request) (view, error) {
 	if !p.Status.Terminal() || p.Status == fsm.StatusActive {
 		events = assetPrefix + "events?" + url.Values{"project": {p.Project}}.Encode()
 	}
-	return view{name: "deployment", title: strings.TrimSpace("#" + itoa(p.Number) + " " + labelOf(p.Deployment)), data: &p, events: events}, nil
+	page := view{name: "deployment", title: strings.TrimSpace("#" + itoa(p.Number) + " " + labelOf(p.Deployment)), data: &p, events: events}
+	if len(p.Reverting) > 0 { // no event announces the end of a repair
+		page.refresh = 5 * time.Second
+	}
+	return page, nil
 }
 
 // findLive finds the project's live deployment if it is not this one.

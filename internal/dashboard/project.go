@@ -111,7 +111,7 @@ func readProject(v *request) (*projectPage, error) {
 	if p.Databases, err = v.api.Databases(v.Context(), v.project()); err != nil {
 		return nil, err
 	}
-	p.Replication = v.readReplication(p.Databases.Items)
+	v.readReplication(p)
 	if err := v.readJobs(p); err != nil {
 		return nil, err
 	}

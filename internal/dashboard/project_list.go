@@ -126,6 +126,7 @@ type projectIndex struct {
 	projects        []fsm.Project
 	active, running map[string]*fsm.Deployment
 	failed          map[string]*fsm.Deployment // failed deployments of projects that have no live one
+	replicated      bool                       // whether a project has a replicated database
 }
 
 func readProjectIndex(a *apiClient, ctx context.Context) (projectIndex, error) {
@@ -141,6 +142,7 @@ func readProjectIndex(a *apiClient, ctx context.Context) (projectIndex, error) {
 				return out, err
 			case status == fsm.StatusActive:
 				out.active[d.Project] = &d
+				out.replicated = out.replicated || slices.ContainsFunc(d.Services, func(s fsm.ServiceStatus) bool { return s.Postgres == fsm.PostgresReplicated })
 			default:
 				out.running[d.Project] = &d // a running deployment takes precedence over queued ones
 			}
@@ -180,6 +182,9 @@ func (p *projectRow) setFailed(d *fsm.Deployment) {
 // rows returns a row for each project, sorted by name.
 func (v *request) rows() ([]projectRow, error) {
 	found, err := v.server.projectIndex.get(v, readProjectIndex)
+	if err == nil && found.replicated { // their health can change while the state does not
+		found.projects, err = v.server.projects.get(v, func(a *apiClient, ctx context.Context) ([]fsm.Project, error) { return all(ctx, a.Projects) })
+	}
 	if err != nil {
 		return nil, err
 	}

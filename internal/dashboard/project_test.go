@@ -52,7 +52,7 @@ func (c *cluster) as(t *testing.T, grants ...fsm.Grant) *http.Cookie {
 	t.Helper()
 	secret := "of " + fsm.NewID()
 	hash := sha256.Sum256([]byte(secret))
-	c.Must(t, fsm.TokenCreate{Token: fsm.Token{ID: fsm.NewID(), Name: "limited", Role: fsm.TokenLimited, Grants: grants, Hash: hash[:]}})
+	c.Must(t, fsm.TokenCreate{Token: fsm.Token{ID: fsm.NewID(), Name: "limited-" + strings.ToLower(fsm.NewID()), Role: fsm.TokenLimited, Grants: grants, Hash: hash[:]}})
 	res, body := c.send(t, secret, "/")
 	if len(res.Cookies()) != 1 {
 		t.Fatalf("a limited token cannot sign in: %s", body)

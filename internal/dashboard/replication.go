@@ -33,8 +33,10 @@ func (b replicationBox) Class() string {
 }
 
 // readReplication loads the members of the running replicated databases. It omits a database that has no members yet.
-func (v *request) readReplication(databases []api.Database) (out []replicationBox) {
-	all := make([]api.Replication, len(databases))
+// The members' status is the newest response, so the health that the page has already loaded is confirmed with it.
+func (v *request) readReplication(p *projectPage) {
+	databases := p.Databases.Items
+	all := make(api.Replications, len(databases))
 	var wg sync.WaitGroup
 	for i, d := range databases {
 		if d.Mode == fsm.PostgresReplicated && d.Health.Status != fsm.HealthStopped {
@@ -42,12 +44,18 @@ func (v *request) readReplication(databases []api.Database) (out []replicationBo
 		}
 	}
 	wg.Wait()
-	for _, r := range all {
+	for i, r := range all {
 		if len(r.Members) > 0 {
-			out = append(out, v.replicationBox(r))
+			p.Replication, databases[i].Health = append(p.Replication, v.replicationBox(r)), r.Confirm(databases[i].Health)
 		}
 	}
-	return out
+	if confirmed := all.ConfirmProject(&p.Project); confirmed != &p.Project {
+		p.Project, p.State = *confirmed, stateOf(*confirmed)
+	}
+	for i := range p.Services {
+		s := &p.Services[i]
+		s.State = string(all.ConfirmService(p.Name, s.Name, fsm.Condition{Status: fsm.HealthStatus(s.State)}).Status)
+	}
 }
 
 func (v *request) replicationBox(r api.Replication) replicationBox {

@@ -16,11 +16,22 @@ import (
 )
 
 // streamingMembers reports a healthy database whose last member has a problem, unless that is "".
-type streamingMembers struct{ problem string }
+type streamingMembers struct {
+	problem string
+	blocked bool // no standby is streaming
+	late    bool // only Status reports blocked, as if writes had stopped while a page was loading
+}
+
+func (x *streamingMembers) Blocked(ctx context.Context, s *fsm.State, groups []*fsm.DatabaseGroup) api.Replications {
+	if !x.blocked || x.late {
+		return nil
+	}
+	return api.Replications{x.Status(ctx, s, groups[0])}
+}
 
 func (x *streamingMembers) Status(_ context.Context, _ *fsm.State, g *fsm.DatabaseGroup) api.Replication {
 	r := api.Replication{Project: g.Project, Service: g.Service, Phase: g.Phase, Since: g.PhaseAt, Epoch: g.Epoch, Primary: g.PrimaryNode(),
-		Synchronous: true, Writable: true, Protected: true, LastFailover: g.LastFailover}
+		Synchronous: true, Writable: !x.blocked, Protected: !x.blocked, LastFailover: g.LastFailover}
 	for _, m := range g.Members {
 		row := api.ReplicationMember{Name: m.Name, Node: m.Node, Role: api.RoleStandby, State: m.State, Responds: true, Ready: true, Activity: "streaming", Lag: new(uint64(512))}
 		if m.Name == g.Primary {
@@ -83,4 +94,35 @@ func TestReplicatedDatabasePages(t *testing.T) {
 	}
 	_, body = c.get(t, page)
 	wantNoText(t, page, body, "Switch over")
+}
+
+func TestBlockedWritesAreShownAsUnhealthy(t *testing.T) {
+	members := &streamingMembers{}
+	c, _ := newReplicatedCluster(t, members)
+	user := c.signIn(t)
+	for _, tt := range []struct {
+		path          string
+		blocked, late bool
+	}{{"/", false, false}, {"/", true, false}, {"/", false, false}, {"/projects/shop", true, false}, {"/projects/shop", true, true}} {
+		members.blocked, members.late = tt.blocked, tt.late
+		if text := c.text(t, user, tt.path); strings.Contains(text, "Service db: writes are blocked") != tt.blocked || tt.late && !strings.Contains(text, "shop unhealthy") {
+			t.Errorf("%+v: the page shows %s", tt, text)
+		}
+	}
+}
+
+func TestARevertIsShownToTheProjectsViewers(t *testing.T) {
+	c, r := newReplicatedCluster(t, &streamingMembers{})
+	own, other := c.as(t, fsm.Grant{Role: fsm.Viewer, Projects: []string{"shop"}}), c.as(t, fsm.Grant{Role: fsm.Viewer, Projects: []string{"blog"}})
+	failed := r.CancelUpdate()
+	const revert, waiting = "Reverting the members of service db after deployment #2 (3 remaining)", "for service db to be reverted after deployment #2"
+	for path, texts := range map[string][]string{"/": {waiting}, "/projects/shop": {revert, waiting}, "/deployments/" + failed: {revert}, "/deployments/" + r.Create(): {waiting},
+		"/alerts": {"Run shop/db", "Remove deployment #2 of shop/db"}} {
+		wantText(t, path, c.text(t, own, path), texts...)
+	}
+	for _, path := range []string{"/", "/alerts"} {
+		wantNoText(t, path, c.text(t, other, path), "shop", "revert")
+	}
+	r.Repair()
+	wantNoText(t, "the project", c.text(t, own, "/projects/shop"), revert, waiting)
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kontiki/api"
+	"kontiki/fsm"
 	"kontiki/internal/base/deadline"
 )
 
@@ -28,6 +29,7 @@ type server struct {
 	stats        sharedRead[api.Stats]
 	cluster      sharedRead[api.ClusterStatus]
 	projectIndex cachedRead[projectIndex]
+	projects     sharedRead[[]fsm.Project]
 	certificates cachedRead[[]api.Certificate]
 	cachedStats  cachedRead[api.Stats] // only for the fields derived from the replicated state
 	usage        sharedRead[api.Usage]

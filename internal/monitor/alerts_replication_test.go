@@ -134,3 +134,15 @@ func TestReplicationMetrics(t *testing.T) {
 		t.Errorf("got %s, want %s", all, want)
 	}
 }
+
+func TestRevertsAreNoRestartLoop(t *testing.T) {
+	c := protected(t)
+	rules := c.State().AlertRules()
+	for range rules.Restarts {
+		c.CancelUpdate()
+		c.Repair()
+	}
+	if alerts := (View{State: c.State()}).repairAlerts(rules); len(alerts) > 0 {
+		t.Errorf("the alerts are %+v", alerts)
+	}
+}

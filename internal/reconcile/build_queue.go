@@ -65,12 +65,13 @@ func (p *planner) nextQueued() []*fsm.Deployment {
 		since uint64
 	}
 	var turns []turn
-	var passed map[string]bool
+	var blockers map[string]*fsm.Repair
+	passed := map[string]bool{}
 	for d := range p.s.DeploymentsIn(fsm.StatusQueued) {
-		if passed == nil {
-			passed = p.recoveringProjects()
+		if blockers == nil {
+			blockers = p.s.QueueBlockers()
 		}
-		if passed[d.Project] || len(p.running()[d.Project]) > 0 {
+		if passed[d.Project] || blockers[d.Project] != nil || len(p.running()[d.Project]) > 0 {
 			continue
 		}
 		passed[d.Project] = true

@@ -36,7 +36,12 @@ func (p *planner) planHealth() {
 		}
 		note := fsm.HealthNote{Deployment: d.ID}
 		for i, x := range after {
-			if was := d.Instances[i]; x.Status != was.Status || x.Reason != was.Reason || x.Restarts != was.Restarts {
+			was := d.Instances[i]
+			reverted := was.Run != fsm.ContainerRun{} && p.s.PendingRevert(d, x.Node) != nil
+			if reverted { // a new leader must not count the next container either; see trackReverts
+				x.Run = fsm.ContainerRun{}
+			}
+			if reverted || x.Status != was.Status || x.Reason != was.Reason || x.Restarts != was.Restarts {
 				note.Instances = append(note.Instances, fsm.InstanceNote{Node: x.Node, Status: x.Status, Reason: x.Reason, Restarts: x.Restarts, Run: x.Run})
 			}
 		}

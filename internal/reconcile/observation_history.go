@@ -19,6 +19,7 @@ type Watch struct {
 	outages  map[StepID]Outage
 	failures map[InstanceID]*record
 	restarts map[InstanceID]Restarts
+	reverts  map[InstanceID]bool  // see trackReverts
 	failing  map[string]time.Time // when each node's inventory requests started to fail
 	complete map[string]map[string]bool
 	zombies  map[string][]inventory.Zombie
@@ -87,6 +88,7 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 			}
 		}
 	}
+	w.trackReverts(s)
 	o.Known = Known{Failures: w.recentFailures(s, now), Restarts: w.restarts, Complete: w.complete, Zombies: w.zombies, Hosts: w.hosts}
 	maps.DeleteFunc(w.rejected, func(id string, _ Rejections) bool { d := s.Deployment(id); return d == nil || !d.AwaitsPlacement() })
 	o.Rejected = w.rejected
@@ -312,10 +314,10 @@ func (w *Watch) answered(node string, r inventory.Report, asked, now time.Time) 
 // counted counts the container's restarts since the last report. Restarts by the engine count as failures; repairs are
 // counted when they are ordered.
 func (w *Watch) counted(node string, h *inventory.Holding, now time.Time) {
-	if h.Container == nil {
+	id := InstanceID{node, h.Deployment}
+	if h.Container == nil || w.reverts[id] {
 		return
 	}
-	id := InstanceID{node, h.Deployment}
 	if w.restarts == nil {
 		w.restarts = map[InstanceID]Restarts{}
 	}
@@ -363,6 +365,6 @@ func (w *Watch) copy() *Watch {
 	maps.Copy(c.hosts, w.hosts)
 	c.restarts, c.failing, c.renewals = maps.Clone(w.restarts), maps.Clone(w.failing), maps.Clone(w.renewals)
 	c.drains, c.leaves, c.requests = maps.Clone(w.drains), maps.Clone(w.leaves), maps.Clone(w.requests)
-	c.rejected = maps.Clone(w.rejected)
+	c.rejected, c.reverts = maps.Clone(w.rejected), maps.Clone(w.reverts)
 	return c
 }

@@ -60,7 +60,7 @@ func assessContainer(c *inventory.Container, works bool) finding {
 		return words
 	}
 	stopped := said("the container " + cmp.Or(stateWords[c.State], "is "+cmp.Or(c.State, "missing")))
-	if c.LastExit != "" && strings.HasPrefix(c.Reason, c.LastExit) {
+	if c.LastExit != "" && strings.HasPrefix(c.Reason, c.LastExit) || c.State == "missing" && strings.HasPrefix(c.Reason, "the container ") {
 		stopped = c.Reason
 	}
 	if c.Finished {

@@ -47,6 +47,25 @@ func (r Restarts) observe(c *inventory.Container) (next Restarts, byEngine int) 
 	return Restarts{r.Total + 1 + run.Restarts, run}, run.Restarts
 }
 
+// trackReverts suspends the count of the database members that are being reverted. Like a deployment, a revert replaces a container
+// on purpose, so the count continues from the first observation after it.
+func (w *Watch) trackReverts(s *fsm.State) {
+	w.reverts = map[InstanceID]bool{}
+	for g := range s.DatabaseGroups() {
+		live, _ := s.GroupWorkloads(g)
+		for _, m := range g.Members {
+			if live == nil || s.PendingRevert(live, m.Node) == nil {
+				continue
+			}
+			id := InstanceID{m.Node, live.ID}
+			w.reverts[id] = true
+			if r, counted := w.restarts[id]; counted {
+				w.restarts[id] = Restarts{Total: r.Total}
+			}
+		}
+	}
+}
+
 // withRestarts returns the report with the total restart counts in place of the engine's own counts.
 func (w *Watch) withRestarts(node string, r inventory.Report) inventory.Report {
 	r.Holdings = slices.Clone(r.Holdings)

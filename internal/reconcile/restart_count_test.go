@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/base/testtier"
 	"kontiki/inventory"
 )
@@ -38,6 +39,44 @@ func TestRestartsAreCountedOnce(t *testing.T) {
 		if r.Total != step.total || failed != step.failed {
 			t.Fatalf("%s: %d restarts, %d new by the engine; want %d, %d", step.what, r.Total, failed, step.total, step.failed)
 		}
+	}
+}
+
+func TestARevertIsNoRestart(t *testing.T) {
+	for _, election := range []bool{false, true} {
+		c, w := fsmtest.NewReplicated(t, 3), &Watch{}
+		c.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+		c.Protect("n2", "n3")
+		report := func(container string, started fsm.Time) int {
+			w.Observe(c.State(), time.Now())
+			r := w.answered("n2", inventory.Report{Holdings: []inventory.Holding{{Project: "shop", Deployment: c.Workload("db").ID, Release: true, Server: true, Current: true, Webroot: true,
+				Container: &inventory.Container{ID: container, State: "running", Health: fsm.HealthHealthy, AsSpec: true, StartedAt: started}}}}, time.Now(), time.Now())
+			o := w.Observe(c.State(), time.Now())
+			o.Inventories = map[string]inventory.Report{"n2": r}
+			for _, b := range Plan(c.State(), o) {
+				if note, ok := b.(fsm.HealthNote); ok {
+					c.Must(t, note)
+				}
+			}
+			return c.Workload("db").Instances[1].Restarts
+		}
+		report("a", 10)
+		report("a", 20)
+		c.CancelUpdate()
+		report("b", 30)
+		if c.Repair(); election {
+			w = &Watch{}
+			w.inherit(c.State(), time.Now())
+		}
+		if reverted, restarted := report("b", 30), report("b", 40); reverted != 1 || restarted != 2 {
+			t.Errorf("election %v: %d restarts after the revert, and %d after another restart; want 1 and 2", election, reverted, restarted)
+		}
+	}
+}
+
+func TestAMissingContainerIsReportedOnce(t *testing.T) {
+	if got := assessContainer(&inventory.Container{State: "missing", Reason: "the container does not exist"}, false).reason; got != "the container does not exist" {
+		t.Errorf("the reason is %q", got)
 	}
 }
 

@@ -58,9 +58,13 @@ func repairRow(r fsm.Repair) []string {
 func repairTarget(r fsm.Repair) string {
 	switch {
 	case strings.Contains(r.Object, ":"):
-		return strings.TrimSpace(r.Project + " " + r.Object)
+		return strings.TrimSpace(r.Target() + " " + r.Object)
 	case r.Digest != "":
 		return r.Digest[:min(len(r.Digest), len("sha256:")+12)]
 	}
-	return cli.OrDash(strings.Join(strings.Fields(r.Project+" "+r.Deployment+" "+r.Object), " "))
+	deployment := r.Deployment // it has been pruned, or the server does not return its number
+	if r.Number != 0 {
+		deployment = fmt.Sprint("#", r.Number)
+	}
+	return cli.OrDash(strings.Join(strings.Fields(r.Target()+" "+deployment+" "+r.Object), " "))
 }

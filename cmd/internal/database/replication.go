@@ -39,6 +39,9 @@ func showMembers(a *cli.App, r api.Replication) error {
 		rows = append(rows, []string{m.Name, m.Node, string(m.Role), string(m.State), lag(m), cli.Visible(m.Activity)})
 	}
 	fmt.Fprintf(a.Out, "%s: %s\n", r.Service, r.Summary())
+	if r.Revert != nil {
+		fmt.Fprintln(a.Out, r.Revert)
+	}
 	if err := a.Table([]string{"member", "node", "role", "state", "lag", "activity"}, rows); err != nil {
 		return err
 	}

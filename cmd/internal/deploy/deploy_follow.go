@@ -24,9 +24,17 @@ func queued(a *cli.App, created fsm.Deployment) error {
 	if a.JSON {
 		return a.PrintJSON(map[string]any{"deployment": created})
 	}
+	sayWaiting(a, created)
 	a.Say("queued as deployment #%d\n  next: kontiki status %s", created.Number, created.ID)
 	_, err := fmt.Fprintln(a.Out, created.ID)
 	return err
+}
+
+// sayWaiting prints what a queued deployment waits for. Its timeline does not record that.
+func sayWaiting(a *cli.App, created fsm.Deployment) {
+	if created.Status == fsm.StatusQueued && created.WaitingFor != "" {
+		a.Say("deployment #%d is waiting for %s", created.Number, created.WaitingFor)
+	}
 }
 
 // Follow prints a deployment's progress until it ends. If the command is interrupted or loses its connection, it notes
@@ -46,6 +54,7 @@ func Follow(ctx context.Context, a *cli.App, c *client.Client, created fsm.Deplo
 
 func followToEnd(ctx context.Context, a *cli.App, c *client.Client, created fsm.Deployment) error {
 	started := time.Now()
+	sayWaiting(a, created)
 	show, end := showProgress(ctx, a, c, created)
 	steps := &buildSteps{off: a.JSON, show: show.step, shown: map[string]bool{}, follow: func(ctx context.Context, line func(api.LogLine) error) error {
 		return c.FollowProjectLogs(ctx, created.Project, client.LogFilter{Deployment: created.ID}, client.LogSink{Line: line})
@@ -95,6 +104,9 @@ func failed(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploymen
 		}
 	} else if end.Failure != nil {
 		WriteFailure(a.Err, end.ID, end.Failure, ContainerTail(ctx, c, end))
+	}
+	for _, r := range end.Reverting {
+		a.Say("%s\n  next: kontiki status %s", r, end.Project)
 	}
 	return &cli.ExitError{Code: cli.ExitDeployment, Err: deploymentError(end, stillServing(ctx, c, end.Project, end.ID))}
 }

@@ -3,6 +3,7 @@ package project
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -57,11 +58,21 @@ func originRows(d fsm.Deployment) [][]string {
 	return rows
 }
 
+// revertRows returns a row for each database whose failed update is being reverted.
+func revertRows(d fsm.Deployment) (rows [][]string) {
+	for _, r := range d.Reverting {
+		rows = append(rows, []string{"revert", r.String()})
+	}
+	return rows
+}
+
 // statusSummary summarizes a deployment's status.
 func statusSummary(d fsm.Deployment) string {
 	switch {
 	case d.Failure != nil:
 		return fmt.Sprintf("%s in %s: %s", d.Status, d.Failure.Phase, d.Failure.Message)
+	case d.Status == fsm.StatusQueued && d.WaitingFor != "":
+		return "is queued: waiting for " + d.WaitingFor
 	case d.Status == fsm.StatusRunning:
 		return fmt.Sprintf("is running: phase %s, %d%% complete, attempt %d", d.Phase, d.PhaseProgress, d.Attempt)
 	}
@@ -79,7 +90,10 @@ func (s *statusCmd) deployment(ctx context.Context, c *client.Client, id string)
 	rows := [][]string{{"deployment", d.ID}, {"project", fmt.Sprintf("%s, #%d", d.Project, d.Number)},
 		{"status", fmt.Sprintf("%s, %s at %d %%, attempt %d", d.Status, d.Phase, d.PhaseProgress, d.Attempt)},
 		{"source", sourceText(d.Source)}, {"nodes", deploy.Serving(d, deploy.FetchNodes(ctx, c))}}
-	rows = append(append(rows, instanceRows(d)...), originRows(d)...)
+	if d.WaitingFor != "" {
+		rows = append(rows, []string{"waiting", "for " + d.WaitingFor})
+	}
+	rows = slices.Concat(rows, revertRows(d), instanceRows(d), originRows(d))
 	if err := s.app.Table(nil, rows); err != nil {
 		return err
 	}

@@ -23,8 +23,8 @@ type projectStatus struct {
 	Newest  *fsm.Deployment `json:"newest,omitempty"`
 	Alerts  []api.Alert     `json:"alerts,omitempty"` // see api.DataAlerts
 	// Replication has the status of each replicated database.
-	Replication []api.Replication `json:"replication,omitempty"`
-	StoppedJobs []string          `json:"stopped_jobs,omitempty"`
+	Replication api.Replications `json:"replication,omitempty"`
+	StoppedJobs []string         `json:"stopped_jobs,omitempty"`
 }
 
 func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) error {
@@ -58,6 +58,8 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 		}
 	}
 	out.Replication = database.Replicated(ctx, c, out.Active)
+	out.Project.Project = *out.Replication.ConfirmProject(&p.Project) // the members' status is the newer response
+	out.Replication.ConfirmServices(out.Active)
 	if s.app.JSON {
 		return s.app.PrintJSON(out)
 	}
@@ -129,6 +131,7 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		for _, job := range p.StoppedJobs {
 			rows = append(rows, []string{"job " + job, fmt.Sprintf("stopped; to start it, run kontiki start %s %s", p.Project.Name, job)})
 		}
+		rows = append(rows, revertRows(*p.Active)...)
 		rows = append(rows, replicas...)
 		rows = append(rows, networkRows(p.Active)...)
 	}

@@ -13,7 +13,6 @@ import (
 type Handlers struct {
 	Observer       *rest.Observer
 	NormalizeImage func(string) (string, error)
-	Replication    Replication
 	Archive        Archive
 }
 
@@ -31,23 +30,25 @@ func serviceOf(c *rest.Call) string {
 }
 
 func (s *Handlers) ListAllDatabases(c *rest.Call, state *fsm.State) error {
-	out := api.Databases{Items: []api.Database{}}
+	out, blocked := api.Databases{Items: []api.Database{}}, c.BlockedDatabases(state, "")
 	for p := range state.Projects("") {
 		if c.CanView(p.Name) {
-			out.Items = append(out.Items, describeAll(state, p)...)
+			out.Items = append(out.Items, describeAll(state, p, blocked)...)
 		}
 	}
 	return c.Reply(http.StatusOK, out)
 }
 
 func (s *Handlers) ListDatabases(c *rest.Call, state *fsm.State, p *fsm.Project) error {
-	return c.Reply(http.StatusOK, api.Databases{Items: describeAll(state, p)})
+	return c.Reply(http.StatusOK, api.Databases{Items: describeAll(state, p, c.BlockedDatabases(state, p.Name))})
 }
 
-func describeAll(state *fsm.State, p *fsm.Project) []api.Database {
+func describeAll(state *fsm.State, p *fsm.Project, blocked api.Replications) []api.Database {
 	out := []api.Database{}
 	for _, d := range state.Databases(p) {
-		out = append(out, describe(state, p, d))
+		shown := describe(state, p, d)
+		shown.Health = blocked.ConfirmService(p.Name, d.Service, shown.Health)
+		out = append(out, shown)
 	}
 	return out
 }

@@ -23,8 +23,9 @@ func (s *Handlers) GetDatabaseStatus(c *rest.Call, state *fsm.State, p *fsm.Proj
 		return err
 	}
 	out := api.DatabaseStatus{Database: describe(state, p, db), Recovered: []fsm.VolumeSnapshot{}}
-	if g := state.GroupOf(db.Workload); g != nil && s.Replication != nil {
-		out.Replication = new(s.Replication.Status(c.Request.Context(), state, g))
+	if g := state.GroupOf(db.Workload); g != nil && c.Replication != nil {
+		out.Replication = new(c.Replication.Status(c.Request.Context(), state, g))
+		out.Database.Health = out.Replication.Confirm(out.Database.Health)
 	}
 	if db.Mode() != "" && s.Archive != nil {
 		out.Recovery = new(s.Archive.Status(c.Request.Context(), state, p, db))

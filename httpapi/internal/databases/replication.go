@@ -1,7 +1,6 @@
 package databases
 
 import (
-	"context"
 	"net/http"
 
 	"kontiki/api"
@@ -9,12 +8,6 @@ import (
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
 )
-
-// Replication asks the members of replicated databases; see groups.Link.
-type Replication interface {
-	Status(ctx context.Context, s *fsm.State, g *fsm.DatabaseGroup) api.Replication
-	PlanPromotion(ctx context.Context, g *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, error)
-}
 
 // lookupGroup returns the group of the database that the request's path names.
 func (s *Handlers) lookupGroup(c *rest.Call, state *fsm.State, p *fsm.Project) (*fsm.DatabaseGroup, error) {
@@ -28,7 +21,7 @@ func (s *Handlers) lookupGroup(c *rest.Call, state *fsm.State, p *fsm.Project) (
 		return nil, errs.New(errs.Conflict, "%s is not replicated", d.Workload.DisplayName()).WithHint("replicate it: kontiki db update %s %s --replicated", p.Name, d.Service)
 	case !d.Workload.Replicated():
 		return nil, errs.New(errs.Conflict, "%s is not replicated", d.Workload.DisplayName()).WithHint("set x-kontiki.postgres to replicated in the compose file")
-	case g == nil || s.Replication == nil:
+	case g == nil || c.Replication == nil:
 		return nil, errs.New(errs.Conflict, "%s has no members yet", d.Workload.DisplayName()).WithHint("check the project: kontiki status %s", p.Name)
 	}
 	return g, nil
@@ -39,7 +32,7 @@ func (s *Handlers) GetReplication(c *rest.Call, state *fsm.State, p *fsm.Project
 	if err != nil {
 		return err
 	}
-	return c.Reply(http.StatusOK, s.Replication.Status(c.Request.Context(), state, g))
+	return c.Reply(http.StatusOK, c.Replication.Status(c.Request.Context(), state, g))
 }
 
 // changeGroup proposes the command that plan returns, and responds with the database's status.
@@ -66,7 +59,7 @@ func (s *Handlers) changeGroup(c *rest.Call, plan func(state *fsm.State, g *fsm.
 	if g = state.DatabaseGroup(g.Project, g.Service); g == nil {
 		return rest.DeletedSince("database", c.Param("service"))
 	}
-	return c.Reply(http.StatusAccepted, s.Replication.Status(c.Request.Context(), state, g))
+	return c.Reply(http.StatusAccepted, c.Replication.Status(c.Request.Context(), state, g))
 }
 
 func (s *Handlers) SwitchOver(c *rest.Call, in api.Switchover) error {
@@ -79,7 +72,7 @@ func (s *Handlers) SwitchOver(c *rest.Call, in api.Switchover) error {
 				WithHint("list the members: kontiki db members %s %s", g.Project, g.Service)
 		}
 		var best *api.ReplicationMember
-		for _, m := range s.Replication.Status(c.Request.Context(), state, g).Members {
+		for _, m := range c.Replication.Status(c.Request.Context(), state, g).Members {
 			n := state.Node(m.Node)
 			suits := m.Lag != nil && *m.Lag <= fsm.MaxSwitchoverLag && m.State == fsm.MemberEligible && n != nil && n.TakesWork() && (in.To == "" || in.To == m.Node)
 			if suits && (best == nil || *m.Lag < *best.Lag) {
@@ -109,6 +102,6 @@ func (s *Handlers) PromoteDatabase(c *rest.Call, in api.Promote) error {
 		if stopped {
 			return state.PlanStoppedPromotion(g)
 		}
-		return s.Replication.PlanPromotion(c.Request.Context(), g)
+		return c.Replication.PlanPromotion(c.Request.Context(), g)
 	})
 }

@@ -355,7 +355,7 @@ func (s *Handlers) created(c *rest.Call, result fsm.Result, warnings []string) e
 	if made.Unchanged {
 		return c.Reply(http.StatusOK, api.QueuedDeployment{Deployment: *c.Replica.State().WithServices(d), Unchanged: true, StartedJobs: made.StartedJobs})
 	}
-	return c.Reply(http.StatusCreated, api.QueuedDeployment{Deployment: *d, Warnings: warnings, StartedJobs: made.StartedJobs})
+	return c.Reply(http.StatusCreated, api.QueuedDeployment{Deployment: *c.Replica.State().WithServices(d), Warnings: warnings, StartedJobs: made.StartedJobs})
 }
 
 // sealSpec encrypts the request's variables into the command. Unless the spec is complete, it also records which

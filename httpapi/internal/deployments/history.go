@@ -75,6 +75,12 @@ func (s *Handlers) ListDeployments(c *rest.Call) error {
 		f.rights = &c.Rights
 	}
 	kept := keptPart(state, f, l)
+	if slices.ContainsFunc(kept.found, func(d *fsm.Deployment) bool { return d.Status == fsm.StatusActive && len(d.Services) > 0 }) {
+		blocked := c.BlockedDatabases(state, f.project)
+		for _, d := range kept.found {
+			blocked.ConfirmServices(d)
+		}
+	}
 	past, history := s.pastPart(c, state, f, l, kept)
 	p := merged(l, kept, past, history)
 	if f.project != "" && state.Project(f.project) == nil && len(p.Items) == 0 {
@@ -246,6 +252,9 @@ func (s *Handlers) GetDeployment(c *rest.Call, state *fsm.State) error {
 	// Do not cache a deployment with services, because its services can change while the deployment itself does not.
 	if d := state.Deployment(id); d != nil {
 		if shown := state.WithServices(d); shown != d {
+			if d.Status == fsm.StatusActive {
+				c.BlockedDatabases(state, d.Project).ConfirmServices(shown)
+			}
 			return c.Reply(http.StatusOK, shown)
 		}
 		return c.ReplyCached(d)

@@ -56,7 +56,7 @@ func (s *Handlers) ListRepairs(c *rest.Call, state *fsm.State) error {
 	slices.SortFunc(all, func(a, b *fsm.Repair) int { return cmp.Compare(place(b), place(a)) })
 	p := &rest.Page[*fsm.Repair]{Listing: l}
 	for _, r := range all {
-		if at := place(r); (l.After == "" || at < l.After) && !p.Add(r, at) {
+		if at := place(r); (l.After == "" || at < l.After) && !p.Add(state.WithDeployment(r), at) {
 			break
 		}
 	}

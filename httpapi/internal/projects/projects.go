@@ -53,9 +53,9 @@ func (s *Handlers) ListProjects(c *rest.Call, state *fsm.State) error {
 	if err != nil {
 		return err
 	}
-	p := &rest.Page[*fsm.Project]{Listing: l}
+	p, blocked := &rest.Page[*fsm.Project]{Listing: l}, c.BlockedDatabases(state, "")
 	for o := range state.Projects(l.After) {
-		if c.CanView(o.Name) && !p.Add(o, o.Name) {
+		if c.CanView(o.Name) && !p.Add(blocked.ConfirmProject(o), o.Name) {
 			break
 		}
 	}
@@ -63,8 +63,9 @@ func (s *Handlers) ListProjects(c *rest.Call, state *fsm.State) error {
 }
 
 func (s *Handlers) GetProject(c *rest.Call, state *fsm.State, p *fsm.Project) error {
-	if at := rollbackInProgress(state, p); at != nil {
-		return c.Reply(http.StatusOK, api.Project{Project: *p, Rollback: at})
+	shown := c.BlockedDatabases(state, p.Name).ConfirmProject(p)
+	if at := rollbackInProgress(state, p); at != nil || shown != p {
+		return c.Reply(http.StatusOK, api.Project{Project: *shown, Rollback: at})
 	}
 	return c.ReplyCached(p)
 }

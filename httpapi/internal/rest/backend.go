@@ -18,6 +18,7 @@ type Backend struct {
 	Replica       Replica
 	Node          Node
 	Secrets       Secrets
+	Replication   Replication
 	Fencer        interface{ Fence() *api.Fence }
 	Logger        *slog.Logger
 	Renew         func(ctx context.Context) error

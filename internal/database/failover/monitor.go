@@ -32,6 +32,8 @@ const (
 type Wishes struct {
 	// Leave lists the nodes that the primary should move away from.
 	Leave []string
+	// Reason explains a switchover away from the current primary's node. It must name that node.
+	Reason string
 	// Join lists the members to add or replace. A discarded member is replaced only if it is listed here.
 	Join []Join
 }
@@ -343,7 +345,7 @@ func (v view) switchOver() fsm.Body {
 	case v.Phase != fsm.GroupServing || !v.primary.report.Ready:
 		return nil
 	case slices.Contains(v.wishes.Leave, v.primary.Node), slices.ContainsFunc(v.wishes.Join, func(j Join) bool { return j.Replaces == v.Primary }):
-		reason = "the primary must leave node " + v.primary.Node
+		reason = cmp.Or(v.wishes.Reason, "switchover to replace the member on node "+v.primary.Node)
 	case v.primary.report.DiskFull:
 		reason = "the primary's disk is almost full"
 	default:

@@ -96,7 +96,8 @@ func (c cluster) wishes(absent map[string]time.Duration) failover.Wishes {
 
 func (c cluster) wantWishes(absent map[string]time.Duration, want string) {
 	c.t.Helper()
-	if got := fmt.Sprint(c.wishes(absent)); got != want {
+	w := c.wishes(absent)
+	if got := fmt.Sprintf("{%v %v}", w.Leave, w.Join); got != want {
 		c.t.Errorf("the wishes are %s, want %s", got, want)
 	}
 }
@@ -572,6 +573,9 @@ func TestHealthSaysWhetherWritesWork(t *testing.T) {
 		}
 		if got := c.Workload("db").Health; got.Status != status || !strings.Contains(got.Reason, reason) {
 			t.Errorf("the database is %s: %s", got.Status, got.Reason)
+		}
+		if got := c.State().Project("shop").Health; !status.Serving() && got.Status != status { // although web declares no dependency
+			t.Errorf("the project is %s: %s", got.Status, got.Reason)
 		}
 	}
 	want(fsm.HealthHealthy, "")

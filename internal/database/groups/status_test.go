@@ -2,8 +2,12 @@ package groups
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -72,5 +76,81 @@ func TestAStoppedDatabaseGetsANewGroupFromAStandbysVolume(t *testing.T) {
 	c.Must(t, fsm.ProjectStart{ID: id, Project: "shop"})
 	if d := c.Advance(id, nil, nil); d.Status != fsm.StatusActive || c.Group() == nil || c.Group().ID == old {
 		t.Errorf("the start is %s with the group %+v: %+v", d.Status, c.Group(), d.Failure)
+	}
+}
+
+func TestADatabaseWithoutWritesIsNotShownAsServing(t *testing.T) {
+	for _, tt := range []struct {
+		down, ready string
+		want        fsm.HealthStatus
+	}{{"", "n1 n2 n3", fsm.HealthHealthy}, {"n2", "n1 n3", fsm.HealthHealthy}, {"n2", "", fsm.HealthUnhealthy}, {"n1 n3", "n2", fsm.HealthUnhealthy}, {"n1 n2 n3", "", fsm.HealthUnknown}} {
+		c := failedOver(t, 3)
+		s, g := c.State(), c.Group()
+		synctest.Test(t, func(t *testing.T) {
+			link := &Link{Replica: c.FSM, Peers: func(ctx context.Context, node string, q peer.Call, out any) error {
+				if strings.Contains(tt.down, node) {
+					ctx, cancel := context.WithTimeout(ctx, q.Within)
+					defer cancel()
+					<-ctx.Done()
+					return ctx.Err()
+				}
+				*out.(*map[string]Observation) = map[string]Observation{g.ID: {Report: failover.Report{Group: g.ID, Member: g.MemberOn(node).Name, Epoch: g.Epoch,
+					Ready: strings.Contains(tt.ready, node)}}}
+				return nil
+			}}
+			began := time.Now()
+			project := link.Blocked(t.Context(), s, []*fsm.DatabaseGroup{g}).ConfirmProject(s.Project("shop"))
+			if tt.want.Serving() && time.Since(began) > cancelGrace {
+				t.Errorf("%+v: the check waits for an unreachable node", tt)
+			}
+			if r := link.Status(t.Context(), s, g); r.Health.Status != tt.want || project.Health.Status != tt.want {
+				t.Errorf("%+v: the database is %+v, and the project %+v", tt, r.Health, project.Health)
+			}
+		})
+		if stored := c.State().Project("shop").Health; stored.Status != fsm.HealthHealthy {
+			t.Errorf("%+v: the stored health is %+v", tt, stored)
+		}
+	}
+}
+
+func TestARevertIsShownUntilItEnds(t *testing.T) {
+	c := failedOver(t, 3)
+	c.Repair()
+	failed, live := c.CancelUpdate(), c.State().Project("shop").Active
+	next := c.Create()
+	want := func(progress, waitingFor string) {
+		t.Helper()
+		s := c.State()
+		for _, id := range []string{failed, live} {
+			if got := fmt.Sprint(s.WithServices(s.Deployment(id)).Reverting); got != "["+progress+"]" {
+				t.Errorf("deployment #%d shows %s, want %s", s.Deployment(id).Number, got, progress)
+			}
+		}
+		if got := s.WithServices(s.Deployment(next)).WaitingFor; got != waitingFor || (len(plan[fsm.DeploymentStart](c)) == 0) != (got != "") {
+			t.Errorf("the next deployment waits for %q, want %q", got, waitingFor)
+		}
+	}
+	const reverting, waitingFor = "reverting the members of service db after deployment #2 ", "service db to be reverted after deployment #2"
+	want(reverting+"(3 remaining): the configuration of #2 is still running on n1, n3, n2", waitingFor)
+	for _, r := range slices.Collect(c.State().PendingRepairs("n1")) {
+		if r.Kind == fsm.RepairCleanup {
+			c.Must(t, fsm.RepairReport{ID: r.ID, Node: "n1", Attempt: r.Attempt})
+		}
+	}
+	want(reverting+"(3 remaining): restarting on n1; the configuration of #2 is still running on n3, n2", waitingFor)
+	c.RepairOn("n1")
+	c.RepairOn("n3")
+	want(reverting+"(1 remaining): the configuration of #2 is still running on n2", waitingFor)
+	if got := c.wishes(nil).Reason; got != "switchover to revert the member on node n2 after deployment #2" {
+		t.Errorf("the reason of the switchover is %q", got)
+	}
+	c.RepairOn("n2")
+	want("", "")
+
+	c.Must(t, fsm.RepairOrder{Repair: fsm.RepairPlace, Node: "n1", Project: "shop", Deployment: c.Workload("db").ID, Object: fsm.ObjectContainer})
+	want("", "")
+	c.Must(t, fsm.NodeDrain{ID: "n2"})
+	if got := c.wishes(nil).Reason; got != "switchover because node n2 is being drained" {
+		t.Errorf("the reason of the switchover is %q", got)
 	}
 }

@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -22,6 +23,7 @@ func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placemen
 	}
 	if next != nil { // the members change only between deployments
 		if order := s.UpdateOrder(next); len(order) == 1 {
+			w.Reason = fmt.Sprintf("switchover to update the member on node %s for deployment #%d", g.PrimaryNode(), next.Number)
 			for _, m := range g.Members {
 				// A member that the update skips gets its container afterwards, without a switchover.
 				if m.Node == order[0] || !slices.Contains(next.Targets, m.Node) {
@@ -36,15 +38,20 @@ func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placemen
 	}
 	if starting, waiting := s.RevertOrder(g); len(starting) == 0 && slices.Equal(waiting, []string{g.PrimaryNode()}) {
 		w.Leave = append(w.Leave, g.PrimaryNode())
+		if r := s.RevertOf(g); r != nil {
+			w.Reason = fmt.Sprintf("switchover to revert the member on node %s after deployment #%d", g.PrimaryNode(), r.Number)
+		}
 	}
 	var replace []fsm.DatabaseMember
 	for _, m := range g.Members {
 		n := s.Node(m.Node)
-		unwanted := n == nil || n.State == fsm.NodeLeaving || n.Drain != "" || !placement.Fits(active, n)
-		if unwanted {
-			w.Leave = append(w.Leave, m.Node)
+		unwanted := unsuitable(active, n)
+		if unwanted != "" {
+			if w.Leave = append(w.Leave, m.Node); m.Name == g.Primary {
+				w.Reason = "switchover because node " + m.Node + " " + unwanted
+			}
 		}
-		if unwanted || m.State == fsm.MemberDiscarded || absent[m.Name] >= absenceLimit(s) {
+		if unwanted != "" || m.State == fsm.MemberDiscarded || absent[m.Name] >= absenceLimit(s) {
 			replace = append(replace, m)
 		}
 	}
@@ -72,4 +79,17 @@ func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placemen
 		}
 	}
 	return w
+}
+
+// unsuitable returns why a node, which may be nil, should have no member of w, or "".
+func unsuitable(w *fsm.Deployment, n *fsm.Node) string {
+	switch {
+	case n == nil || n.State == fsm.NodeLeaving:
+		return "is being removed"
+	case n.Drain != "":
+		return "is being drained"
+	case !placement.Fits(w, n):
+		return "can no longer run the service"
+	}
+	return ""
 }
