@@ -147,8 +147,8 @@ func TestAFailedUpdateIsRevertedWithASwitchover(t *testing.T) {
 
 	began := time.Now()
 	app.DB, app.Web = "command: [postgres, -c, work_mem=7MB]", "entrypoint: [/missing]"
-	if d := harness.Follow(t, c.Client(t), c.Deploy(t, app).ID, 4*time.Minute); d.Status != fsm.StatusFailed {
-		t.Fatalf("the deployment is %s", d.Status)
+	if d := harness.Follow(t, c.Client(t), c.Deploy(t, app).ID, 4*time.Minute); d.Status != fsm.StatusFailed || len(d.Reverting) != 1 {
+		t.Fatalf("the deployment is %s, with the reverts %v", d.Status, d.Reverting)
 	}
 	var last *harness.Node // the node whose member was restarted last
 	harness.Await(t, "all members are reverted", 4*time.Minute, func() error {
@@ -177,6 +177,11 @@ func TestAFailedUpdateIsRevertedWithASwitchover(t *testing.T) {
 	t.Logf("the update and its revert paused writes for at most %s", writers.LongestPause(began))
 	if got := c.SQL(t, "SHOW work_mem"); got != "4MB" {
 		t.Errorf("work_mem is %s", got)
+	}
+	c.AwaitReplication(t, "the revert has ended", func(r api.Replication) bool { return r.Revert == nil })
+	replicas, err := c.Client(t).Replicas(t.Context(), bank)
+	if err != nil || slices.ContainsFunc(replicas.Items, func(r api.Replica) bool { return r.Service == "db" && r.Restarts > 0 }) {
+		t.Errorf("the replicas are %+v: %v", replicas.Items, err)
 	}
 }
 
