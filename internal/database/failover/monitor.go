@@ -213,6 +213,9 @@ func (v view) failure() string {
 	if witnesses == 0 || witnesses == 1 && r.Error == "" {
 		return ""
 	}
+	if v.Phase == fsm.GroupSwitching && v.Reason != "" { // a primary that shuts down refuses the standbys' probes
+		return v.Reason
+	}
 	return "the standbys cannot reach the primary"
 }
 

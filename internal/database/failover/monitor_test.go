@@ -17,6 +17,7 @@ func TestDecisions(t *testing.T) {
 	fenced := func(lsn uint64) *failover.Report {
 		return &failover.Report{Role: failover.Standby, Fenced: true, Position: at(lsn)}
 	}
+	refused := &failover.Report{Role: failover.Standby, Ready: true, Silence: time.Minute}
 	diverged := &failover.Report{Role: failover.Standby, Diverged: true, Position: at(8)}
 	fencing := func(g *fsm.DatabaseGroup) { g.Phase, g.Avoid = fsm.GroupFencing, "m1" }
 	switching := func(g *fsm.DatabaseGroup) { g.Phase, g.Reason = fsm.GroupSwitching, "a drain" }
@@ -54,6 +55,7 @@ func TestDecisions(t *testing.T) {
 		"a handover waits for both streams": {edit: switching, reports: [3]*failover.Report{primary, silent(0), streaming}},
 		"but not for the primary's archive": {edit: switching, reports: [3]*failover.Report{primary, silent(0), silent(0)}, want: "DatabaseFence"},
 		"nor for a standby that is down":    {edit: switching, reports: [3]*failover.Report{primary, silent(0), nil}, want: "DatabaseFence"},
+		"a slow handover keeps its reason":  {edit: switching, reports: [3]*failover.Report{primary, refused, refused}, want: "DatabaseFence"},
 		"a drain":                           {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: failover.Wishes{Leave: []string{"n1", "n2"}}, want: "DatabaseSwitchover m3"},
 		"a drain before the protection":     {edit: unprotected, reports: [3]*failover.Report{primary, streaming, streaming}, wishes: drained, want: "DatabaseProtect"},
 		"a replacement precedes protection": {edit: unprotected, reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
@@ -83,6 +85,10 @@ func TestDecisions(t *testing.T) {
 			got = reflect.TypeOf(b).Name()
 		}
 		switch b := b.(type) {
+		case fsm.DatabaseFence:
+			if g.Phase == fsm.GroupSwitching && b.Reason != g.Reason {
+				got += " because " + b.Reason
+			}
 		case fsm.DatabasePromote:
 			got += " " + b.Member
 		case fsm.DatabaseSwitchover:
