@@ -100,6 +100,16 @@ func TestVolumeListSaysWhichSnapshotItSkips(t *testing.T) {
 	}
 }
 
+func TestVolumeListDoesNotSuggestASnapshotThatFails(t *testing.T) {
+	env := respondingNode(t, func(*http.Request) any {
+		return api.Volumes{Items: []api.Volume{{Project: "shop", Name: "data", Status: api.VolumeMissing, Snapshot: &fsm.VolumeSnapshot{Number: 2}, RestoreError: "snapshot 2 is damaged"}}}
+	})
+	_, out, problems := (cmdline{args: strings.Fields("volume list shop"), env: env}).run(t)
+	if out += problems; strings.Contains(out, "--snapshot 2") || !strings.Contains(out, "kontiki volume snapshots shop") {
+		t.Error(out)
+	}
+}
+
 func TestTrashCommandsMarkAnEstimatedSize(t *testing.T) {
 	for _, measured := range []bool{false, true} {
 		env := respondingNode(t, func(*http.Request) any {

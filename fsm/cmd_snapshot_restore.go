@@ -89,13 +89,13 @@ func (b VolumeExport) changes(*State) []string {
 	return []string{fmt.Sprintf("%s from snapshot %d", clip(b.Volume), b.Snapshot)}
 }
 
-// readableSnapshot returns a snapshot that has a copy and contains the volume, unless that is "".
+// readableSnapshot returns a snapshot that may be readable and contains the volume, unless that is "".
 func (s *State) readableSnapshot(project string, number uint64, volume string) (*VolumeSnapshot, error) {
 	v, err := s.FindSnapshot(project, number)
 	switch {
 	case err != nil:
 		return nil, err
-	case !v.Restorable():
+	case !v.MayBeReadable():
 		return nil, errs.New(errs.Conflict, "cannot restore snapshot %d: no complete copy of it exists", v.Number).WithHint("choose another snapshot: kontiki volume snapshots %s", project)
 	case v.Hook != nil && slices.Contains(v.Omitted, volume):
 		return nil, invalid("volume", "snapshot %d does not contain volume %q, because a hook replaced it with a dump", v.Number, volume).

@@ -51,6 +51,9 @@ func applySnapshotS3Copy(t *tx, _ Command, b SnapshotS3Copy) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if b.S3 == "" && v.S3 != "" && t.has(feature.Recovery) && !slices.Contains(v.OtherS3, v.S3) { // some volumes may be intact
+		v.OtherS3 = append(slices.Clone(v.OtherS3), v.S3)
+	}
 	v.setS3(b.S3)
 	put(t, tableVolumeSnapshots, &v, &v.Indexes)
 	return nil, nil

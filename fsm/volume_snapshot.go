@@ -73,7 +73,8 @@ type VolumeSnapshot struct {
 	Bases []DatabaseBase `json:"bases,omitempty" level:"9,optional"`
 	// Forked lists the volumes of Bases whose data has since been replaced, sorted. Their later WAL has commits that were discarded.
 	Forked []string `json:"forked,omitempty" level:"9,optional"`
-	// OtherS3 lists further directories in S3 that have had the snapshot. The WAL of its Bases is not copied between them.
+	// OtherS3 lists further directories in S3 that have had the snapshot: those whose copy was withdrawn, and the former ones of a
+	// snapshot with Bases, whose WAL is not copied between them.
 	OtherS3 []string `json:"other_s3,omitempty" level:"9,optional"`
 	// Recovered is set for a snapshot that holds a database as it was at an earlier time; see DatabaseRecover.
 	Recovered *PointInTime `json:"recovered,omitempty" level:"9,optional"`
@@ -128,6 +129,12 @@ func (v *VolumeSnapshot) CreatedOn() string { return cmp.Or(v.Origin, v.Node) }
 
 // Restorable reports whether a node or S3 has a copy.
 func (v *VolumeSnapshot) Restorable() bool { return len(v.Copies) > 0 || v.S3 != "" }
+
+// MayBeReadable reports whether a snapshot has a copy, or a withdrawn one in which some volumes may be intact. Only reading a
+// volume shows whether it is.
+func (v *VolumeSnapshot) MayBeReadable() bool {
+	return v.Restorable() || len(v.Damaged)+len(v.OtherS3) > 0
+}
 
 // Locations lists where the copies are, for display: the nodes, followed by "S3".
 func (v *VolumeSnapshot) Locations() []string {

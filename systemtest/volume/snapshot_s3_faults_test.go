@@ -5,10 +5,12 @@ package volume
 import (
 	"fmt"
 	"io"
+	"net/http"
 	"net/url"
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -96,6 +98,51 @@ func TestSnapshotsInS3OutliveTheCluster(t *testing.T) {
 	if i := slices.IndexFunc(former, func(key string) bool { return !slices.Contains(now, key) }); i >= 0 {
 		t.Errorf("the restored cluster has deleted %s", former[i])
 	}
+}
+
+// The cluster is lost, and so is a pack of the database's newest snapshot. The error has a command that restores the database.
+func TestRestoreWithALostPack(t *testing.T) {
+	t.Parallel()
+	db := harness.StartDatabase(t, harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1]}), api.Spec{})
+	n := db.Owner
+	var largest atomic.Pointer[http.Request] // upload
+	db.StoreSnapshotsInS3(t, "127.0.0.1", func(r *http.Request) {
+		if old := largest.Load(); r.Method == http.MethodPut && (old == nil || r.ContentLength > old.ContentLength) {
+			largest.Store(r)
+		}
+	})
+	backup := db.BackUp(t)
+	acknowledged, stopWriting := harness.WriteRows(t, db.Cluster, n)
+	before := harness.AwaitWrites(t, acknowledged)
+	intact := takeSnapshot(t, db)
+	db.AwaitS3(t, "db")
+	largest.Store(nil)
+	harness.AwaitWrites(t, acknowledged)
+	stopWriting()
+	takeSnapshot(t, db)
+	db.AwaitS3(t, "db")
+	n.Kill(t)
+	harness.DockerFields(t, append([]string{"rm", "-f"}, db.Containers(t, "kontiki.node="+n.Name)...)...)
+	remove, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, "http://"+largest.Load().Host+largest.Load().URL.Path, http.NoBody)
+	if err != nil {
+		t.Fatal(err)
+	}
+	res, err := http.DefaultClient.Do(remove)
+	if err != nil {
+		t.Fatal(err)
+	}
+	res.Body.Close()
+
+	db.Cluster, db.Owner = db.RestoredOnDocker(t, backup[0], backup[1:]...)
+	command := fmt.Sprint("volume restore db --snapshot ", intact)
+	harness.Await(t, "the error names the intact snapshot", 2*time.Minute, func() error {
+		if out := db.CLI(t, db.Owner, "volume", "list", "db"); !strings.Contains(out, "kontiki "+command+")") {
+			return fmt.Errorf("the volumes are:\n%s", out)
+		}
+		return nil
+	})
+	t.Log(db.CLI(t, db.Owner, "volume", "list", "db"), db.CLI(t, db.Owner, strings.Fields(command+" --yes")...))
+	db.WantRows(t, before, acknowledged.Load()+1)
 }
 
 // A Compose application is deleted and restored with its newest snapshot, while a site keeps serving. Then both are

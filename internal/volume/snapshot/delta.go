@@ -21,7 +21,7 @@ type Delta struct {
 	key     Key
 	volumes []string
 	base    map[string]baseEntry // by name
-	indexes [][]location         // see Store.walkWith
+	indexes [][]location         // see Store.walk
 }
 
 // baseEntry is an entry of the base snapshot.
@@ -60,12 +60,7 @@ func (d *Delta) walk(root Root, visit func(entry) error) error {
 	if d.indexes == nil {
 		d.indexes = make([][]location, len(root.Packs))
 	}
-	return d.store.walkWith(d.key, root, d.indexes, func(e entry) error {
-		if !slices.Contains(d.volumes, e.volume()) {
-			return nil
-		}
-		return visit(e)
-	})
+	return d.store.walk(d.key, root, d.volumes, d.indexes, visit)
 }
 
 // Export writes an archive that volume.Unpack applies to the base snapshot's content to get that of the given snapshot. It

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 )
 
 // entry is a directory entry in a manifest.
@@ -38,14 +39,13 @@ func (e entry) blockCount() (n int64) {
 	return n
 }
 
-// walk calls visit with each entry of a snapshot's manifest, and with its blocks.
-func (s *Store) walk(key Key, root Root, visit func(entry) error) error {
-	return s.walkWith(key, root, make([][]location, len(root.Packs)), visit)
-}
-
-// walkWith is like walk. It stores the index of each pack that it reads in indexes, which another walk of the snapshot can reuse.
-func (s *Store) walkWith(key Key, root Root, indexes [][]location, visit func(entry) error) error {
+// walk calls visit with each entry of the named volumes in a snapshot's manifest, and with its blocks. It reads no packs of other
+// volumes. It stores the index of each pack that it reads in indexes, which another walk of the snapshot can reuse.
+func (s *Store) walk(key Key, root Root, volumes []string, indexes [][]location, visit func(entry) error) error {
 	return s.walkManifest(key, root, func(e entry) error {
+		if !slices.Contains(volumes, e.volume()) {
+			return nil
+		}
 		if len(e.runs) > 0 {
 			e.blocks = make([]fileBlock, 0, e.blockCount())
 		}

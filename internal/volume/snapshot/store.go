@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -132,39 +133,92 @@ func (s *Store) put(ctx context.Context, b []byte) (blob.Ref, error) {
 	return ref, err
 }
 
+// Download stores a file from another copy of a snapshot. It must check the digest.
+type Download func(ctx context.Context, digest string) error
+
 // Fetch makes sure that the store has all files of a snapshot. It calls download for each file that is missing, damaged or
-// unreadable. It reads only the files that are not in verified, and adds them to it. download must check the digest.
-func (s *Store) Fetch(ctx context.Context, digest string, verified map[string]bool, download func(ctx context.Context, digest string) error) error {
-	ensure := func(f blob.Ref) error {
-		_, err := s.Blobs.Stat(f.Digest)
-		if err == nil && !verified[f.Digest] {
-			err = s.verify(ctx, f.Digest)
-		}
-		if err != nil && ctx.Err() == nil { // including I/O errors, which is how most disks report damage
-			s.markLost(f.Digest)
-			if err = s.checkSpace(f.Size); err == nil {
-				err = download(ctx, f.Digest)
-			}
-			if err == nil {
-				s.markVerified(f.Digest)
-			}
-		}
-		verified[f.Digest] = err == nil
-		return err
+// unreadable. It reads only the files that are not in verified, and adds them to it.
+func (s *Store) Fetch(ctx context.Context, digest string, verified map[string]bool, download Download) error {
+	root, err := s.fetchManifest(ctx, digest, verified, download)
+	for i := 0; err == nil && i < len(root.Packs); i++ {
+		err = s.fetchFile(ctx, root.Packs[i].Ref, verified, download)
 	}
-	if err := ensure(blob.Ref{Digest: digest}); err != nil {
-		return err
-	}
-	root, err := s.root(digest)
+	return err
+}
+
+// FetchVolumes is like Fetch, but requires only the packs of the named volumes. After an error, it returns those of the volumes
+// that need the file.
+func (s *Store) FetchVolumes(ctx context.Context, key Key, digest string, volumes []string, verified map[string]bool, download Download) (affected []string, err error) {
+	root, err := s.fetchManifest(ctx, digest, verified, download)
 	if err != nil {
-		return err
+		return volumes, err
 	}
-	for _, f := range root.files() {
-		if err := ensure(f); err != nil {
-			return err
+	var users [][]string // read only after a failure, because the services of a move are down meanwhile
+	for i, p := range root.Packs {
+		if users != nil && users[i] == nil {
+			continue
+		}
+		failed := s.fetchFile(ctx, p.Ref, verified, download)
+		if failed != nil && users == nil {
+			if users, err = s.packUsers(ctx, key, root, volumes); err != nil {
+				return volumes, err
+			}
+		}
+		if failed != nil && users[i] != nil {
+			return users[i], failed
 		}
 	}
-	return nil
+	return nil, nil
+}
+
+// packUsers returns, for each pack of a snapshot, those of the volumes that have blocks in it.
+func (s *Store) packUsers(ctx context.Context, key Key, root Root, volumes []string) ([][]string, error) {
+	users := make([][]string, len(root.Packs))
+	err := s.walkManifest(key, root, func(e entry) error {
+		name := e.volume()
+		use := func(pack int) {
+			if slices.Contains(volumes, name) && !slices.Contains(users[pack], name) {
+				users[pack] = append(users[pack], name)
+			}
+		}
+		for _, r := range e.runs {
+			use(int(r.pack))
+		}
+		for _, b := range e.blocks { // format 1
+			use(int(b.pack))
+		}
+		return ctx.Err()
+	})
+	return users, err
+}
+
+// fetchManifest fetches the root and the manifest of a snapshot.
+func (s *Store) fetchManifest(ctx context.Context, digest string, verified map[string]bool, download Download) (root Root, err error) {
+	if err := s.fetchFile(ctx, blob.Ref{Digest: digest}, verified, download); err != nil {
+		return root, err
+	}
+	if root, err = s.root(digest); err != nil {
+		return root, err
+	}
+	return root, s.fetchFile(ctx, root.Manifest, verified, download)
+}
+
+func (s *Store) fetchFile(ctx context.Context, f blob.Ref, verified map[string]bool, download Download) error {
+	_, err := s.Blobs.Stat(f.Digest)
+	if err == nil && !verified[f.Digest] {
+		err = s.verify(ctx, f.Digest)
+	}
+	if err != nil && ctx.Err() == nil { // including I/O errors, which is how most disks report damage
+		s.markLost(f.Digest)
+		if err = s.checkSpace(f.Size); err == nil {
+			err = download(ctx, f.Digest)
+		}
+		if err == nil {
+			s.markVerified(f.Digest)
+		}
+	}
+	verified[f.Digest] = err == nil
+	return err
 }
 
 // Collect removes all files that do not belong to one of the given snapshots. It removes nothing if one of their roots

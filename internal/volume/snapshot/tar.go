@@ -28,10 +28,7 @@ func (s *Store) ExportTar(ctx context.Context, key Key, digest, name string, spa
 	r := s.newBlockReader(key, root)
 	defer r.close()
 	out, found := bufio.NewWriterSize(w, 256<<10), false
-	err = s.walk(key, root, func(e entry) error {
-		if e.volume() != name {
-			return ctx.Err()
-		}
+	err = s.walk(key, root, []string{name}, make([][]location, len(root.Packs)), func(e entry) error {
 		found = true
 		return r.exportTar(ctx, out, e, sparse)
 	})

@@ -52,7 +52,7 @@ func (m *Snapshotter) Export(ctx context.Context, v *fsm.VolumeSnapshot, volume 
 	if err != nil {
 		return err
 	}
-	if err := m.fetch(ctx, v, map[string]bool{}); err != nil {
+	if err := m.fetchVolumes(ctx, key, v, []string{volume}, map[string]bool{}); err != nil {
 		return err
 	}
 	return m.Store.ExportTar(ctx, key, v.Root, volume, sparse, open())

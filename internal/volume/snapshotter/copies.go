@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/volume/snapshot"
 )
 
 const (
@@ -144,15 +146,29 @@ func (m *Snapshotter) sources(v *fsm.VolumeSnapshot) []string {
 	return slices.Concat(ready, others, []string{sourceS3})
 }
 
-// fetch downloads the missing and damaged files of a snapshot. A node that does not respond moves behind all other sources, so
-// that it does not delay each file.
+// fetch downloads the missing and damaged files of a snapshot.
 func (m *Snapshotter) fetch(ctx context.Context, v *fsm.VolumeSnapshot, verified map[string]bool) error {
+	return m.Store.Fetch(ctx, v.Root, verified, m.downloader(v, false))
+}
+
+// fetchVolumes is like fetch for the files that the named volumes need. It also tries the copies in S3 that have been withdrawn.
+func (m *Snapshotter) fetchVolumes(ctx context.Context, key snapshot.Key, v *fsm.VolumeSnapshot, volumes []string, verified map[string]bool) error {
+	affected, err := m.Store.FetchVolumes(ctx, key, v.Root, volumes, verified, m.downloader(v, true))
+	if e := errs.From(err); errs.CodeOf(err) == errs.Digest {
+		return errs.New(e.Code, "cannot read volume %s of project %q: %s", strings.Join(affected, ", "), v.Project, e.Message).WithHint("%s", e.Hint)
+	}
+	return err
+}
+
+// downloader returns a function that tries each source of a snapshot's files. A node that does not respond moves behind all other
+// sources, so that it does not delay each file.
+func (m *Snapshotter) downloader(v *fsm.VolumeSnapshot, otherS3 bool) snapshot.Download {
 	sources := m.sources(v)
 	without := func(source string) []string {
 		return slices.DeleteFunc(slices.Clone(sources), func(s string) bool { return s == source })
 	}
-	return m.Store.Fetch(ctx, v.Root, verified, func(ctx context.Context, digest string) error {
-		var failed error = errs.New(errs.Digest, "snapshot %d is damaged or incomplete: no reachable node has an intact copy of %s", v.Number, digest).
+	return func(ctx context.Context, digest string) error {
+		var failed error = errs.New(errs.Digest, "snapshot %d is damaged or incomplete: no intact copy of %s is available", v.Number, digest).
 			WithHint("start the nodes that have a copy, or choose another snapshot")
 		for _, source := range sources {
 			var err error
@@ -162,18 +178,15 @@ func (m *Snapshotter) fetch(ctx context.Context, v *fsm.VolumeSnapshot, verified
 				} else if errs.CodeOf(err) == errs.Unavailable {
 					sources = append(without(source), source)
 				}
-			} else if now := m.Replica.State().VolumeSnapshot(v.Project, v.Number); now != nil && now.S3 != "" {
-				err = m.downloadS3(ctx, now, digest)
-				failed = err
-			} else {
-				continue
+			} else if err = m.downloadS3(ctx, v, otherS3, digest); errs.CodeOf(err) != errs.NotFound && errs.CodeOf(err) != errs.Digest {
+				failed = err // the file may be intact
 			}
 			if err == nil || ctx.Err() != nil || errs.CodeOf(err) == errs.DiskFull {
 				return err
 			}
 		}
 		return failed
-	})
+	}
 }
 
 func (m *Snapshotter) download(ctx context.Context, node, digest string) error {

@@ -118,6 +118,9 @@ func (w *stageWriter) stageRestore(ctx context.Context, s *fsm.State, p *fsm.Pro
 		return nil, fmt.Errorf("failed to roll the database forward (to start it without its later commits, run `kontiki volume restore %s --snapshot %d --volume %s`): %w",
 			p.Name, v.Number, planned[failed.index].Volume, failed.error)
 	}
+	if errs.CodeOf(err) == errs.Digest && v.Number != 0 {
+		return nil, errs.From(err).WithHint("%s", w.m.damageHint(ctx, p, v))
+	}
 	return results, err
 }
 

@@ -1,6 +1,7 @@
 package snapshotter
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -23,20 +24,30 @@ func (m *Snapshotter) OpenFile(ctx context.Context, node, digest string) (io.Rea
 	return blob.Read(ctx, m.Peers.Client.Downloads(), base+"/snapshots", digest)
 }
 
-// downloadS3 stores a file of a snapshot from its copy in S3, replacing a damaged file.
-func (m *Snapshotter) downloadS3(ctx context.Context, v *fsm.VolumeSnapshot, digest string) error {
-	err := m.DownloadS3(ctx, v.S3, digest, func(r io.Reader) error {
-		got, err := m.Store.Blobs.Put(ctx, r, 0) // unlike PutExpect, this also overwrites an existing file
-		if err == nil && got.Digest != digest {  // garbage collection removes what was stored
-			return errs.New(errs.Digest, "the snapshot file in S3 is corrupt: its content has the unexpected digest %s", got.Digest)
+// downloadS3 stores a file of a snapshot from its copy in S3, replacing a damaged file. If others is set, it then tries the
+// directories that have had the snapshot. It returns the error of the most recent directory, or errs.NotFound if there is none.
+func (m *Snapshotter) downloadS3(ctx context.Context, v *fsm.VolumeSnapshot, others bool, digest string) (failed error) {
+	var dirs []string
+	if now := m.Replica.State().VolumeSnapshot(v.Project, v.Number); now != nil {
+		if others {
+			dirs = slices.Clone(now.OtherS3)
 		}
-		return err
-	})
-	if code := errs.CodeOf(err); code == errs.NotFound || code == errs.Digest {
-		return errs.New(errs.Digest, "snapshot %d is damaged or incomplete: neither S3 nor a reachable node has an intact copy of %s", v.Number, digest).
-			WithHint("start the nodes that have a copy, or choose another snapshot")
+		dirs = slices.DeleteFunc(append(dirs, now.S3), func(dir string) bool { return dir == "" })
 	}
-	return err
+	for _, dir := range slices.Backward(slices.Compact(dirs)) {
+		err := m.DownloadS3(ctx, dir, digest, func(r io.Reader) error {
+			got, err := m.Store.Blobs.Put(ctx, r, 0) // unlike PutExpect, this also overwrites an existing file
+			if err == nil && got.Digest != digest {  // garbage collection removes what was stored
+				return errs.New(errs.Digest, "the snapshot file in S3 is corrupt: its content has the unexpected digest %s", got.Digest)
+			}
+			return err
+		})
+		if err == nil {
+			return nil
+		}
+		failed = cmp.Or(failed, err)
+	}
+	return cmp.Or[error](failed, errs.New(errs.NotFound, "snapshot %d has no copy in S3", v.Number))
 }
 
 // recovering reports whether a missing volume of any project is about to be restored from a snapshot, or is being restored.

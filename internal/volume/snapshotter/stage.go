@@ -68,7 +68,7 @@ func (w *stageWriter) takeDelta(key snapshot.Key, base string) *snapshot.Delta {
 func (w *stageWriter) stage(ctx context.Context, v *fsm.VolumeSnapshot) error {
 	progress, stop := w.m.trackProgress(ctx, v)
 	defer stop()
-	return w.m.read(ctx, v, func(key snapshot.Key) error {
+	return w.m.read(ctx, v, w.volumes, func(key snapshot.Key) error {
 		return w.Write(ctx, stageVersion(v.Root, w.volumes), func(staged string) (func(io.Writer) error, bool) {
 			if base, _, _ := strings.Cut(staged, " "); staged == stageVersion(base, w.volumes) {
 				if delta := w.takeDelta(key, base); delta != nil {
@@ -102,9 +102,9 @@ func (w *stageWriter) switchOrRestage(ctx context.Context, root string, targets 
 	return w.switchTo(ctx, root, targets)
 }
 
-// read fetches the files of a snapshot that this node lacks, and calls read. Reading authenticates the data, so the files
+// read fetches the files of a snapshot's volumes that this node lacks, and calls read. Reading authenticates the data, so the files
 // that the node already has are verified and repaired only if read finds damage. It is then called again.
-func (m *Snapshotter) read(ctx context.Context, v *fsm.VolumeSnapshot, read func(snapshot.Key) error) error {
+func (m *Snapshotter) read(ctx context.Context, v *fsm.VolumeSnapshot, volumes []string, read func(snapshot.Key) error) error {
 	unlock, err := m.files.Shared(ctx, "", nil)
 	if err != nil {
 		return err
@@ -122,13 +122,13 @@ func (m *Snapshotter) read(ctx context.Context, v *fsm.VolumeSnapshot, read func
 	for _, f := range files {
 		trusted[f.Digest] = f.Digest != v.Root
 	}
-	if err := m.fetch(ctx, v, trusted); err != nil {
+	if err := m.fetchVolumes(ctx, key, v, volumes, trusted); err != nil {
 		return err
 	}
 	if err := read(key); errs.CodeOf(err) != errs.Digest {
 		return err
 	}
-	if err := m.fetch(ctx, v, map[string]bool{}); err != nil {
+	if err := m.fetchVolumes(ctx, key, v, volumes, map[string]bool{}); err != nil {
 		return err
 	}
 	return read(key)
