@@ -14,18 +14,18 @@ import (
 const maxOptionalWait = 10 * time.Minute
 
 // snapshotFirst snapshots the project's volumes and waits for the result. With a configured schedule, it does so before a
-// deployment runs a migration or replaces a container that has volumes; by default, only before a migration or a database's new
-// image. Restarts, starts and scaling need no snapshot, because they run no new code.
+// deployment runs a migration or replaces a container that has volumes; by default, only before a migration, or before a database
+// opens data that another image may have written. Restarts, starts and scaling need no other snapshot, because they run no new code.
 func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	s := a.cfg.Replica.State()
 	p, owner := s.Project(d.Project), s.Owner(d)
 	if a.cfg.Apps.Snapshot == nil || p == nil || owner == nil || d.Status != fsm.StatusRunning || d.Preview {
 		return nil
 	}
-	reuses := reusesVolume(p, owner, d)
+	reuses := reusesVolume(s, p, d)
 	newImage := reuses || changesDatabaseImage(s, d)
 	// Adding a database turns on the default policy in an older project, but only when the deployment goes live.
-	byDefault := p.SnapshotsByDefault(owner.Spec) || reuses && !owner.Spec.Snapshots.Enabled() && !owner.Spec.Snapshots.Off
+	byDefault := p.SnapshotsByDefault(owner.Spec) || reuses && owner.Operation == fsm.OperationAddDatabase && !owner.Spec.Snapshots.Enabled() && !owner.Spec.Snapshots.Off
 	switch {
 	case owner.Operation != "" && !newImage:
 		return nil
@@ -33,7 +33,7 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 		return a.trySnapshot(ctx, p, owner, log)
 	case !owner.Spec.Snapshots.Enabled() || !d.HasVolumes() && s.TaskCount(d) == 0:
 		return nil
-	case s.RollsBack(owner), p.Active == "": // a full disk must not keep a broken deployment live, or a project down
+	case s.RollsBack(owner), p.Active == "", owner.Operation == fsm.OperationStart: // a full disk must not keep a broken deployment live, or a project down
 		return a.trySnapshot(ctx, p, owner, log)
 	}
 	return a.snapshot(ctx, owner, log)
@@ -45,11 +45,20 @@ func changesDatabaseImage(s *fsm.State, d *fsm.Deployment) bool {
 	return live != nil && live.RunsDatabase() && live.Spec.SharesVolume(d.Spec) && live.IsImage() && d.IsImage() && live.Artifact.Image.ID != d.Artifact.Image.ID
 }
 
-// reusesVolume reports whether d is a database that owner adds on existing data. That counts as a new image even if the same tag
-// wrote the data, because the tag may have moved.
-func reusesVolume(p *fsm.Project, owner, d *fsm.Deployment) bool {
-	return owner.Operation == fsm.OperationAddDatabase && d.Attached != "" && owner.Update(d.Service) != nil &&
-		slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == d.Spec.Container.Volumes[0].Name && r.Missing == "" })
+// reusesVolume reports whether d is a database that starts on existing data that is not a live database's, for example after
+// it was restored from the trash. That counts as a new image even if the same tag wrote the data, because the tag may have moved.
+func reusesVolume(s *fsm.State, p *fsm.Project, d *fsm.Deployment) bool {
+	return d.RunsDatabase() && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool {
+		writes := func(w *fsm.Deployment) bool {
+			return slices.ContainsFunc(w.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == r.Name && !v.ReadOnly })
+		}
+		opened := func(live *fsm.Deployment) bool {
+			// The trash can replace the data of a stopped database. That raises the epoch, and ends the lineage of its snapshots.
+			replaced := live.Stopped && r.Epoch > 0 && s.LatestSnapshot(p.Name, r.Name, r.Node) == nil
+			return live.RunsDatabase() && writes(live) && !replaced
+		}
+		return r.Missing == "" && writes(d) && !slices.ContainsFunc(s.ActiveWorkloads(p), opened)
+	})
 }
 
 func (a *Agent) snapshot(ctx context.Context, owner *fsm.Deployment, log *stepLog) error {

@@ -158,6 +158,56 @@ func TestSnapshotPrecedesADatabaseThatReusesAVolume(t *testing.T) {
 	}
 }
 
+func TestDefaultSnapshotPrecedesADatabaseOnDataFromTheTrash(t *testing.T) {
+	for _, stopped := range []bool{false, true} {
+		onStage(t, nil, func(s *stage) {
+			attempts := s.failSnapshots(func(context.Context) error { return nil })
+			deploy := func(n, version int) {
+				_, ref := s.version(version, false)
+				image := fmt.Sprint("docker.io/library/mysql:8.", version)
+				s.disk.set(func() { s.disk.registry[image] = ref })
+				s.create(n, "shop", ofImage(image), appSpec(withVolume))
+			}
+			start := func(n int) {
+				s.must(fsm.ProjectStart{ID: id(n), Project: "shop"})
+				s.must(fsm.DeploymentStart{ID: id(n), Builder: "n1", Targets: []string{"n1"}})
+			}
+			stop := func() {
+				s.must(fsm.ProjectStop{Project: "shop"})
+				pass(time.Minute)
+			}
+			want := func(n int, snapshots int32) {
+				t.Helper()
+				pass(time.Minute)
+				if s.want(n, fsm.StatusActive); attempts.Load() != snapshots {
+					t.Errorf("stopped: %t: after deployment %d, there are %d snapshots", stopped, n, attempts.Load())
+				}
+			}
+			deploy(1, 1)
+			want(1, 0)
+			stop()
+			start(5)
+			want(5, 0)
+			s.must(fsm.ProjectDelete{Name: "shop"})
+			pass(time.Minute)
+			restore := fsm.TrashRestore{Project: "shop", IDs: []string{s.f.State().Trash()[0].ID}}
+			if stopped {
+				deploy(2, 2)
+				want(2, 0)
+				stop()
+				s.must(restore)
+				start(3)
+			} else {
+				s.must(restore)
+				deploy(3, 2)
+			}
+			want(3, 1)
+			deploy(4, 2)
+			want(4, 1)
+		})
+	}
+}
+
 func TestFailedSnapshotStopsADeploymentButNotARollback(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.failSnapshots(diskFull)
