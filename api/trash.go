@@ -52,6 +52,9 @@ type DeletedVolume struct {
 	Path    string `json:"path,omitempty"`
 	Stale   bool   `json:"stale,omitempty"`
 	Missing bool   `json:"missing,omitempty"`
+	// Standbys lists the nodes that have a standby's copy of the volume. The copies go to the trash with their project, and
+	// otherwise become stale volumes.
+	Standbys []string `json:"standbys,omitempty"`
 	// Size is the number of bytes of data. If the node did not measure it in time, it is taken from the newest snapshot and
 	// Estimated is set. Without a snapshot it is then nil.
 	Size      *int64 `json:"size,omitempty"`

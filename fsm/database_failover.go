@@ -37,6 +37,18 @@ func (s *State) isSteady(g *DatabaseGroup) bool {
 	return active != nil && active.Live() && next == nil
 }
 
+// StandbyVolumes returns the nodes that have a standby's copy of a volume, in any state.
+func (s *State) StandbyVolumes(project, volume string) (nodes []string) {
+	if g := s.GroupOfVolume(project, volume); g != nil {
+		for _, m := range g.Members {
+			if m.Name != g.Primary && s.Node(m.Node) != nil {
+				nodes = with(nodes, m.Node)
+			}
+		}
+	}
+	return nodes
+}
+
 // StandbyNodes returns the reachable nodes whose eligible standbys replicate a volume. An acknowledged commit is on at least one of
 // two such nodes.
 func (s *State) StandbyNodes(project, volume string) (nodes []string) {

@@ -159,6 +159,9 @@ func (s *State) DeletionDigest(p *Project) string {
 	fmt.Fprintln(sum, p.CreateIndex, p.Active, len(p.StaleVolumes))
 	for _, r := range s.Volumes(p) {
 		fmt.Fprintln(sum, r.Name, r.Node, p.VolumeGeneration(r.Name, r.Node), r.Missing != "", s.Node(r.Node) != nil)
+		for _, node := range s.StandbyVolumes(p.Name, r.Name) {
+			fmt.Fprintln(sum, node)
+		}
 	}
 	return hex.EncodeToString(sum.Sum(nil)[:16])
 }

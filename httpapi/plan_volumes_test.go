@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -51,10 +52,10 @@ func TestDeletePlanNamesTheVolumesOfServices(t *testing.T) {
 		g.must(t, fsm.SnapshotReport{Ref: g.replicas[0].State().VolumeSnapshot("shop", number).Ref(), Root: "sha256:" + strings.Repeat("a", 64), Size: size})
 	}
 	unknown := []api.DeletedVolume{{Name: "data", Node: "n1", Path: "/data"}}
-	if got := plan(); !slices.Equal(got, unknown) {
+	if got := plan(); !reflect.DeepEqual(got, unknown) {
 		t.Errorf("without a snapshot, the plan is %+v", got)
 	}
-	if snapshot(1, 0); !slices.Equal(plan(), unknown) {
+	if snapshot(1, 0); !reflect.DeepEqual(plan(), unknown) {
 		t.Errorf("after an empty snapshot, the plan is %+v", plan())
 	}
 	snapshot(2, 4096)

@@ -126,3 +126,13 @@ func TestARevertIsShownToTheProjectsViewers(t *testing.T) {
 	r.Repair()
 	wantNoText(t, "the project", c.text(t, own, "/projects/shop"), revert, waiting)
 }
+
+func TestDeletePlanNamesTheStandbys(t *testing.T) {
+	c, r := newReplicatedCluster(t, &streamingMembers{})
+	const page = "/projects/shop?delete"
+	wantText(t, page, c.text(t, c.signIn(t), page), "volume data on n2", "copies of volume data on n1, n3 to the trash")
+	r.Must(t, fsm.ProjectDelete{Name: "shop"})
+	if trash := r.State().Trash(); len(trash) != 3 {
+		t.Errorf("the trash is %+v", trash)
+	}
+}

@@ -19,11 +19,23 @@ func DatabaseChanges(s *fsm.State, d *fsm.Deployment) []api.PlanChange {
 		l.warnOfAdd(s, s.Project(d.Project), live, d.Database)
 	case fsm.OperationUpdateDatabase:
 		l.updateDatabase(w, d.Database)
+		if d.Database.Spec.Container.Postgres != fsm.PostgresReplicated {
+			l.releaseStandbys(s, w)
+		}
 	case fsm.OperationRemoveDatabase:
 		l.add(api.PlanRemove, true, service, "stop the database %s, and move its volume %s to the trash", service, w.Spec.Container.NamedVolumes()[0].Name)
+		l.releaseStandbys(s, w)
 		l.add(api.PlanRemove, false, service, "remove %s from the application at its next deployment or restart", w.Variable())
 	}
 	return l
+}
+
+// releaseStandbys lists what happens to the standbys' data when the replication of a database ends.
+func (l *changeList) releaseStandbys(s *fsm.State, w *fsm.Deployment) {
+	volume := w.Spec.Container.NamedVolumes()[0].Name
+	if nodes := s.StandbyVolumes(w.Project, volume); len(nodes) > 0 {
+		l.add(api.PlanUpdate, false, w.Service, "keep the standbys' copies of volume %s on %s as stale volumes, until you run kontiki volume delete-stale", volume, strings.Join(nodes, ", "))
+	}
 }
 
 func (l *changeList) addDatabase(s *fsm.State, live *fsm.Deployment, db *fsm.DatabaseChange) {

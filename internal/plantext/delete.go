@@ -1,6 +1,8 @@
 package plantext
 
 import (
+	"strings"
+
 	"kontiki/api"
 	"kontiki/internal/base/bytesize"
 )
@@ -13,7 +15,11 @@ func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 		what = "currently live"
 	}
 	b.add(End, "delete project %s (%s) and all its deployments", project.Name, what)
-	b = append(b, VolumeDelete(volumes)...)
+	fate := "move the standbys' copies of volume %s on %s to the trash for 7 days"
+	if volumes.Permanent {
+		fate = "permanently delete the standbys' copies of volume %s on %s"
+	}
+	b = append(b, deletedVolumes(volumes, fate)...)
 	if project.PreviewsEnabled() {
 		b.add(End, "delete its pull request previews and their volumes")
 	}
@@ -25,6 +31,11 @@ func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 
 // VolumeDelete renders the plan for deleting volumes.
 func VolumeDelete(plan api.VolumeDeletePlan) []Line {
+	return deletedVolumes(plan, "keep the standbys' copies of volume %s on %s as stale volumes, until you run kontiki volume delete-stale")
+}
+
+// deletedVolumes renders a plan. standbys formats the name of a replicated volume and the nodes of its standbys.
+func deletedVolumes(plan api.VolumeDeletePlan, standbys string) []Line {
 	var b lines
 	for _, v := range plan.Items {
 		what, details := "volume "+v.Name, "size unknown"
@@ -49,6 +60,9 @@ func VolumeDelete(plan api.VolumeDeletePlan) []Line {
 			b.add(End, "permanently delete %s (%s)", what, details)
 		} else {
 			b.add(End, "move %s (%s) to the trash for 7 days", what, details)
+		}
+		if len(v.Standbys) > 0 {
+			b.add(End, standbys, v.Name, strings.Join(v.Standbys, ", "))
 		}
 	}
 	return b

@@ -50,7 +50,7 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 	}
 	for i, r := range records {
 		v := &out.Items[i]
-		*v = api.DeletedVolume{Name: r.Name, Node: r.Node, Path: r.Path, Missing: r.Missing != ""}
+		*v = api.DeletedVolume{Name: r.Name, Node: r.Node, Path: r.Path, Missing: r.Missing != "", Standbys: state.StandbyVolumes(p.Name, r.Name)}
 		if known := s.describeVolume(state, p, r); known.Size > 0 && !v.Missing { // a volume that was empty at its last snapshot may have data now
 			v.Size, v.Estimated = &known.Size, true
 		}
