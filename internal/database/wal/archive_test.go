@@ -574,7 +574,7 @@ func TestWALIsCollectedFromAMemberThatAwaitsItsRevert(t *testing.T) {
 		}
 		return running(ctx, w)
 	}
-	if _, _, err := a.connect(t.Context(), live); err != nil {
+	if _, _, err := a.Server(t.Context(), live); err != nil {
 		t.Error(err)
 	}
 }

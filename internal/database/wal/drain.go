@@ -51,7 +51,7 @@ func creating(s *fsm.State, p *fsm.Project) bool {
 
 // drain moves the files in a workload's spool to this node. A database that is down is not an error: it has its own alerts.
 func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) error {
-	client, status, err := a.connect(ctx, w)
+	client, status, err := a.Server(ctx, w)
 	files := status.Files
 	own.state.Lock()
 	if status.Files = nil; err == nil {
@@ -87,9 +87,9 @@ func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) er
 	return nil
 }
 
-// connect returns the client and the status of a workload's database on this node. During an update or its revert, the member of a
+// Server returns the client and the status of a workload's database on this node. During an update or its revert, the member of a
 // replicated database may run in the container of another workload.
-func (a *Archive) connect(ctx context.Context, w *fsm.Deployment) (client archiver.Client, status archiver.Status, err error) {
+func (a *Archive) Server(ctx context.Context, w *fsm.Deployment) (client archiver.Client, status archiver.Status, err error) {
 	for _, in := range slices.Compact([]*fsm.Deployment{w, cmp.Or(a.Replica.State().MemberWorkload(w, a.Node), w)}) {
 		if client, err = a.Connect(ctx, in); err == nil {
 			if status, err = client.Status(ctx); err == nil {
@@ -173,7 +173,7 @@ func (a *Archive) flushHere(ctx context.Context, workload string) error {
 	if w == nil || s.Project(w.Project) == nil || a.Connect == nil {
 		return errs.New(errs.NotFound, "the database does not run on node %s", a.Node)
 	}
-	client, _, err := a.connect(ctx, w)
+	client, _, err := a.Server(ctx, w)
 	if err != nil {
 		return err
 	}

@@ -55,11 +55,7 @@ func (m *Snapshotter) startBackups(ctx context.Context, project string, volumes 
 }
 
 func (all *baseBackups) start(ctx context.Context, archive *wal.Archive, w *fsm.Deployment, volumes []string, s3 string) error {
-	client, err := archive.Connect(ctx, w)
-	if err != nil {
-		return err
-	}
-	status, err := client.Status(ctx)
+	client, status, err := archive.Server(ctx, w)
 	volume, dir, _ := status.Volume(w)
 	if err != nil || !slices.Contains(volumes, volume) || slices.ContainsFunc(all.bases, func(b fsm.DatabaseBase) bool { return b.Volume == volume }) {
 		return err
