@@ -50,9 +50,9 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 			status.Primary = g.PrimaryNode()
 		}
 		c.Services = append(c.Services, status)
-		for _, key := range []string{MetadataSnapshotWarning, MetadataDatabaseWarning} {
-			if warning := w.PhaseMetadata[key]; warning != "" && w.Number == d.Number {
-				c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{key: warning})
+		for _, key := range []string{MetadataSnapshot, MetadataSnapshotWarning, MetadataDatabaseWarning} {
+			if text := w.PhaseMetadata[key]; text != "" && w.Number == d.Number {
+				c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{key: text})
 			}
 		}
 		if w.Service != main {

@@ -68,6 +68,9 @@ func (s *State) SnapshotPolicy(p *Project) SnapshotPolicy {
 	return policy.withDefaults()
 }
 
+// MetadataSnapshot is the key in Deployment.PhaseMetadata that names the snapshots that were created before a deployment.
+const MetadataSnapshot = "snapshot"
+
 // MetadataSnapshotWarning is the key in Deployment.PhaseMetadata that says why a deployment continued without a snapshot.
 const MetadataSnapshotWarning = "snapshot_warning"
 

@@ -165,8 +165,8 @@ func TestANewPasswordForAnUnsupervisedDatabaseIsReported(t *testing.T) {
 	a := databaseAgent(r, "n1")
 	a.cfg.Apps.Secrets, a.cfg.Apps.Mask = plainSecrets{}, func([]string) func(string) string { return strings.Clone }
 	log := &stepLog{logger: a.cfg.Logger}
-	if err := a.checkPostgresVariables(t.Context(), db, log); err != nil || !strings.Contains(log.warnings[fsm.MetadataDatabaseWarning], "ALTER ROLE") {
-		t.Errorf("the warnings are %q: %v", log.warnings, err)
+	if err := a.checkPostgresVariables(t.Context(), db, log); err != nil || !strings.Contains(log.metadata[fsm.MetadataDatabaseWarning], "ALTER ROLE") {
+		t.Errorf("the warnings are %q: %v", log.metadata, err)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/errs"
@@ -63,8 +64,11 @@ func reusesVolume(s *fsm.State, p *fsm.Project, d *fsm.Deployment) bool {
 
 func (a *Agent) snapshot(ctx context.Context, owner *fsm.Deployment, log *stepLog) error {
 	numbers, err := a.cfg.Apps.Snapshot(ctx, owner)
-	for _, n := range numbers {
-		log.line("info", fmt.Sprintf("created snapshot %d of the project's volumes; to return to it: kontiki volume restore %s --snapshot %[1]d", n, owner.Project))
+	var lines []string
+	for i, n := range numbers {
+		lines = append(lines, fmt.Sprintf("created snapshot %d of the project's volumes; to return to it: kontiki volume restore %s --snapshot %[1]d", n, owner.Project))
+		log.line("info", lines[i])
+		log.keep(fsm.MetadataSnapshot, strings.Join(lines, "; "))
 	}
 	return err
 }

@@ -26,7 +26,10 @@ func (s *stage) failSnapshots(fail func(context.Context) error) *atomic.Int32 {
 			return nil, nil
 		}
 		attempts.Add(1)
-		return nil, fail(ctx)
+		if err := fail(ctx); err != nil {
+			return nil, err
+		}
+		return []uint64{7}, nil
 	}
 	s.start()
 	s.must(fsm.ClusterLevel{Level: fsm.Level9})
@@ -202,6 +205,9 @@ func TestDefaultSnapshotPrecedesADatabaseOnDataFromTheTrash(t *testing.T) {
 				deploy(3, 2)
 			}
 			want(3, 1)
+			if got := s.want(3, fsm.StatusActive).PhaseMetadata[fsm.MetadataSnapshot]; !strings.Contains(got, "restore shop --snapshot 7") {
+				t.Errorf("the deployment's metadata names the snapshot as %q", got)
+			}
 			deploy(4, 2)
 			want(4, 1)
 		})

@@ -25,8 +25,8 @@ const (
 type stepLog struct {
 	secrets
 	percent atomic.Int32 // progress of the phase
-	// warnings become part of the deployment's metadata. Only the step's own goroutine uses them.
-	warnings map[string]string
+	// metadata becomes part of the deployment's. Only the step's own goroutine uses it.
+	metadata map[string]string
 
 	mu      sync.Mutex
 	w       io.WriteCloser // nil if the step has no log
@@ -136,11 +136,16 @@ type finalError struct{ error }
 
 func (e *finalError) Unwrap() error { return e.error }
 
-// warn logs a warning, and keeps it under a metadata key for the user who follows the deployment.
-func (l *stepLog) warn(key, text string) {
-	if l.warnings == nil {
-		l.warnings = map[string]string{}
+// keep stores a message under a metadata key, for the user who follows the deployment.
+func (l *stepLog) keep(key, text string) {
+	if l.metadata == nil {
+		l.metadata = map[string]string{}
 	}
-	l.warnings[key] = errs.ClipTo(errs.Line(text), maxWarning)
-	l.line("info", "warning: "+l.warnings[key])
+	l.metadata[key] = errs.ClipTo(errs.Line(text), maxWarning)
+}
+
+// warn logs a warning, and keeps it.
+func (l *stepLog) warn(key, text string) {
+	l.keep(key, text)
+	l.line("info", "warning: "+l.metadata[key])
 }

@@ -187,7 +187,7 @@ func (st *step) ensure(ctx context.Context) (fsm.StepReport, error) {
 	if err != nil {
 		return fsm.StepReport{}, err
 	}
-	report := fsm.StepReport{Instance: &inst, Held: held, Metadata: maps.Clone(st.log.warnings)}
+	report := fsm.StepReport{Instance: &inst, Held: held, Metadata: maps.Clone(st.log.metadata)}
 	if st.d.OneShot {
 		return report, nil
 	}

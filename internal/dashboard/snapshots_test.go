@@ -70,6 +70,19 @@ func TestSnapshotsAreCreatedRestoredAndDeleted(t *testing.T) {
 	wantText(t, page, c.text(t, viewer, page), "Restore of snapshot 1 failed A pack is damaged.")
 }
 
+func TestVolumesPageNamesASkippedSnapshot(t *testing.T) {
+	c := newServicesCluster(t)
+	c.deployDatabase(t, "db")
+	for range 2 {
+		c.Must(t, fsm.SnapshotCreate{Project: "db"})
+		c.finishSnapshot(t, "db")
+	}
+	ref := c.State().VolumeSnapshot("db", 2).Ref()
+	c.Must(t, fsm.SnapshotS3Copy{Ref: ref, S3: "s3://bucket/db"}, fsm.SnapshotCopy{Ref: ref, Node: "n1", Lost: true})
+	const page = "/projects/db/volumes"
+	wantText(t, page, c.text(t, c.signIn(t), page), "Snapshot size", "Snapshot 2 is newer, but its only copy is in an S3 bucket")
+}
+
 func TestNodePageShowsTheImpactOfAFailure(t *testing.T) {
 	c := newServicesCluster(t)
 	c.deployDatabase(t, "db")

@@ -40,7 +40,7 @@ func TestAttachedDatabaseIsReplicatedAndRecovered(t *testing.T) {
 	}
 	t.Log(c.CLI(t, c.Nodes[0], "volume", "trash", "list"), c.CLI(t, c.Nodes[0], "volume", "list", project))
 	c.CLI(t, c.Nodes[0], "volume", "trash", "restore", trash.Items[len(trash.Items)-1].ID, "--yes")
-	db("add", project, "postgres", "--image", image, "--reuse-volume")
+	harness.WantText(t, c.CLI(t, c.Nodes[0], "db", "add", project, "postgres", "--image", image, "--reuse-volume"), "created snapshot")
 	writers.AwaitWrites(t, time.Now())
 	writers.Check(t)
 }

@@ -133,6 +133,9 @@ func succeeded(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploy
 	if a.JSON {
 		return cmp.Or(a.PrintJSON(result), notRunningError(end))
 	}
+	if snapshot := end.PhaseMetadata[fsm.MetadataSnapshot]; snapshot != "" {
+		a.Say("%s", snapshot)
+	}
 	for _, key := range []string{"warning", fsm.MetadataSnapshotWarning, fsm.MetadataDatabaseWarning} {
 		if warning := end.PhaseMetadata[key]; warning != "" {
 			a.Say("warning: %s", warning)
