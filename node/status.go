@@ -73,7 +73,7 @@ func newLocalClient(dataDir string) (lc localClient, err error) {
 	if err != nil {
 		return lc, fmt.Errorf("failed to load the node's keys: %w", err)
 	}
-	lc.HTTP = cluster.Visitor(keys, peer.Timeout)
+	lc.HTTP = cluster.Visitor(keys, member.SurveyTimeout) // each request has its own timeout
 	return lc, nil
 }
 

@@ -8,10 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/member"
 )
 
 // Recovery is refused if the cluster has a quorum without the node, or would have one with it.
@@ -61,14 +63,16 @@ func TestSystemRecoverIsRefusedWhileAQuorumExists(t *testing.T) {
 	})
 	refused(errs.Conflict, "3 of 5 voters", "running nodes: n2, n3", "the command that starts it")
 	stop(all[2])
-	for _, n := range all[2:] { // their addresses accept connections but never respond
-		silent, err := net.Listen("tcp", n.cfg.ClusterAddr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = silent.Close() })
+	silent, err := net.Listen("tcp", all[2].cfg.ClusterAddr) // accepts connections but never responds, like an overloaded node
+	if err != nil {
+		t.Fatal(err)
 	}
+	began := time.Now()
 	found, err := PreviewRecovery(t.Context(), RecoverOptions{DataDir: cfg.DataDir})
+	_ = silent.Close()
+	if waited := time.Since(began); waited < member.SurveyTimeout {
+		t.Errorf("it waits only %s for a TLS handshake", waited)
+	}
 	if err != nil || len(found.Running) != 1 || found.Running[0].Node != "n2" || found.Running[0].Index < found.Index {
 		t.Fatalf("it finds %+v: %v", found, err)
 	}

@@ -16,8 +16,9 @@ import (
 // A recovery is safe only if the quorum is permanently lost. Otherwise it would result in two clusters with the same
 // ID, projects and keys. The functions in this file therefore query the other nodes first.
 
-// surveyTimeout is generous, because an overloaded node that is taken for dead would be removed with its data.
-const surveyTimeout = 10 * time.Second
+// SurveyTimeout is how long Survivors waits for a node. It is long, because an overloaded node that misses it is removed with its
+// data. The client's connection timeout must not be shorter.
+const SurveyTimeout = 10 * time.Second
 
 // Survivor is another node of the cluster that is still running.
 type Survivor struct {
@@ -38,7 +39,7 @@ func Survivors(ctx context.Context, client peer.Client, self string, s *fsm.Stat
 		sent++
 		go func() {
 			var r response
-			err := client.Do(ctx, peer.URL(n.ID, n.ClusterAddr), peer.Call{Path: "/cluster/status", Within: surveyTimeout}, &r.status)
+			err := client.Do(ctx, peer.URL(n.ID, n.ClusterAddr), peer.Call{Path: "/cluster/status", Within: SurveyTimeout}, &r.status)
 			switch {
 			case err == nil && n.ID == self:
 				r.err = duplicateNodeError(n.ID, n.ClusterAddr)
