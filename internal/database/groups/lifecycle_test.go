@@ -595,9 +595,11 @@ func TestStatusCountsOnlyCurrentReports(t *testing.T) {
 		epoch               uint32
 		writable, protected bool
 	}{{"n1 n2 n3", g.Epoch, true, true}, {"n2 n3", g.Epoch, true, false}, {"n1 n3", g.Epoch, true, false}, {"n2", g.Epoch, false, false}, {"n1 n2 n3", g.Epoch - 1, false, false}} {
-		r := describe(c.State(), g, func(m fsm.DatabaseMember) (failover.Report, bool) {
-			return failover.Report{Epoch: test.epoch, Ready: strings.Contains(test.ready, m.Node)}, true
-		})
+		monitor, now := new(failover.Monitor), time.Now()
+		for _, m := range g.Members {
+			monitor.Observe(g, m.Node, failover.Report{Group: g.ID, Member: m.Name, Epoch: test.epoch, Ready: strings.Contains(test.ready, m.Node)}, now)
+		}
+		r := describe(g, monitor, now)
 		if r.Writable != test.writable || r.Protected != test.protected || r.Primary != "n2" {
 			t.Errorf("%+v: the status is %+v", test, r)
 		}

@@ -38,8 +38,9 @@ type Link struct {
 	Changed func(project string)
 	Logger  *slog.Logger
 
-	mu      sync.Mutex
-	reports map[string]received // by group ID
+	mu       sync.Mutex
+	reports  map[string]received  // by group ID
+	timedOut map[string]time.Time // by node, if the last request to it timed out
 }
 
 type received struct {
@@ -57,6 +58,8 @@ const (
 	reportsPath = "/database/reports"
 	// callTimeout limits an order to a supervisor and a request to another node.
 	callTimeout = 1500 * time.Millisecond
+	// skipFor is how long Blocked skips a node after a timeout, so that the requests of one page or command wait for it only once.
+	skipFor = 2 * time.Second
 	// minDelay keeps a burst of log entries from causing a pass each.
 	minDelay = 20 * time.Millisecond
 )
@@ -81,8 +84,25 @@ func (l *Link) Fetch(ctx context.Context, node string) (out map[string]Observati
 	if node == l.Node {
 		return l.observations(), nil
 	}
+	began := time.Now()
 	err = l.Peers(ctx, node, peer.Call{Path: reportsPath, Within: callTimeout}, &out)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err == nil {
+		delete(l.timedOut, node)
+	} else if time.Since(began) >= callTimeout {
+		if l.timedOut == nil {
+			l.timedOut = map[string]time.Time{}
+		}
+		l.timedOut[node] = time.Now()
+	}
 	return out, err
+}
+
+func (l *Link) justTimedOut(node string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Since(l.timedOut[node]) < skipFor
 }
 
 // Run serves this node's members until ctx is done.

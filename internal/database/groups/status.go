@@ -3,7 +3,6 @@ package groups
 import (
 	"cmp"
 	"context"
-	"sync"
 	"time"
 
 	"kontiki/api"
@@ -11,60 +10,56 @@ import (
 	"kontiki/internal/database/failover"
 )
 
-// cancelGrace is how long a request whose response is no longer needed may continue. Canceling it closes its connection.
-const cancelGrace = 100 * time.Millisecond
-
 // observe asks the nodes of the groups' members for their reports, each node once. It returns a monitor for each group, by ID, and
-// the time at which to read them. It stops waiting once enough, which may be nil, returns true for every group.
-func (l *Link) observe(ctx context.Context, groups []*fsm.DatabaseGroup, enough func(*fsm.DatabaseGroup, reports) bool) (map[string]*failover.Monitor, time.Time) {
+// the time at which to read them. If quick is set, it skips the nodes that have just timed out, and returns as soon as every group
+// is known to accept writes.
+func (l *Link) observe(ctx context.Context, groups []*fsm.DatabaseGroup, quick bool) (map[string]*failover.Monitor, time.Time) {
 	monitors, nodes, now := map[string]*failover.Monitor{}, map[string]bool{}, time.Now()
 	for _, g := range groups {
 		monitors[g.ID] = new(failover.Monitor)
 		for _, member := range g.Members {
-			nodes[member.Node] = true
+			if !quick || !l.justTimedOut(member.Node) {
+				nodes[member.Node] = true
+			}
 		}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	for node := range nodes {
-		wg.Go(func() {
-			all, _ := l.Fetch(ctx, node) // a node that does not respond has no reports
-			mu.Lock()
-			defer mu.Unlock()
-			done := enough != nil
-			for _, g := range groups {
-				if o, found := all[g.ID]; found {
-					monitors[g.ID].Observe(g, node, o.Report, now.Add(-max(o.Age, 0)))
-				}
-				done = done && enough(g, reportsOf(monitors[g.ID], g, now))
-			}
-			if done {
-				time.AfterFunc(cancelGrace, cancel)
-			}
-		})
+	type response struct {
+		node string
+		all  map[string]Observation
 	}
-	wg.Wait()
+	responses := make(chan response, len(nodes))
+	for node := range nodes {
+		go func() {
+			all, _ := l.Fetch(ctx, node) // a node that does not respond has no reports
+			responses <- response{node, all}
+		}()
+	}
+	for range len(nodes) {
+		r, done := <-responses, quick
+		for _, g := range groups {
+			if o, found := r.all[g.ID]; found {
+				monitors[g.ID].Observe(g, r.node, o.Report, now.Add(-max(o.Age, 0)))
+			}
+			done = done && describe(g, monitors[g.ID], now).Writable
+		}
+		if done {
+			break
+		}
+	}
 	return monitors, now
-}
-
-// reports returns a member's report, if it has responded recently.
-type reports func(fsm.DatabaseMember) (failover.Report, bool)
-
-func reportsOf(m *failover.Monitor, g *fsm.DatabaseGroup, now time.Time) reports {
-	return func(member fsm.DatabaseMember) (failover.Report, bool) { return m.Report(g, member, now) }
 }
 
 // Status returns the roles and the lag of a group's members. It works on any node, and needs no leader.
 func (l *Link) Status(ctx context.Context, s *fsm.State, g *fsm.DatabaseGroup) api.Replication {
-	monitors, now := l.observe(ctx, []*fsm.DatabaseGroup{g}, nil)
+	monitors, now := l.observe(ctx, []*fsm.DatabaseGroup{g}, false)
 	return l.status(s, g, monitors[g.ID], now)
 }
 
-// Blocked returns the status of those groups that accept no writes. It waits for an unreachable node only if there is such a group.
+// Blocked returns the status of those groups that accept no writes. It waits for an unreachable node only if there is such a group,
+// and not again in the calls that immediately follow.
 func (l *Link) Blocked(ctx context.Context, s *fsm.State, groups []*fsm.DatabaseGroup) (out api.Replications) {
-	monitors, now := l.observe(ctx, groups, func(g *fsm.DatabaseGroup, r reports) bool { return describe(s, g, r).Writable })
+	// Requests may outlive the call, because canceling one closes its connection.
+	monitors, now := l.observe(context.WithoutCancel(ctx), groups, true)
 	for _, g := range groups {
 		if r := l.status(s, g, monitors[g.ID], now); !r.Writable {
 			out = append(out, r)
@@ -78,21 +73,26 @@ func (l *Link) status(s *fsm.State, g *fsm.DatabaseGroup, m *failover.Monitor, n
 	if next := latest.DatabaseGroup(g.Project, g.Service); next != nil && next.ID == g.ID && next.Epoch > g.Epoch {
 		s, g = latest, next // the reports may be from an epoch that began while they were fetched
 	}
-	return describe(s, g, reportsOf(m, g, now))
+	out := describe(g, m, now)
+	if w, _ := s.GroupWorkloads(g); w != nil {
+		out.Health = out.Confirm(w.Health)
+	}
+	out.Revert = s.RevertOf(g)
+	return out
 }
 
 // PlanPromotion returns the command that continues with one member's data, or why that is refused.
 func (l *Link) PlanPromotion(ctx context.Context, g *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, error) {
-	monitors, now := l.observe(ctx, []*fsm.DatabaseGroup{g}, nil)
+	monitors, now := l.observe(ctx, []*fsm.DatabaseGroup{g}, false)
 	return monitors[g.ID].AcceptLoss(g, now)
 }
 
-func describe(s *fsm.State, g *fsm.DatabaseGroup, report reports) api.Replication {
+func describe(g *fsm.DatabaseGroup, monitor *failover.Monitor, now time.Time) api.Replication {
 	out := api.Replication{Project: g.Project, Service: g.Service, Phase: g.Phase, Since: g.PhaseAt, Reason: g.Reason, Epoch: g.Epoch, Synchronous: g.Synchronous,
 		LastFailover: g.LastFailover}
 	primaryReady, streaming, eligible := false, 0, 0
 	for _, member := range g.Members {
-		r, responds := report(member)
+		r, responds := monitor.Report(g, member, now)
 		m := api.ReplicationMember{Name: member.Name, Node: member.Node, Role: api.RoleStandby, State: member.State, Responds: responds,
 			Ready: r.Ready && r.Epoch == g.Epoch, Activity: r.Describe(), Position: r.Position, Problem: problem(member, r)}
 		switch ahead := r.CheckEpoch(g); {
@@ -116,10 +116,6 @@ func describe(s *fsm.State, g *fsm.DatabaseGroup, report reports) api.Replicatio
 	// A streaming standby shows that the primary runs, even while its node is restarting.
 	out.Writable = out.Primary != "" && (streaming > 0 || primaryReady && !g.Synchronous)
 	out.Protected = g.Phase == fsm.GroupServing && primaryReady && eligible == fsm.DatabaseGroupSize-1
-	if w, _ := s.GroupWorkloads(g); w != nil {
-		out.Health = out.Confirm(w.Health)
-	}
-	out.Revert = s.RevertOf(g)
 	return out
 }
 

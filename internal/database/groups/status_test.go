@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -87,24 +88,34 @@ func TestADatabaseWithoutWritesIsNotShownAsServing(t *testing.T) {
 		c := failedOver(t, 3)
 		s, g := c.State(), c.Group()
 		synctest.Test(t, func(t *testing.T) {
+			var recovered atomic.Bool
 			link := &Link{Replica: c.FSM, Peers: func(ctx context.Context, node string, q peer.Call, out any) error {
-				if strings.Contains(tt.down, node) {
+				if strings.Contains(tt.down, node) && !recovered.Load() {
 					ctx, cancel := context.WithTimeout(ctx, q.Within)
 					defer cancel()
 					<-ctx.Done()
 					return ctx.Err()
 				}
 				*out.(*map[string]Observation) = map[string]Observation{g.ID: {Report: failover.Report{Group: g.ID, Member: g.MemberOn(node).Name, Epoch: g.Epoch,
-					Ready: strings.Contains(tt.ready, node)}}}
+					Ready: strings.Contains(tt.ready, node) || recovered.Load()}}}
 				return nil
 			}}
 			began := time.Now()
-			project := link.Blocked(t.Context(), s, []*fsm.DatabaseGroup{g}).ConfirmProject(s.Project("shop"))
-			if tt.want.Serving() && time.Since(began) > cancelGrace {
-				t.Errorf("%+v: the check waits for an unreachable node", tt)
+			var project *fsm.Project
+			for range 5 { // as in one dashboard page
+				project = link.Blocked(t.Context(), s, []*fsm.DatabaseGroup{g}).ConfirmProject(s.Project("shop"))
+			}
+			if waited := time.Since(began); waited > callTimeout || tt.want.Serving() && waited > 0 {
+				t.Errorf("%+v: the checks wait %s for an unreachable node", tt, waited)
 			}
 			if r := link.Status(t.Context(), s, g); r.Health.Status != tt.want || project.Health.Status != tt.want {
 				t.Errorf("%+v: the database is %+v, and the project %+v", tt, r.Health, project.Health)
+			}
+			synctest.Wait()
+			recovered.Store(true)
+			time.Sleep(skipFor)
+			if blocked := link.Blocked(t.Context(), s, []*fsm.DatabaseGroup{g}); len(blocked) > 0 {
+				t.Errorf("%+v: after the recovery, the database is %+v", tt, blocked)
 			}
 		})
 		if stored := c.State().Project("shop").Health; stored.Status != fsm.HealthHealthy {
