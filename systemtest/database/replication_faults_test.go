@@ -269,7 +269,10 @@ func TestMembersAreReplaced(t *testing.T) {
 	for _, n := range c.Others(removed, survivor) {
 		c.Daemons[slices.Index(c.Nodes, n)].PowerOff()
 	}
-	c.AwaitReplication(t, "blocked writes", func(r api.Replication) bool { return !r.Writable && !r.Health.Status.Serving() })
+	c.AwaitReplication(t, "blocked writes", func(r api.Replication) bool { // a promotion is refused until the lost members' reports expire
+		lostResponds := slices.ContainsFunc(r.Members, func(m api.ReplicationMember) bool { return m.Responds && m.Node != survivor.Name })
+		return !r.Writable && !r.Health.Status.Serving() && !lostResponds
+	})
 	harness.WantText(t, c.CLI(t, survivor, "db", "promote", bank, "--accept-loss"), "not protected yet")
 	writers.AwaitWrites(t, time.Now())
 	t.Logf("the promotion lost %d commits", len(writers.Missing(t)))
