@@ -87,7 +87,7 @@ func (t *tx) stopOnDemand(d *Deployment, reason string) {
 func (t *tx) stopOnDemandFor(d *Deployment) {
 	for _, w := range collect(t.state().DeploymentsOf(d.Project, 0)) {
 		if w.OnDemand() && w.IsImage() && d.Spec.SharesVolume(w.Spec) {
-			t.stopOnDemand(w, t.sprintf("the project's volumes are now in use by deployment %s", d.ID))
+			t.stopOnDemand(w, t.sprintf("the project's volumes are now in use by deployment %s", t.deploymentName(d)))
 		}
 	}
 }

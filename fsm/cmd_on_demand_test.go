@@ -180,6 +180,18 @@ func TestVolumesKeepReleasesFromStartingOnDemand(t *testing.T) {
 	m.ok(ReleaseWanted{ID: id})
 }
 
+func TestAnOnDemandStopNamesTheDeploymentByNumber(t *testing.T) {
+	m, id := drained(t, volumes(true))
+	m.ok(ReleaseWanted{ID: id})
+	m.place(id, "n2")
+	next := m.begin(exclusive(3), "n1")
+	m.ok(ClusterLevel{Level: Level9})
+	m.until(next, PhaseUpdatingRoutes)
+	if r := first(t, m.state().PendingRepairs("n2")); !strings.HasSuffix(r.Reason, "deployment #3") {
+		t.Errorf("the reason is %q", r.Reason)
+	}
+}
+
 // An on-demand deployment affects neither a rollback to it nor the deletion of its project.
 func TestOnDemandDeploymentsBlockNothing(t *testing.T) {
 	m, id := drained(t)
