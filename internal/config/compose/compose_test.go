@@ -196,6 +196,7 @@ func TestErrorsNameTheLineAndTheFix(t *testing.T) {
 		service("    network_mode: host\n    deploy: {mode: global}"):    {"compose.yaml:5: services.web.deploy", "start-first"},
 		"web: {build: .}\ndb: {image: postgres}":                         {"compose.yaml:2: db: a service must be below", "version 1", "add the top-level key services"},
 		"x-base: {image: nginx}\nvolumes: {image: {}}\nb: 1\na: 1\nc: 1": {"compose.yaml:4: a: unknown key"},
+		service("    net: host"):                                         {"compose.yaml:4: services.web.net: unknown key", "use network_mode instead"},
 		"include: [compose.yaml]":                                        {"includes itself"},
 		"services: {web: {build: .}}":                                    {"Dockerfile does not exist"},
 		"":                                                               {"no services"},

@@ -392,6 +392,9 @@ func (l *loader) selectProfiles(services map[string]any) (known []string) {
 
 const unknownKeyHint = "check the key's spelling and indentation, or prefix it with x-"
 
+// renamedKeys maps the service keys of the version 1 format to their successors.
+var renamedKeys = map[string]string{"dockerfile": "build.dockerfile", "log_driver": "logging.driver", "log_opt": "logging.options", "net": "network_mode"}
+
 const referenceHint = "see the Compose file reference at https://docs.docker.com/reference/compose-file/"
 
 var (
@@ -419,6 +422,9 @@ func (l *loader) rejected(all origins, err error) error {
 	}
 	if key, ok := strings.CutSuffix(message, " false schema"); ok {
 		p, message, hint = split(key), "unknown key", unknownKeyHint
+	}
+	if hint == unknownKeyHint && len(p) == 3 && renamedKeys[p[2]] != "" {
+		hint = "this key is from version 1 of the compose file format; use " + renamedKeys[p[2]] + " instead"
 	}
 	if strings.Contains(message, "depends on undefined service") {
 		p, hint = p.with("depends_on"), "define that service, or enable its profile"
