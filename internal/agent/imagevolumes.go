@@ -59,11 +59,14 @@ func describeVolumes(d *fsm.Deployment) []string {
 	for _, v := range d.WithImageData(declared).Spec.Container.ImageData() {
 		kept = append(kept, v.Path)
 	}
+	lost := slices.DeleteFunc(slices.Clone(declared), func(path string) bool {
+		return slices.ContainsFunc(d.Spec.Container.NamedVolumes(), func(v fsm.Volume) bool { return v.Path == path })
+	})
 	switch {
-	case len(kept) == 0 && d.KeepsImageData():
+	case len(kept) == 0 && (d.KeepsImageData() || len(lost) == 0):
 		return nil // the project configures these volumes itself
 	case len(kept) == 0:
-		return []string{fmt.Sprintf("the image declares volumes at %s: data written there is lost when the container is replaced", strings.Join(declared, ", "))}
+		return []string{fmt.Sprintf("the image declares volumes at %s: data written there is lost when the container is replaced", strings.Join(lost, ", "))}
 	}
 	stays := fmt.Sprintf("the image declares volumes at %s: their data is kept across deployments", strings.Join(kept, ", "))
 	if !d.Spec.Container.Overlap {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -166,4 +167,16 @@ func TestRedisKeepsItsDataIfItsImageDeclaresNoVolume(t *testing.T) {
 			t.Errorf("the volumes are %+v", got)
 		}
 	})
+}
+
+func TestOnlyImageVolumesWithoutAMountAreReportedAsLost(t *testing.T) {
+	d := new(fsm.Deployment)
+	d.Spec, d.Artifact = appSpec(withVolume), &fsm.Artifact{Image: &fsm.ImageRef{}}
+	d.Spec.Container.ImageVolumes = fsm.ImageVolumesFresh
+	for want, declared := range map[string][]string{"": {"/data"}, "the image declares volumes at /cache: data written there is lost when the container is replaced": {"/cache", "/data"}} {
+		d.Artifact.Image.Declares = fsm.Declared(declared)
+		if got := strings.Join(describeVolumes(d), "\n"); got != want {
+			t.Errorf("%v: got %q, want %q", declared, got, want)
+		}
+	}
 }
