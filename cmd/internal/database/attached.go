@@ -144,7 +144,13 @@ To recover it, restore its volume with kontiki volume trash restore, and run kon
 			if err != nil {
 				return err
 			}
-			if err := a.Confirm(yes, fmt.Sprintf("Stop the database %s of project %s, and move its data to the trash?", db.Service, project)); err != nil {
+			standbys, flags := "", "--reuse-volume"
+			if db.Mode == fsm.PostgresReplicated {
+				standbys, flags = " The standbys' copies become stale volumes.", flags+" --replicated"
+			}
+			question := fmt.Sprintf("The application loses %s at its next deployment or restart.%s Stop the database %s of project %s, and move its data to the trash for 7 days?",
+				db.Variable, standbys, db.Service, project)
+			if err := a.Confirm(yes, question); err != nil {
 				return err
 			}
 			created, err := c.RemoveDatabase(ctx, project, db.Service)
@@ -154,7 +160,7 @@ To recover it, restore its volume with kontiki volume trash restore, and run kon
 			return follow(ctx, a, c, created, detach, fmt.Sprintf(`Removed the database %s. To recover it:
   kontiki volume trash list %s
   kontiki volume trash restore <id>
-  kontiki db add %[2]s %[3]s --name %[1]s --variable %[4]s --reuse-volume`, db.Service, project, db.Engine, db.Variable))
+  kontiki db add %[2]s %[3]s --name %[1]s --variable %[4]s %[5]s`, db.Service, project, db.Engine, db.Variable, flags))
 		}),
 	}
 	cli.AddYesFlag(c, &yes)
