@@ -137,10 +137,11 @@ func (s *State) RevertOf(g *DatabaseGroup) *Revert {
 	r := Revert{Service: g.Service}
 	unaffected := func(node string) bool {
 		failed := s.PendingRevert(live, node)
-		if failed != nil {
-			r.Number = max(r.Number, failed.Number)
+		if failed == nil || !s.reachedMember(g, failed, node) {
+			return true
 		}
-		return failed == nil
+		r.Number = max(r.Number, failed.Number)
+		return false
 	}
 	starting, waiting := s.RevertOrder(g)
 	r.Restarting, r.Waiting = slices.DeleteFunc(starting, unaffected), slices.DeleteFunc(waiting, unaffected)
@@ -148,6 +149,14 @@ func (s *State) RevertOf(g *DatabaseGroup) *Revert {
 		return nil
 	}
 	return &r
+}
+
+// reachedMember reports whether a failed update replaced the container of a node's member. The other nodes get the same orders, but
+// restart nothing.
+func (s *State) reachedMember(g *DatabaseGroup, failed *Deployment, node string) bool {
+	current, _ := s.MemberContainer(g, node)
+	step := failed.Step(PhaseCopyingFiles, node)
+	return current != nil && current.ID == failed.ID || step != nil && step.State == StepDone || failed.Failure != nil && failed.Failure.Node == node
 }
 
 // revertsOf returns the reverts in progress that d caused or, if d is active, all of its project.

@@ -113,8 +113,9 @@ func describe(g *fsm.DatabaseGroup, monitor *failover.Monitor, now time.Time) ap
 		}
 		out.Members = append(out.Members, m)
 	}
-	// A streaming standby shows that the primary runs, even while its node is restarting.
-	out.Writable = out.Primary != "" && (streaming > 0 || primaryReady && !g.Synchronous)
+	// A streaming standby shows that the primary runs, even while its node is restarting. In a switchover, the standbys keep
+	// streaming while it shuts down.
+	out.Writable = out.Primary != "" && (streaming > 0 || primaryReady && !g.Synchronous) && (primaryReady || g.Phase != fsm.GroupSwitching)
 	out.Protected = g.Phase == fsm.GroupServing && primaryReady && eligible == fsm.DatabaseGroupSize-1
 	return out
 }

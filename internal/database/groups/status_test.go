@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -163,5 +164,36 @@ func TestARevertIsShownUntilItEnds(t *testing.T) {
 	c.Must(t, fsm.NodeDrain{ID: "n2"})
 	if got := c.wishes(nil).Reason; got != "switchover because node n2 is being drained" {
 		t.Errorf("the reason of the switchover is %q", got)
+	}
+}
+
+func TestARevertOmitsTheMembersThatTheUpdateDidNotReach(t *testing.T) {
+	c := failedOver(t, 3)
+	c.Repair()
+	id, reached := c.Create(), ""
+	c.Advance(id, fsmtest.PostgresServices(fsm.PostgresReplicated, "1", id), func(w *fsm.Deployment, r fsm.StepReport) bool {
+		if w.Service != "db" || w.Phase != fsm.PhaseCopyingFiles {
+			return false
+		}
+		reached = cmp.Or(reached, r.Node)
+		return r.Node != reached
+	})
+	c.Must(t, fsm.DeploymentCancel{ID: id})
+	if r := c.State().RevertOf(c.Group()); r == nil || !slices.Equal(slices.Concat(r.Restarting, r.Waiting), []string{reached}) {
+		t.Errorf("after the update of %s, the revert is %+v", reached, r)
+	}
+}
+
+func TestAPrimaryThatShutsDownForASwitchoverAcceptsNoWrites(t *testing.T) {
+	g, now := *failedOver(t, 3).Group(), time.Now()
+	for phase, want := range map[fsm.GroupPhase]bool{fsm.GroupServing: true, fsm.GroupSwitching: false} {
+		g.Phase = phase
+		var monitor failover.Monitor
+		for _, m := range g.Members {
+			monitor.Observe(&g, m.Node, failover.Report{Group: g.ID, Member: m.Name, Epoch: g.Epoch, Ready: m.Name != g.Primary}, now)
+		}
+		if got := describe(&g, &monitor, now); got.Writable != want {
+			t.Errorf("in phase %s, the status is %+v", phase, got)
+		}
 	}
 }
