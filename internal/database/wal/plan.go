@@ -32,7 +32,7 @@ func basesOf(s *fsm.State, project string, match func(*fsm.VolumeSnapshot) bool)
 // that is no longer configured. Those do not displace the others from the window.
 func neededBy(s *fsm.State, project string) func(spool.File) bool {
 	reliable, restorable := needed(basesOf(s, project, s.HasCopy)), needed(basesOf(s, project, (*fsm.VolumeSnapshot).Restorable))
-	unreadable := needed(basesOf(s, project, func(v *fsm.VolumeSnapshot) bool { return !v.Restorable() && s.Repairable(v) }))
+	unreadable := needed(basesOf(s, project, func(v *fsm.VolumeSnapshot) bool { return !v.Restorable() && (s.Repairable(v) || len(v.OtherS3) > 0) }))
 	return func(f spool.File) bool { return reliable(f) || restorable(f) || unreadable(f) }
 }
 

@@ -1,7 +1,9 @@
 package wal
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"testing"
 
 	"kontiki/fsm"
@@ -92,5 +94,31 @@ func TestABaseInAnUnconfiguredBucketDisplacesNoWAL(t *testing.T) {
 	c.Must(t, fsm.SnapshotS3Copy{Ref: last.Ref(), S3: "s3://bucket/shop"}, fsm.SnapshotCopy{Ref: last.Ref(), Node: "n1", Lost: true})
 	if !neededBy(c.State(), "shop")(oldest) {
 		t.Error("the window ends at a base that may be gone")
+	}
+}
+
+func TestABaseWhoseCopiesWereWithdrawnIsRolledForward(t *testing.T) {
+	c := newCluster(t, "n1", "n2")
+	c.write(1, 2)
+	c.finishSnapshot(base(first, 1, 1))
+	ref := c.State().VolumeSnapshot("shop", 1).Ref()
+	c.Must(t, fsm.SnapshotS3Copy{Ref: ref, S3: "s3://bucket/shop"}, fsm.SnapshotS3Copy{Ref: ref}, fsm.SnapshotCopy{Ref: ref, Node: "n1", Lost: true})
+	v := c.State().VolumeSnapshot("shop", 1)
+	if r, err := c.nodes["n1"].Latest(t.Context(), v, c.database()); err != nil || r.Time != 201 {
+		t.Errorf("the snapshot is rolled forward until %d: %v", r.Time, err)
+	}
+}
+
+func TestABaseKeepsItsWALAfterItsCopyInS3WasWithdrawn(t *testing.T) {
+	c := newCluster(t, "n1")
+	b := base(first, 1, 1).DatabaseBase
+	b.Service, b.Volume = "", "data"
+	v := *c.AddBases(t, "shop", "", b)
+	v.Number, v.Root, v.S3 = 2, "sha256:"+strings.Repeat("b", 64), "s3://bucket/shop"
+	c.Must(t, fsm.SnapshotDelete{Project: "shop", Number: 1},
+		fsm.SnapshotsImport{Project: "shop", Key: *cmp.Or(c.project().SnapshotKey, &fsm.Sealed{Key: "k1", Box: []byte("box")}), Last: 2, Snapshots: []fsm.VolumeSnapshot{v}})
+	c.Must(t, fsm.SnapshotS3Copy{Ref: c.State().VolumeSnapshot("shop", 2).Ref()})
+	if !neededBy(c.State(), "shop")(segments(first, 1, 2)[0]) {
+		t.Error("the WAL expires, although the database's volume may be intact")
 	}
 }

@@ -26,7 +26,7 @@ type survey struct {
 }
 
 func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) survey {
-	v := survey{state: s, stores: []store{nodeStore{a, a.Node, dirName(p)}}, bases: basesOf(s, p.Name, (*fsm.VolumeSnapshot).Restorable)}
+	v := survey{state: s, stores: []store{nodeStore{a, a.Node, dirName(p)}}, bases: basesOf(s, p.Name, (*fsm.VolumeSnapshot).MayBeReadable)}
 	for n := range s.Nodes() {
 		if n.ID != a.Node {
 			v.stores = append(v.stores, nodeStore{a, n.ID, dirName(p)})
@@ -65,7 +65,8 @@ func (v survey) reaches(db fsm.Database) []reach {
 	return slices.DeleteFunc(v.allReaches(db), func(r reach) bool { return !v.state.HasCopy(v.state.VolumeSnapshot(db.Workload.Project, r.Snapshot)) })
 }
 
-// allReaches also returns those in a bucket that is no longer configured, for a recovery whose snapshot has been chosen.
+// allReaches also returns those whose copies were withdrawn or are in a bucket that is no longer configured, for a recovery whose
+// snapshot has been chosen.
 func (v survey) allReaches(db fsm.Database) []reach {
 	return slices.DeleteFunc(reaches(v.bases, v.files), func(r reach) bool { return !v.state.SameDatabase(db.Workload, r.Service, r.Volume) })
 }
