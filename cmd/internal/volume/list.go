@@ -16,8 +16,8 @@ import (
 func newVolumeList(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [project]", Short: "List volumes and their newest snapshots", Args: cobra.MaximumNArgs(1),
-		Long: `Lists the volumes of one project, or of all projects that you can view. SNAPSHOT SIZE is the volume's size in its newest snapshot.
-COPIES lists where a snapshot is stored, apart from the volume's own node.`,
+		Long: `Lists the volumes of one project, or of all projects that you can view. SIZE is the size at the newest snapshot. COPIES lists where
+a snapshot is stored, apart from the volume's own node.`,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			if len(args) == 0 {
 				return runVolumeListAll(ctx, a, c)
@@ -68,7 +68,7 @@ func volumeTable(a *cli.App, volumes []api.Volume) error {
 		}
 		rows = append(rows, []string{v.Project, cli.OrDash(strings.Join(v.Services, ", ")), v.Name, v.Node, strings.ReplaceAll(v.Status, "_", " "), Size(v), newest, copies, cli.OrDash(v.Path)})
 	}
-	if err := a.Table([]string{"project", "service", "volume", "node", "status?", "snapshot size", "snapshot", "copies", "path?"}, rows); err != nil {
+	if err := a.Table([]string{"project", "service", "volume", "node", "status?", "size", "snapshot", "copies", "path?"}, rows); err != nil {
 		return err
 	}
 	for _, v := range volumes {
@@ -89,7 +89,7 @@ func volumeTable(a *cli.App, volumes []api.Volume) error {
 	return nil
 }
 
-// Size formats a volume's size in its newest snapshot.
+// Size formats a volume's size.
 func Size(v api.Volume) string {
 	if v.Snapshot == nil {
 		return "-"
