@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -14,6 +15,8 @@ type Replay struct {
 	// Until is the time of the last commit that the node has replayed, or 0 if it has found none.
 	Until Time   `json:"until,omitzero"`
 	Error string `json:"error,omitempty"` // why it has left out commits that may have been archived
+	// Base is the number of the earlier snapshot that the node has started from because the planned one is damaged, or 0.
+	Base uint64 `json:"base,omitempty"`
 }
 
 // IncompleteReplay describes an automatic restore that could not roll a database forward to its last archived commit.
@@ -106,6 +109,9 @@ func (r Replay) Result() string {
 		text = "the database in volume " + r.Volume + " was rolled forward, and lost only the commits after " + r.Until.Std().UTC().Format(failoverTime)
 	case r.Error == "":
 		text += ", because no later commit was found"
+	}
+	if r.Base != 0 {
+		text += fmt.Sprintf("; its snapshot is damaged, so it was rebuilt from snapshot %d and the WAL, and has the configuration files of snapshot %[1]d", r.Base)
 	}
 	if r.Error != "" {
 		text += "; later commits may exist (see kontiki db status): " + r.Error

@@ -28,15 +28,19 @@ func (s *State) ProtectedByWAL(v *VolumeSnapshot, volume, node string) bool {
 	}
 	p := s.Project(v.Project)
 	db, _ := s.DatabaseIn(v, volume) // PlanReplays has found it
-	otherWriter := slices.ContainsFunc(s.ActiveWorkloads(p), func(w *Deployment) bool {
-		return w.ID != db.Workload.ID && !w.OneShot && slices.ContainsFunc(w.Spec.Container.Volumes, func(m Volume) bool { return m.Name == volume && !m.ReadOnly })
-	})
 	// After a gap, the node requests a new base, but only if the project has a schedule.
 	superseded := slices.ContainsFunc(s.VolumeSnapshots(p.Name), func(o *VolumeSnapshot) bool {
 		return o.Number > v.Number && slices.Contains(o.Volumes, volume) && !slices.Contains(o.Discarded, volume)
 	})
 	problem := p.ArchiveProblem(node)
-	return db.Workload.Supervised() && !otherWriter && s.SnapshotPolicy(p).Enabled() && !superseded && problem.Failing == "" && problem.Gap == ""
+	return db.Workload.Supervised() && !s.HasOtherWriter(db, volume) && s.SnapshotPolicy(p).Enabled() && !superseded && problem.Failing == "" && problem.Gap == ""
+}
+
+// HasOtherWriter reports whether another live service may write to a database's volume. The WAL does not have those writes.
+func (s *State) HasOtherWriter(db Database, volume string) bool {
+	return slices.ContainsFunc(s.ActiveWorkloads(s.Project(db.Workload.Project)), func(w *Deployment) bool {
+		return w.ID != db.Workload.ID && !w.OneShot && slices.ContainsFunc(w.Spec.Container.Volumes, func(m Volume) bool { return m.Name == volume && !m.ReadOnly })
+	})
 }
 
 // VolumeServices returns the sorted names of the services in the project's live deployment that mount the volume. It is

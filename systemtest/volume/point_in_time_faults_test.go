@@ -4,10 +4,13 @@ package volume
 
 import (
 	"fmt"
+	"net/http"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -166,6 +169,65 @@ func TestPointInTimeRecoveryAfterAMoveAndAFailover(t *testing.T) {
 	repair()
 	a.CLI(t, strings.Fields("db restore "+hint+" --yes")...)
 	a.wantOrders("shop", "{[1,41)}")
+}
+
+// A pack of a database's newest snapshot is lost, first on its node and then with the cluster in S3. A recovery to a time and the
+// restore of the cluster start from an earlier snapshot, and lose no commit.
+func TestRecoveryFromADamagedBase(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	o := harness.SeparateHosts(t, 1)
+	o.Unprivileged = false
+	a := startArchived(t, o)
+	var largest atomic.Pointer[http.Request] // upload of a snapshot's file
+	a.StoreSnapshotsInS3(t, dockertest.LANGateway.String(), func(r *http.Request) {
+		if old := largest.Load(); r.Method == http.MethodPut && !strings.Contains(r.URL.Path, "/wal/") && (old == nil || r.ContentLength > old.ContentLength) {
+			largest.Store(r)
+		}
+	})
+	a.create()
+	backup := a.BackUp(t)
+	snapshot := func() (number uint64, losePack func()) {
+		a.AwaitS3(t, "shop")
+		largest.Store(nil)
+		a.CLI(t, "volume", "snapshot", "shop")
+		number = a.AwaitS3(t, "shop").Number
+		pack := largest.Load()
+		return number, func() {
+			deleteObject(t, pack)
+			digest := path.Base(pack.URL.Path)
+			if err := os.Remove(a.Nodes[0].Data("snapshots", "sha256", digest[:2], digest)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	a.insert(1, 10000)
+	damaged, losePack := snapshot()
+	at := a.insert(10001, 10010)
+	a.insert(10011, 10020)
+	losePack()
+	harness.WantText(t, a.messages("db", "restore", "shop", "--at", at), fmt.Sprint("from snapshot ", damaged))
+	if got := a.CLI(t, "db", "inspect", "shop", "--", "-Atc", listOrders); got != "{[1,10011)}" {
+		t.Errorf("the recovered orders are %s", got)
+	}
+
+	a.insert(10021, 20000)
+	_, losePack = snapshot()
+	lastCommit := a.insert(20001, 20010)
+	// Commit a barrier and switch the segment, which the supervisor would do within 30 seconds.
+	a.CLI(t, "exec", "shop", "db", "--", "psql", "-U", "postgres", "-d", "postgres", "-c", "SELECT pg_current_xact_id()", "-c", "SELECT pg_switch_wal()")
+	a.awaitCopy("S3", lastCommit)
+	a.Nodes[0].Kill(t)
+	losePack()
+	a.Restore(t, backup[0], backup[2], nil)
+	harness.ImportImage(t, a.Engines[0], "postgres", archivedImage)
+	a.wantOrders("shop", "{[1,20011)}")
+	all, err := a.Client(t).Snapshots(t.Context(), "shop")
+	if err != nil || all.Restore == nil || len(all.Restore.Replays) != 1 || all.Restore.Replays[0].Base == 0 {
+		t.Errorf("the restore is %+v, %v", all.Restore, err)
+	}
 }
 
 // damageWAL changes the last byte of every segment on the nodes, until the returned function is called.

@@ -100,6 +100,19 @@ func TestSnapshotsInS3OutliveTheCluster(t *testing.T) {
 	}
 }
 
+// deleteObject deletes what a request has uploaded to S3.
+func deleteObject(t *testing.T, upload *http.Request) {
+	remove, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, "http://"+upload.Host+upload.URL.Path, http.NoBody)
+	if err != nil {
+		t.Fatal(err)
+	}
+	res, err := http.DefaultClient.Do(remove)
+	if err != nil {
+		t.Fatal(err)
+	}
+	res.Body.Close()
+}
+
 // The cluster is lost, and so is a pack of the database's newest snapshot. The error has a command that restores the database.
 func TestRestoreWithALostPack(t *testing.T) {
 	t.Parallel()
@@ -123,15 +136,7 @@ func TestRestoreWithALostPack(t *testing.T) {
 	db.AwaitS3(t, "db")
 	n.Kill(t)
 	harness.DockerFields(t, append([]string{"rm", "-f"}, db.Containers(t, "kontiki.node="+n.Name)...)...)
-	remove, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, "http://"+largest.Load().Host+largest.Load().URL.Path, http.NoBody)
-	if err != nil {
-		t.Fatal(err)
-	}
-	res, err := http.DefaultClient.Do(remove)
-	if err != nil {
-		t.Fatal(err)
-	}
-	res.Body.Close()
+	deleteObject(t, largest.Load())
 
 	db.Cluster, db.Owner = db.RestoredOnDocker(t, backup[0], backup[1:]...)
 	command := fmt.Sprint("volume restore db --snapshot ", intact)

@@ -147,6 +147,20 @@ func (r reach) covers(t fsm.Time) bool {
 	return slices.ContainsFunc(r.ranges(), func(x api.TimeRange) bool { return x.From <= t && t <= x.Until })
 }
 
+// lastCommit returns the time of the last commit that can be replayed, or 0 if there is none.
+func (r reach) lastCommit() fsm.Time {
+	if r.until <= r.Time {
+		return 0
+	}
+	return r.until
+}
+
+// passes reports whether the WAL leads from r's base to a later one of the same data, so that it has all of that one's commits.
+func (r reach) passes(later Base) bool {
+	return r.Archive == later.Archive && r.Volume == later.Volume && r.Layout == later.Layout && r.Position <= later.Position &&
+		slices.ContainsFunc(r.segments, func(f spool.File) bool { return f.End >= later.Position })
+}
+
 // files returns what a recovery to t reads: the segments through the first that has a later commit.
 func (r reach) files(t fsm.Time) []spool.File {
 	segments := r.segments

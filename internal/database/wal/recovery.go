@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,8 @@ type Recovery struct {
 	Files []spool.File // the last one is a segment of the timeline to follow
 	// Read returns one of the files in the format of a spool, from the first store that has an intact copy.
 	Read func(ctx context.Context, f spool.File) ([]byte, error)
+	// Earlier lists the recoveries that give the same commits from earlier bases, newest first.
+	Earlier []Recovery
 
 	// Archive.Latest sets these if there may be commits after Time.
 	Gap    bool  // later WAL exists, but cannot be replayed
@@ -41,7 +44,7 @@ func (a *Archive) Recovery(ctx context.Context, project string, target fsm.Point
 	if i < 0 {
 		return Recovery{}, v.outOfRange(p, db, target.Time)
 	}
-	return a.recovery(ctx, project, v, all[i], target.Time)
+	return a.recovery(ctx, project, v, all[i], all[:i], target.Time)
 }
 
 // Latest locates all WAL that can be replayed on a snapshot's base of a database. Time is 0 if none of it has a later commit.
@@ -52,14 +55,12 @@ func (a *Archive) Latest(ctx context.Context, from *fsm.VolumeSnapshot, db fsm.D
 		return r, fsm.NotFound("project", from.Project)
 	}
 	v := a.survey(ctx, s, p)
-	for _, x := range v.allReaches(db) {
-		if x.Snapshot != from.Number {
-			continue
+	all := v.allReaches(db)
+	for i, x := range all {
+		if x.Snapshot == from.Number {
+			r, err = a.recovery(ctx, p.Name, v, x, all[:i], x.lastCommit())
+			r.Gap = x.broken
 		}
-		if x.until > x.Time {
-			r, err = a.recovery(ctx, p.Name, v, x, x.until)
-		}
-		r.Gap = x.broken
 	}
 	for i, failure := range v.failures {
 		dir, isS3 := v.stores[i].(s3Store)
@@ -70,12 +71,13 @@ func (a *Archive) Latest(ctx context.Context, from *fsm.VolumeSnapshot, db fsm.D
 	return r, err
 }
 
-func (a *Archive) recovery(ctx context.Context, project string, v survey, r reach, until fsm.Time) (Recovery, error) {
+// recovery returns the recovery from r. until is 0 if it has no commit to replay.
+func (a *Archive) recovery(ctx context.Context, project string, v survey, r reach, earlier []reach, until fsm.Time) (Recovery, error) {
 	key, err := a.Key(ctx, project)
 	if err != nil {
 		return Recovery{}, err
 	}
-	return Recovery{Base: r.Base, Time: until, Files: r.files(until), Read: func(ctx context.Context, f spool.File) (content []byte, failed error) {
+	read := func(ctx context.Context, f spool.File) (content []byte, failed error) {
 		for i, from := range v.stores {
 			if _, has := slices.BinarySearchFunc(v.listings[i].Files, f, spool.Compare); !has {
 				continue
@@ -90,5 +92,12 @@ func (a *Archive) recovery(ctx context.Context, project string, v survey, r reac
 		}
 		return nil, errs.New(errs.Unavailable, "no intact copy of WAL file %s is available: %w", f.PostgresName(), failed).
 			WithHint("make a node or bucket with a copy available, or recover an earlier time with kontiki db restore")
-	}}, nil
+	}
+	out := Recovery{Base: r.Base, Time: until, Files: r.files(until), Read: read}
+	for _, x := range slices.Backward(earlier) {
+		if t := cmp.Or(until, x.lastCommit()); x.passes(r.Base) && (until == 0 || x.covers(until)) {
+			out.Earlier = append(out.Earlier, Recovery{Base: x.Base, Time: t, Files: x.files(t), Read: read})
+		}
+	}
+	return out, nil
 }

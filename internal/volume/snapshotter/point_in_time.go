@@ -39,7 +39,11 @@ func (m *Snapshotter) recoverDatabase(ctx context.Context, v *fsm.VolumeSnapshot
 	}
 	stage := engine.Stage{Project: v.Project, ID: fsm.NewID()}
 	return m.withStage(ctx, v.Project, stage.ID, []string{r.Base.Volume}, func(w *stageWriter) error {
-		if err := w.stage(ctx, from); err != nil {
+		err := w.stage(ctx, from)
+		if errs.CodeOf(err) == errs.Digest {
+			from, r, err = w.stageEarlier(ctx, r, err)
+		}
+		if err != nil {
 			return err
 		}
 		if err := w.replay(ctx, db.Workload, r, replay.Request{Clone: target.Clone, Rename: v.Volumes[0]}); err != nil {

@@ -31,20 +31,51 @@ func stagedRoot(v *fsm.VolumeSnapshot, replays []fsm.Replay) string {
 // stageLatest stages a snapshot, rolls the planned databases forward to their last archived commits, and returns the results. It skips those
 // that have an error. If some WAL cannot be listed, it fails, unless partial is set.
 func (w *stageWriter) stageLatest(ctx context.Context, v *fsm.VolumeSnapshot, planned []fsm.Replay, partial bool) (results []fsm.Replay, err error) {
-	if err := w.stage(ctx, v); err != nil || len(planned) == 0 {
-		return nil, err
+	damage := w.stage(ctx, v)
+	if len(planned) == 0 || damage != nil && (errs.CodeOf(damage) != errs.Digest || !w.coveredByWAL(v, planned[0])) {
+		return nil, damage
 	}
 	results = slices.Clone(planned)
 	for i, r := range planned {
 		if r.Error != "" {
 			continue
 		}
-		if err := w.rollForward(ctx, v, &results[i], partial); err != nil {
+		switch err := w.rollForward(ctx, v, &results[i], partial, damage); {
+		case err == nil:
+		case damage == nil:
 			return nil, replayError{err, i}
+		case errs.CodeOf(err) == errs.Digest:
+			return nil, damage
+		default: // not a replayError, because an earlier base without its WAL would lose the snapshot's commits
+			e := errs.From(damage)
+			return nil, errs.New(e.Code, "%s; failed to rebuild it from an earlier snapshot and the WAL: %s", e.Message, errs.From(err).Message).WithHint("%s", e.Hint)
 		}
 	}
 	// An empty archive makes the result durable, and marks it as complete.
 	return results, w.amend(ctx, stageVersion(stagedRoot(v, planned), w.volumes), func(to io.Writer) error { return volume.NewWriter(to).Close() })
+}
+
+// coveredByWAL reports whether the stage has nothing but the database of a replay, so that an earlier base can take the place of v.
+func (w *stageWriter) coveredByWAL(v *fsm.VolumeSnapshot, r fsm.Replay) bool {
+	s := w.m.Replica.State()
+	db, err := s.DatabaseIn(v, r.Volume)
+	return err == nil && r.Error == "" && len(w.volumes) == 1 && !s.HasOtherWriter(db, r.Volume)
+}
+
+// stageEarlier stages the newest intact base among r.Earlier, and returns its snapshot and recovery. damage is the error of r's own
+// base, which it returns if there is no such base.
+func (w *stageWriter) stageEarlier(ctx context.Context, r wal.Recovery, damage error) (*fsm.VolumeSnapshot, wal.Recovery, error) {
+	for _, earlier := range r.Earlier {
+		v := w.m.Replica.State().VolumeSnapshot(w.project, earlier.Base.Snapshot)
+		if v == nil {
+			continue
+		}
+		if err := w.stage(ctx, v); errs.CodeOf(err) != errs.Digest {
+			w.m.Logger.Warn("a database's snapshot is damaged; using an earlier one and the WAL", "project", w.project, "snapshot", v.Number, "error", damage)
+			return v, earlier, err
+		}
+	}
+	return nil, r, damage
 }
 
 // replayError is a failure after which the snapshot can still be restored without the later commits of one database.
@@ -55,7 +86,8 @@ type replayError struct {
 
 func (e replayError) Unwrap() error { return e.error }
 
-func (w *stageWriter) rollForward(ctx context.Context, v *fsm.VolumeSnapshot, result *fsm.Replay, partial bool) error {
+// rollForward replays the WAL of one database on the staged snapshot v. If v could not be staged because of damage, it stages an earlier base.
+func (w *stageWriter) rollForward(ctx context.Context, v *fsm.VolumeSnapshot, result *fsm.Replay, partial bool, damage error) error {
 	db, err := w.m.Replica.State().DatabaseIn(v, result.Volume)
 	if err != nil {
 		return err
@@ -72,6 +104,12 @@ func (w *stageWriter) rollForward(ctx context.Context, v *fsm.VolumeSnapshot, re
 	}
 	if result.Error != "" {
 		w.m.Logger.Warn("a database cannot be rolled forward completely", "project", w.project, "volume", result.Volume, "snapshot", v.Number, "error", result.Error)
+	}
+	if damage != nil {
+		if v, r, err = w.stageEarlier(ctx, r, damage); err != nil {
+			return err
+		}
+		result.Base = v.Number
 	}
 	if r.Time == 0 {
 		return nil

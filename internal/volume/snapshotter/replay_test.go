@@ -2,6 +2,7 @@ package snapshotter
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -64,11 +66,13 @@ func newReplayNode(t *testing.T) *replayNode {
 	}
 	root, err := json.Marshal(snapshot.Root{Version: snapshot.Version, Manifest: put([]byte("manifest"))})
 	must(t, err)
-	base := func(name string) fsm.DatabaseBase {
-		return fsm.DatabaseBase{Service: name, Volume: name, Archive: archives[name], Timeline: 1, Position: segmentSize, Time: 50}
-	}
-	n.v = n.log.AddBases(t, "shop", put(root).Digest, base("orders"), base("users"))
+	n.v = n.log.AddBases(t, "shop", put(root).Digest, baseAt("orders", 1), baseAt("users", 1))
 	return n
+}
+
+// baseAt returns a base of a database that ends where the numbered segment begins.
+func baseAt(name string, segment uint64) fsm.DatabaseBase {
+	return fsm.DatabaseBase{Service: name, Volume: name, Archive: archives[name], Timeline: 1, Position: segment * segmentSize, Time: fsm.Time(100*segment - 50)}
 }
 
 // archive replaces the node's WAL with the numbered segments of each database. The last commit of each is at 100 times its number.
@@ -125,6 +129,8 @@ func (n *replayNode) StartOnStage(_ context.Context, d *fsm.Deployment, _ engine
 	}
 	return exited{}, nil
 }
+
+func (*replayNode) ScanStage(context.Context, engine.Stage, engine.ScanSession) error { return nil }
 
 // exited is a process that has ended.
 type exited struct {
@@ -201,5 +207,81 @@ func TestARestoreRecordsWhereItsReplayStopped(t *testing.T) {
 				t.Errorf("the volume's record has %+v, want the time %d", got, tt.until)
 			}
 		})
+	}
+}
+
+// addDamaged creates a snapshot with the bases, and removes its pack.
+func (n *replayNode) addDamaged(bases ...fsm.DatabaseBase) *fsm.VolumeSnapshot {
+	t, dir, root := n.t, n.t.TempDir(), ""
+	key, err := n.m.Key(t.Context(), "shop")
+	must(t, err)
+	for name := range archives {
+		must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
+		must(t, os.WriteFile(filepath.Join(dir, name, "table"), bytes.Repeat([]byte(fsm.NewID()), 1000), 0o600))
+	}
+	must(t, directoryEngine{root: dir, resumed: func() {}}.ScanVolumes(t.Context(), "shop", nil, nil, time.Minute, func(in io.Writer, out io.Reader, pause engine.Pause) error {
+		result, err := n.m.Store.NewBuilder(key, "").Create(t.Context(), in, out, pause)
+		root = result.Root
+		return err
+	}))
+	f, err := n.m.Store.Blobs.Get(root)
+	must(t, err)
+	defer f.Close()
+	var files snapshot.Root
+	must(t, json.NewDecoder(f).Decode(&files))
+	for _, pack := range files.Packs {
+		must(t, n.m.Store.Blobs.Remove(pack.Digest))
+	}
+	return n.log.AddBases(t, "shop", root, bases...)
+}
+
+func TestADamagedBaseIsReplacedOnlyIfNoCommitIsLost(t *testing.T) {
+	const damaged = "snapshot 3 is damaged"
+	for name, tt := range map[string]struct {
+		segments         []uint64
+		failing, archive string
+		withUsers        bool
+		want             fsm.Replay
+		err              string
+	}{
+		"complete":        {segments: []uint64{1, 2, 3}, want: fsm.Replay{Until: 300, Base: 1}},
+		"no later commit": {segments: []uint64{1, 2}, want: fsm.Replay{Base: 1}},
+		"gap after it":    {segments: []uint64{1, 2, 3, 5}, want: fsm.Replay{Until: 300, Base: 1, Error: "the WAL archive has a gap"}},
+		"gap before it":   {segments: []uint64{1, 3}, err: damaged},
+		"WAL ends early":  {segments: []uint64{1}, err: damaged},
+		"replaced data":   {segments: []uint64{1, 2, 3}, archive: archives["users"], err: damaged},
+		"another volume":  {segments: []uint64{1, 2, 3}, withUsers: true, err: damaged},
+		"replay fails":    {segments: []uint64{1, 2, 3}, failing: "orders", err: "from an earlier snapshot and the WAL: failed to replay"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newReplayNode(t)
+			n.archive(tt.segments...)
+			n.addDamaged(baseAt("orders", 2))
+			newest := baseAt("orders", 3)
+			n.failing, newest.Archive = tt.failing, cmp.Or(tt.archive, newest.Archive)
+			v, w := n.addDamaged(newest), &stageWriter{StageWriter: n, m: n.m, project: "shop", volumes: []string{"orders"}}
+			if tt.withUsers {
+				w.volumes = v.Volumes
+			}
+			results, err := w.replaceWithLatest(t.Context(), v, n.log.State().PlanReplays(v, w.volumes))
+			if tt.err != "" {
+				if !strings.Contains(describe(err), tt.err) || n.switched != nil {
+					t.Fatalf("the error is %v, and the volumes have the replays of %q", err, n.switched)
+				}
+			} else if tt.want.Volume = "orders"; err != nil || !slices.Equal(results, []fsm.Replay{tt.want}) || !slices.Equal(n.switched, w.volumes) {
+				t.Fatalf("the results are %+v, %v, and the volumes have the replays of %q", results, err, n.switched)
+			}
+		})
+	}
+}
+
+func TestAPointInTimeIsRecoveredDespiteADamagedBase(t *testing.T) {
+	n := newReplayNode(t)
+	n.archive(1, 2, 3)
+	target := fsm.PointInTime{Service: "orders", Base: n.addDamaged(baseAt("orders", 2)).Number, Time: 250}
+	n.log.Must(t, fsm.DatabaseRecover{Project: "shop", Volume: "orders", Target: target})
+	must(t, n.m.recoverDatabase(t.Context(), n.log.State().VolumeSnapshot("shop", 3), time.Time{}, nil))
+	if !slices.Equal(n.replayed, []string{"orders"}) {
+		t.Errorf("the stage has the replays of %q", n.replayed)
 	}
 }
