@@ -108,9 +108,15 @@ func (n *node) upload(content string) (fsm.Held, error) {
 	return (&blobs{n: n, client: n.net.Client()}).Put(ctx, strings.NewReader(content))
 }
 
-// Drop implements agent.Blobs.
+// Drop implements agent.Blobs. Like the real store, it keeps a blob that was just stored, whose deployment may not be committed yet.
 func (b *blobs) Drop(ctx context.Context, digest string) error {
-	return b.n.disk.do(ctx, func() error { delete(b.n.disk.blobs, digest); return nil })
+	return b.n.disk.do(ctx, func() error {
+		if time.Since(b.n.disk.storedAt[digest]) < 15*time.Second {
+			return errs.New(errs.Conflict, "blob %s was just stored and may still be needed", digest)
+		}
+		delete(b.n.disk.blobs, digest)
+		return nil
+	})
 }
 
 // Verify implements agent.Blobs. Simulated blobs are never corrupt.

@@ -25,7 +25,8 @@ type disk struct {
 	process  seam // the current process
 	rng      *rand.Rand
 	blobs    map[string][]byte
-	releases map[[2]string]bool // project, deployment → complete
+	storedAt map[string]time.Time // when each blob was last uploaded
+	releases map[[2]string]bool   // project, deployment → complete
 	current  map[string]string
 	webroots map[string]bool
 	servers  map[string]bool
@@ -36,7 +37,7 @@ type disk struct {
 }
 
 func newDisk(rng *rand.Rand) *disk {
-	return &disk{rng: rng, blobs: map[string][]byte{}, releases: map[[2]string]bool{}, current: map[string]string{}, webroots: map[string]bool{},
+	return &disk{rng: rng, blobs: map[string][]byte{}, storedAt: map[string]time.Time{}, releases: map[[2]string]bool{}, current: map[string]string{}, webroots: map[string]bool{},
 		servers: map[string]bool{}, drifted: map[string]bool{}, missing: map[[2]string]bool{}}
 }
 
@@ -291,7 +292,7 @@ func (d *disk) has(digest string) bool {
 func (d *disk) put(digest string, b []byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.blobs[digest] = b
+	d.blobs[digest], d.storedAt[digest] = b, time.Now()
 }
 
 // ServeHTTP handles blob downloads and uploads from other nodes.
