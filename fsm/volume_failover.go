@@ -43,6 +43,8 @@ type FailoverPlan struct {
 	Refused *errs.Error `json:"refused,omitempty"`
 
 	misdated bool // whether Snapshot is dated after the last renewal, although it was created before
+	// unleased is the number of a deployment whose container may write to the volumes on From after the lease has expired, or 0.
+	unleased uint64
 }
 
 // PlanFailovers returns what would happen to each project that has volumes in use on a node, if that node were lost.
@@ -75,6 +77,7 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 			}
 		}
 	}
+	f.unleased = s.unleasedWriter(p, from, f.Volumes)
 	choice, err := s.failoverSnapshot(f, snapshot)
 	if f.Snapshot, f.Skipped, f.Migration, f.Refused = choice.Snapshot, choice.Skipped, choice.Migration, err; err != nil {
 		return f
@@ -91,6 +94,25 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 		f.Refused = s.checkFailoverConflicts(p, from)
 	}
 	return f
+}
+
+// unleasedWriter returns the number of a deployment that is not live, but may have started a member of a replicated database on the
+// volumes of a node. The node's lease does not stop members. It returns 0 if there is none.
+func (s *State) unleasedWriter(p *Project, node string, volumes []string) uint64 {
+	isMember := func(w *Deployment) bool {
+		return w != nil && w.Project == p.Name && w.Replicated() && slices.ContainsFunc(volumes, w.mounts)
+	}
+	for w := range s.DeploymentsIn(StatusRunning) {
+		if isMember(w) && slices.Contains(w.Targets, node) {
+			return w.Number
+		}
+	}
+	for r := range s.PendingRepairs(node) {
+		if w := s.Deployment(r.Deployment); r.Kind == RepairCleanup && isMember(w) && w.Status.InVain() {
+			return w.Number
+		}
+	}
+	return 0
 }
 
 // Warnings describes what the failover would leave out, apart from the writes after its snapshot.
@@ -124,6 +146,8 @@ func (f FailoverPlan) CheckAutomatic(lastRenewal Time) *errs.Error {
 		err = errs.New(errs.Conflict, "automatic failover is not enabled")
 	case f.Lease == 0:
 		err = errs.New(errs.Conflict, "node %s does not hold the project's failover lease", f.From)
+	case f.unleased != 0:
+		err = errs.New(errs.Conflict, "deployment #%d was turning on replication, so its database may still accept writes on node %s", f.unleased, f.From)
 	case len(f.Remaining) > 0:
 		err = errs.New(errs.Conflict, "no other node has a current snapshot that includes all volumes on node %s", f.From)
 	case len(f.Unmanaged) > 0:
