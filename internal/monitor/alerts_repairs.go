@@ -24,8 +24,8 @@ func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "repair_failing", Object: r.ID, Project: r.Project,
 				Message: fmt.Sprintf("node %s cannot %s: %s (attempted %s)", r.Node, plantext.Repair(o.State.WithDeployment(r)), cmp.Or(withoutCode(r.Message), r.Reason), times(r.Attempt-1)), Hint: "the repair is retried automatically; for details, check the log of node " + r.Node})
 		}
-		mends := r.Kind == fsm.RepairRestart || r.Kind == fsm.RepairPlace
-		if mends && r.State != fsm.StepAbandoned && o.now()-r.OrderedAt <= fsm.Time(rules.RestartsWithin) && o.State.RevertedBy(r) == nil {
+		restarts := r.Kind == fsm.RepairRestart || r.Kind == fsm.RepairPlace
+		if restarts && r.State != fsm.StepAbandoned && o.now()-r.OrderedAt <= fsm.Time(rules.RestartsWithin) && o.State.RevertedBy(r) == nil {
 			again[instance{r.Project, r.Deployment, r.Node}]++
 		}
 	}
