@@ -109,6 +109,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			}
 		}
 		if isRefused(err) {
+			a.logOutput(ctx, d, log)
 			return &finalError{err}
 		}
 		if hasEnded(err) {

@@ -86,15 +86,19 @@ func TestReplicationIsAdoptedUpdatedAndRemoved(t *testing.T) {
 		t.Fatalf("max_connections is %s on %s", got, primary.Name)
 	}
 
-	t.Log("deploy a setting with which PostgreSQL does not start")
-	before, app.DB = c.SQL(t, started), "command: [postgres, -c, no_such_setting=1]"
-	if d := harness.Follow(t, c.Client(t), c.Deploy(t, app).ID, 4*time.Minute); d.Status != fsm.StatusFailed {
-		t.Fatalf("the deployment is %s", d.Status)
-	} else {
-		t.Log(d.Failure.Message)
-	}
-	if c.AwaitProtected(t); c.SQL(t, started) != before {
-		t.Fatal("the primary was restarted")
+	// The supervisor refuses the first setting. With the second, the server exits.
+	for _, setting := range []string{"no_such_setting=1", "shared_preload_libraries=missing"} {
+		t.Log("deploy " + setting)
+		before, app.DB = c.SQL(t, started), "command: [postgres, -c, "+setting+"]"
+		if d := harness.Follow(t, c.Client(t), c.Deploy(t, app).ID, 4*time.Minute); d.Status != fsm.StatusFailed {
+			t.Fatalf("the deployment is %s", d.Status)
+		} else {
+			t.Log(d.Failure.Message)
+		}
+		if c.AwaitProtected(t); c.SQL(t, started) != before {
+			t.Fatal("the primary was restarted")
+		}
+		wantVolumes(t, c, primary, 0)
 	}
 
 	t.Log("roll back, stop and start")

@@ -29,6 +29,8 @@ type Order struct {
 	// Address is the host and port of the primary's PostgreSQL, or "" if it is unknown. It may change at any time.
 	Address  string `json:"address"`
 	Password string `json:"password"` // of the replication role
+	// Updating is set while the member's container is newer than that of the live deployment. It may change at any time.
+	Updating bool `json:"updating,omitempty"`
 }
 
 // OrderFor returns the order for a member of the group. address is the host and port at which that member reaches

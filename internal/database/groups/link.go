@@ -216,6 +216,8 @@ func (l *Link) send(ctx context.Context, s *fsm.State, g *fsm.DatabaseGroup, ord
 	if supervisor.Generation != g.MemberOn(l.Node).Generation {
 		return errs.New(errs.Unavailable, "the container still has the volume of an earlier member")
 	}
+	live, _ := s.GroupWorkloads(g)
+	order.Updating = live != nil && live.Live() && w.CreateIndex > live.CreateIndex
 	r, err := supervisor.Order(ctx, order)
 	if err != nil {
 		return err

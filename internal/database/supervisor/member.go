@@ -252,6 +252,8 @@ func (m *member) startMember(ctx context.Context, l launch) error {
 		return m.dataLost("the volume is empty")
 	case m.State == fsm.MemberJoining && m.state.Following == 0:
 		return damaged("the volume of a new member is not empty")
+	case time.Now().Before(m.nextStart) && m.crashes >= 6 && m.Updating: // the previous container may well start on this data
+		return refuse("PostgreSQL exits repeatedly with the new image or settings: see the container's log")
 	case time.Now().Before(m.nextStart) && m.crashes >= 6 && !m.r.DiskFull:
 		return damaged("PostgreSQL exits repeatedly: see the container's log")
 	case time.Now().Before(m.nextStart):
