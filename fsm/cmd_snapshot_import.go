@@ -28,6 +28,8 @@ type SnapshotsImport struct {
 	Recover bool `cbor:"recover,omitempty"`
 	// BackupAt is the time of the backup whose data is in Project.Kept. With Recover, newer snapshots replace that data.
 	BackupAt Time `cbor:"backup_at,omitzero"`
+	// PastBackup lists the bases whose WAL in S3 has commits after BackupAt. They count as newer if they will be rolled forward.
+	PastBackup []DatabaseBase `cbor:"past_backup,omitempty"`
 }
 
 // Kind implements Body.
@@ -42,7 +44,7 @@ func (b SnapshotsImport) Split() (out []SnapshotsImport) {
 		n, part := max(len(rest)-importBatch, 0), b
 		rest, part.Snapshots, part.More = rest[:n], rest[n:], n > 0
 		if len(out) > 0 {
-			part.Expired, part.BackupAt = nil, 0
+			part.Expired, part.BackupAt, part.PastBackup = nil, 0, nil
 		}
 		out = append(out, part)
 	}
@@ -206,7 +208,7 @@ func (t *tx) planRecoveries(p *Project, b SnapshotsImport) {
 	}
 	outdated := func(name, node string) bool {
 		v := newest(name, node)
-		return b.BackupAt != 0 && v != nil && v.Instant() > b.BackupAt
+		return b.BackupAt != 0 && v != nil && (v.Instant() > b.BackupAt || t.has(feature.Recovery) && t.state().replaysAll(v, name, b.PastBackup))
 	}
 	if t.has(feature.Recovery) {
 		p.dropBackupData(outdated)

@@ -48,6 +48,13 @@ func (s *State) PlanReplays(v *VolumeSnapshot, volumes []string) (out []Replay) 
 	return out
 }
 
+// replaysAll reports whether v's base of a volume is among bases, and rolling it forward recovers every write to the volume.
+func (s *State) replaysAll(v *VolumeSnapshot, volume string, bases []DatabaseBase) bool {
+	db, err := s.DatabaseIn(v, volume)
+	return err == nil && len(s.PlanReplays(v, []string{volume})) > 0 && !s.HasOtherWriter(db, volume) &&
+		slices.ContainsFunc(v.Bases, func(b DatabaseBase) bool { return b.Volume == volume && slices.Contains(bases, b) })
+}
+
 // DatabaseIn returns the live database of which a snapshot has a base in the volume.
 func (s *State) DatabaseIn(v *VolumeSnapshot, volume string) (Database, error) {
 	if p := s.Project(v.Project); p != nil {

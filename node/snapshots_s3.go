@@ -10,6 +10,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/backup"
 	"kontiki/internal/backup/project"
+	"kontiki/internal/database/wal"
 	"kontiki/internal/secret"
 	"kontiki/internal/volume/remote"
 	"kontiki/internal/volume/remote/layout"
@@ -52,7 +53,8 @@ func (o RestoreOptions) importSnapshots(ctx context.Context, c *cluster.Cluster,
 	if storage.Key, err = layout.KeyOf(bundle.CA); err != nil {
 		return err
 	}
-	imported, err := storage.ImportSnapshots(ctx, api.ImportSnapshots{Generation: o.Generation, Restore: true}, m.CreatedAt, commit)
+	compare := func(b *fsm.SnapshotsImport) { wal.CompareWithBackup(ctx, storage, b, m.DataTime(b.Project)) }
+	imported, err := storage.ImportSnapshots(ctx, api.ImportSnapshots{Generation: o.Generation, Restore: true}, compare, commit)
 	if err != nil {
 		cause := errs.From(err)
 		return errs.New(cause.Code, "failed to read the snapshots in S3: %w", err).WithHint("%s", snapshotsHint(cause))

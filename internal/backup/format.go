@@ -91,6 +91,19 @@ type VolumeData struct {
 	Names   []string `json:"names"`
 	Digest  string   `json:"digest"`
 	Size    int64    `json:"size"` // bytes
+	// ReadAt is when the node began to send the data, which can be long after the backup began. Earlier versions omit it.
+	ReadAt fsm.Time `json:"read_at,omitzero"`
+}
+
+// DataTime returns the time after which the backup has no writes to a project's volumes.
+func (m Manifest) DataTime(project string) fsm.Time {
+	at := m.CreatedAt
+	for _, d := range m.Data {
+		if d.Project == project {
+			at = max(at, d.ReadAt)
+		}
+	}
+	return at
 }
 
 // Has reports whether the backup contains a volume's data from every node that holds it.

@@ -23,8 +23,8 @@ import (
 func (a archived) owner() *harness.Node { return a.Node(a.Process(a.t, "db").Node) }
 
 // The node is killed during a base backup and during a recovery. The database is then restored from an ordinary snapshot and from a
-// backup, neither of which has paused it. Finally the cluster is lost twice. Its successor recovers the WAL in S3 on request if the
-// backup is the newest copy, and automatically if a snapshot is.
+// backup, neither of which has paused it. Finally the cluster is lost twice. Its successor replays the WAL in S3, whether the
+// backup or a snapshot is the newest copy.
 func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 	t.Parallel()
 	if !harness.InNamespace(t) {
@@ -75,15 +75,12 @@ func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 	a.AwaitS3(t, "shop")
 	a.insert(21, 30)
 	backup := a.BackUp(t)
-	lastCommit := a.insert(31, 40)
-	a.awaitCopy("S3", lastCommit)
+	a.awaitCopy("S3", a.insert(31, 40))
 
 	n.Kill(t)
 	former := objects()
 	a.Restore(t, backup[0], backup[2], nil)
 	harness.ImportImage(t, a.Engines[0], "postgres", archivedImage)
-	a.wantOrders("shop", "{[1,11),[21,31)}")
-	a.CLI(t, "db", "restore", "shop", "--at", lastCommit, "--switch", "--yes")
 	a.wantOrders("shop", "{[1,11),[21,41)}")
 	if now := objects(); slices.ContainsFunc(former, func(key string) bool { return !slices.Contains(now, key) }) {
 		t.Errorf("the restored cluster has deleted objects of %q", former)

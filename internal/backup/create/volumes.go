@@ -179,6 +179,7 @@ func readVolumes(ctx context.Context, volumes Volumes, data *backup.VolumeData, 
 	} else if err != nil {
 		return err
 	}
+	data.ReadAt = fsm.Now()
 	ref, err := hold.Put(ctx, io.MultiReader(strings.NewReader(string(first)), iofunc.BeforeRead(r, progress)), 0)
 	if err != nil {
 		return err

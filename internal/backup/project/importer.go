@@ -14,7 +14,9 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/backup"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/database/wal"
 	"kontiki/internal/secret"
 	"kontiki/internal/volume/remote"
 )
@@ -174,6 +176,7 @@ func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Projec
 	if err != nil || b == nil {
 		return nil, warnings, err
 	}
-	b.Recover, b.BackupAt = true, c.BackupAt
+	b.Recover = true
+	wal.CompareWithBackup(ctx, im.Snapshots, b, backup.Manifest{CreatedAt: c.BackupAt, Data: c.Data}.DataTime(p.Name))
 	return b.Split(), warnings, nil
 }

@@ -18,8 +18,8 @@ import (
 )
 
 // ImportSnapshots reads the catalogs of one of this cluster's generations, and then calls commit for each command that
-// imports them. backupAt is the time of the backup whose volume data is waiting to be restored, or 0.
-func (r *Storage) ImportSnapshots(ctx context.Context, in api.ImportSnapshots, backupAt fsm.Time, commit func(fsm.Body) error) (api.ImportedSnapshots, error) {
+// imports them. If a backup's volume data is waiting to be restored, compare sets the fields that say which is newer; otherwise it is nil.
+func (r *Storage) ImportSnapshots(ctx context.Context, in api.ImportSnapshots, compare func(*fsm.SnapshotsImport), commit func(fsm.Body) error) (api.ImportedSnapshots, error) {
 	out := api.ImportedSnapshots{Projects: []api.ImportedProject{}}
 	imports, err := r.find(ctx, in.Generation, &out)
 	if err != nil {
@@ -30,7 +30,9 @@ func (r *Storage) ImportSnapshots(ctx context.Context, in api.ImportSnapshots, b
 			WithHint("check that no objects are missing from the bucket, and that the snapshots_to and backup_endpoint settings are correct")
 	}
 	for _, b := range imports {
-		b.Recover, b.BackupAt = in.Restore, backupAt
+		if b.Recover = in.Restore; compare != nil {
+			compare(&b)
+		}
 		for _, part := range b.Split() {
 			if err := commit(part); err != nil {
 				return out, fmt.Errorf("failed to import the snapshots of project %s: %w", b.Project, err)

@@ -162,7 +162,7 @@ func (c *cluster) sync(project string) error {
 }
 
 func (c *cluster) importSnapshots(generation string) (api.ImportedSnapshots, error) {
-	return c.uploader.ImportSnapshots(c.t.Context(), api.ImportSnapshots{Generation: generation, Restore: true}, 0, c.Try)
+	return c.uploader.ImportSnapshots(c.t.Context(), api.ImportSnapshots{Generation: generation, Restore: true}, nil, c.Try)
 }
 
 // objects returns the keys that contain part.
