@@ -100,6 +100,22 @@ func TestVolumeListSaysWhichSnapshotItSkips(t *testing.T) {
 	}
 }
 
+func TestAMissingDatabaseIsRestoredWithItsWAL(t *testing.T) {
+	const command = "kontiki db restore shop db --at latest --switch"
+	v := fsm.VolumeSnapshot{Number: 1, Volumes: []string{"data"}}
+	env := respondingNode(t, func(r *http.Request) any {
+		if strings.HasSuffix(r.URL.Path, "/snapshots") {
+			return api.Snapshots{Items: []fsm.VolumeSnapshot{v}}
+		}
+		return api.Volumes{Items: []api.Volume{{Project: "shop", Name: "data", Status: api.VolumeMissing, Snapshot: &v, RollForward: command}}}
+	})
+	for _, args := range []string{"volume list shop", "volume restore shop --snapshot 1", "volume accept-empty shop"} {
+		if _, out, problems := (cmdline{args: strings.Fields(args), env: env}).run(t); !strings.Contains(out+problems, command) {
+			t.Errorf("kontiki %s prints\n%s%s", args, out, problems)
+		}
+	}
+}
+
 func TestVolumeListDoesNotSuggestASnapshotThatFails(t *testing.T) {
 	env := respondingNode(t, func(*http.Request) any {
 		return api.Volumes{Items: []api.Volume{{Project: "shop", Name: "data", Status: api.VolumeMissing, Snapshot: &fsm.VolumeSnapshot{Number: 2}, RestoreError: "snapshot 2 is damaged"}}}

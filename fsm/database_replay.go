@@ -55,6 +55,29 @@ func (s *State) replaysAll(v *VolumeSnapshot, volume string, bases []DatabaseBas
 		slices.ContainsFunc(v.Bases, func(b DatabaseBase) bool { return b.Volume == volume && slices.Contains(bases, b) })
 }
 
+// MissingBase returns the newest snapshot of a missing volume if the database in it can be rolled forward, and neither a standby nor an
+// automatic restore will bring the data back. Otherwise it returns nil.
+func (s *State) MissingBase(p *Project, r VolumeRecord) *VolumeSnapshot {
+	if r.Missing == "" || r.Adopt || p.AwaitsRecovery(r) || len(s.StandbyNodes(p.Name, r.Name)) > 0 {
+		return nil
+	}
+	if v := s.LatestSnapshot(p.Name, r.Name, r.Node); v != nil && len(s.PlanReplays(v, []string{r.Name})) > 0 {
+		return v
+	}
+	return nil
+}
+
+// RollForwardCommand returns the command that restores a volume from its MissingBase with the later commits, or "" if it has none.
+func (s *State) RollForwardCommand(p *Project, r VolumeRecord) string {
+	switch {
+	case s.MissingBase(p, r) == nil:
+		return ""
+	case s.Node(r.Node) == nil:
+		return "kontiki node failover " + r.Node + " " + p.Name
+	}
+	return "kontiki db restore " + strings.TrimSpace(p.Name+" "+s.PostgresServiceOf(p, r.Name)) + " --at latest --switch"
+}
+
 // DatabaseIn returns the live database of which a snapshot has a base in the volume.
 func (s *State) DatabaseIn(v *VolumeSnapshot, volume string) (Database, error) {
 	if p := s.Project(v.Project); p != nil {

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,7 +14,7 @@ import (
 // restore, the alert lasts until the restored data is in place.
 func (o View) volumeAlerts() (out []api.Alert) {
 	for p := range o.State.Projects("") {
-		var missing []string
+		var missing, commands []string
 		for _, r := range p.Volumes {
 			if r.Missing == "" || !o.State.VolumeInUse(p.Name, r.Name) {
 				continue
@@ -37,11 +38,12 @@ func (o View) volumeAlerts() (out []api.Alert) {
 				reason = "a restore is in progress"
 			}
 			missing = append(missing, fmt.Sprintf("volume %s is missing on node %s (%s)", r.Name, r.Node, reason))
+			commands = append(commands, cmp.Or(o.State.RollForwardCommand(p, r), "kontiki volume restore "+p.Name))
 		}
-		if len(missing) > 0 {
+		if slices.Sort(commands); len(missing) > 0 {
 			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "volume_missing", Object: p.Name, Project: p.Name,
 				Message: fmt.Sprintf("project %s: %s", p.Name, strings.Join(missing, "; ")),
-				Hint:    fmt.Sprintf("restore the data with kontiki volume restore %s, or start without the data with kontiki volume accept-empty %s", p.Name, p.Name)})
+				Hint:    fmt.Sprintf("restore the data with %s, or start without the data with kontiki volume accept-empty %s", strings.Join(slices.Compact(commands), " and "), p.Name)})
 		}
 	}
 	return out

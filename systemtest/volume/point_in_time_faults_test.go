@@ -24,7 +24,7 @@ func (a archived) owner() *harness.Node { return a.Node(a.Process(a.t, "db").Nod
 
 // The node is killed during a base backup and during a recovery. The database is then restored from an ordinary snapshot and from a
 // backup, neither of which has paused it. Finally the cluster is lost twice. Its successor replays the WAL in S3, whether the
-// backup or a snapshot is the newest copy.
+// backup or a snapshot is the newest copy. In the end, only the volume is lost.
 func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 	t.Parallel()
 	if !harness.InNamespace(t) {
@@ -95,6 +95,25 @@ func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 	harness.ImportImage(t, a.Engines[0], "postgres", archivedImage)
 	a.wantOrders("shop", "{[1,11),[21,51)}")
 	a.awaitCopy("node "+a.Nodes[0].Name, a.insert(51, 60))
+
+	a.Nodes[0].Stop(t)
+	docker := func(args ...string) []string {
+		return harness.DockerFields(t, append([]string{"--host", a.Engines[0]}, args...)...)
+	}
+	docker(append([]string{"rm", "--force"}, docker("ps", "--all", "--quiet")...)...)
+	docker(append([]string{"volume", "rm"}, docker("volume", "ls", "--quiet")...)...)
+	a.Nodes[0].Start(t)
+	var command string
+	harness.Await(t, "the volume is missing", 3*time.Minute, func() error {
+		volumes, err := a.Client(t).Volumes(t.Context(), "shop")
+		if err != nil || volumes.Items[0].RollForward == "" {
+			return fmt.Errorf("the volumes are %+v: %v", volumes, err)
+		}
+		command = volumes.Items[0].RollForward
+		return nil
+	})
+	a.CLI(t, append(strings.Fields(command)[1:], "--yes")...)
+	a.wantOrders("shop", "{[1,11),[21,61)}")
 
 	a.CLI(t, "projects", "delete", "shop", "--yes")
 	harness.Await(t, "the project's WAL is removed", time.Minute, func() error {

@@ -139,6 +139,7 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 		}
 		sources[i] = data
 		v.app.Say("+ restore volume %s of node %s from the backup created at %s (cluster %s, node %s)", lost.Name, lost.Node, m.CreatedAt.Std().UTC().Format(time.RFC3339), m.Cluster, data.Node)
+		warnOfArchive(v.app, lost)
 	}
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Restore these volumes of %s?", project)); err != nil {
 		return err

@@ -51,7 +51,12 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 	v.app.Notice("Snapshot %d was created at %s (%s).", s.Number, s.CreatedAt.Std().Local().Format(time.DateTime), cli.Age(s.CreatedAt))
 	noteOmitted(v.app, s)
 	target, volumes := cmp.Or(v.into, project), cmp.Or(v.selector.Name, strings.Join(s.Volumes, ", "))
-	_, err = c.Volumes(ctx, target)
+	current, err := c.Volumes(ctx, target)
+	for _, x := range current.Items {
+		if target == project && v.preview == 0 && slices.Contains(s.Volumes, x.Name) && cmp.Or(v.selector.Name, x.Name) == x.Name {
+			warnOfArchive(v.app, x)
+		}
+	}
 	create := errs.CodeOf(err) == errs.NotFound && v.preview == 0
 	question := fmt.Sprintf("Stop the services of %s that use %s, and replace the data?", target, volumes)
 	switch {

@@ -51,6 +51,8 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 	for _, v := range volumes.Items {
 		switch {
 		case v.Status != api.VolumeMissing || v.Snapshot == nil:
+		case v.RollForward != "":
+			a.Say("\nRestore %s up to its last archived commit:\n  %s", v.Name, v.RollForward)
 		case v.RestoreError != "": // the newest snapshot may be the one that fails
 			a.Say("\nTo restore %s from another snapshot, see the error above, or: kontiki volume snapshots %s", v.Name, project)
 		default:
@@ -73,6 +75,13 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 		a.Say("\nDeployment #%d was refused: %s.\n  To allow it: kontiki volume accept-change %s", change.Number, cli.Visible(change.Description), project)
 	}
 	return nil
+}
+
+// warnOfArchive warns before a missing volume gets other data than its database's WAL archive would give it.
+func warnOfArchive(a *cli.App, v api.Volume) {
+	if v.RollForward != "" {
+		a.Warn("this does not use the WAL archive of volume " + v.Name + ". To recover its last archived commit, run this instead: " + v.RollForward)
+	}
 }
 
 // addVolumeSelector adds the flags that select missing volumes.
@@ -125,6 +134,7 @@ func (v *volumeAcceptEmptyCmd) run(ctx context.Context, c *client.Client, args [
 	}
 	for _, m := range missing {
 		v.app.Say("- discard the data of volume %s on node %s", m.Name, m.Node)
+		warnOfArchive(v.app, m)
 	}
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Start %s with empty volumes in place of the missing data?", project)); err != nil {
 		return err

@@ -103,7 +103,7 @@ func (s *Handlers) describeVolume(state *fsm.State, p *fsm.Project, r fsm.Volume
 		v.Status = api.VolumeRestoring
 	case r.Missing != "":
 		v.Status = api.VolumeMissing
-		v.Manual = s.manualVolumes(state, p, r)
+		v.Manual, v.RollForward = s.manualVolumes(state, p, r), state.RollForwardCommand(p, r)
 	case state.VolumeMounted(p.Name, r):
 		v.Status = api.VolumeInUse
 	}

@@ -542,6 +542,39 @@ func TestTheLatestTimeIsRefusedIfTheDatabaseCannotArchiveIt(t *testing.T) {
 	must(t, c.recoverTo("n1", 101))
 }
 
+func TestTheLatestTimeOfAMissingVolumeIsItsLastArchivedCommit(t *testing.T) {
+	c := newCluster(t, "n1", "n2")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.write(2, 3)
+	c.Must(t, fsm.SnapshotCreate{Project: "shop"})
+	c.finishSnapshot(base(first, 1, 4))
+	a := c.nodes["n1"]
+	connect := a.Connect
+	choose := func() (fsm.PointInTime, error) {
+		a.Connect = nil
+		defer func() { a.Connect = connect }()
+		point, _, err := a.Choose(t.Context(), c.State(), c.project(), c.database(), 0)
+		return point, err
+	}
+	lost := fsm.VolumesReport{Project: "shop", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data", Generation: c.project().VolumeGeneration("data", "n1")}}}
+	c.Must(t, lost)
+	if got := c.State().RollForwardCommand(c.project(), c.project().Volumes[0]); got != "kontiki db restore shop --at latest --switch" {
+		t.Errorf("the command is %q", got)
+	}
+	if point, err := choose(); err == nil || !strings.HasSuffix(errs.From(err).Hint, "--snapshot 2 --volume data") {
+		t.Errorf("without commits after the newest snapshot: %+v, %v", point, err)
+	}
+	c.write(4, 5)
+	if point, err := choose(); err != nil || point.Base != 2 || point.Time != 501 {
+		t.Errorf("the recovery is %+v: %v", point, err)
+	}
+	c.down.Store("n2", true)
+	if point, err := choose(); err == nil || !strings.Contains(err.Error(), "node n2 may have more WAL") {
+		t.Errorf("without a node: %+v, %v", point, err)
+	}
+}
+
 func TestAnImportSaysThatTheWALIsNotReplayed(t *testing.T) {
 	c := newCluster(t, "n1")
 	c.write(1)

@@ -133,7 +133,7 @@ func (v survey) outOfRange(p *fsm.Project, db fsm.Database, t fsm.Time) error {
 
 // Choose returns the newest base from which a database can be recovered to a time. If the archive does not reach that time yet, or
 // t is 0, it first has a running primary archive its latest commits. For 0, it returns the latest recoverable time, and fails
-// unless that has worked.
+// unless that has worked or the database's volume is missing.
 func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database, t fsm.Time) (point fsm.PointInTime, base fsm.DatabaseBase, err error) {
 	v := a.survey(ctx, s, p)
 	unflushed := "the database is not running, so they may not have been archived"
@@ -159,6 +159,17 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 				WithHint("create one, and try again: kontiki volume snapshot %s", p.Name)
 		}
 	}
+	if from, volume := missingBase(s, p, db); t == 0 && from != nil {
+		// An earlier base could give older data than that snapshot has.
+		all = slices.DeleteFunc(all, func(r reach) bool { return r.Snapshot != from.Number || r.lastCommit() == 0 })
+		if len(all) == 0 {
+			return point, base, errs.New(errs.Conflict, "the archive has no commits that follow snapshot %d%s", from.Number, v.unread()).
+				WithHint("restore that snapshot: kontiki volume restore %s --snapshot %d --volume %s", p.Name, from.Number, volume)
+		}
+		if v.unread() == "" {
+			unflushed = ""
+		}
+	}
 	if t == 0 && unflushed != "" && latest(all) != 0 {
 		return point, base, errs.New(errs.Conflict, "cannot recover the latest commits, because %s%s", describe(unflushed), v.unread()).
 			WithHint("try again while the database runs, or recover the latest archived commit: --at %s", latest(all).Std().UTC().Format("2006-01-02T15:04:05.000Z"))
@@ -170,6 +181,16 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 		}
 	}
 	return point, base, v.outOfRange(p, db, t)
+}
+
+// missingBase returns the snapshot to roll forward and the name of the database's volume, if that is missing.
+func missingBase(s *fsm.State, p *fsm.Project, db fsm.Database) (*fsm.VolumeSnapshot, string) {
+	for _, r := range p.Volumes {
+		if v := s.MissingBase(p, r); v != nil && s.PostgresServiceOf(p, r.Name) == db.Service {
+			return v, r.Name
+		}
+	}
+	return nil, ""
 }
 
 func latest(all []reach) (t fsm.Time) {
