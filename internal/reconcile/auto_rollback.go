@@ -30,9 +30,10 @@ type windows struct {
 
 // window is the rollback window of one deployment.
 type window struct {
-	since     time.Time      // when this leader saw the deployment become active
-	over      bool           // whether the window has closed; it never reopens
-	unhealthy streak[string] // consecutive unhealthy reports, by node
+	since     time.Time       // when this leader saw the deployment become active
+	over      bool            // whether the window has closed; it never reopens
+	unhealthy streak[string]  // consecutive unhealthy reports, by node
+	retrying  map[string]bool // nodes whose container has failed a health check with retries left, and has not recovered
 	loggedAt  map[string]time.Time
 }
 
@@ -51,7 +52,7 @@ func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first boo
 	if t.of == nil {
 		t.of = map[string]*window{}
 	}
-	t.of[d.ID] = &window{since: now, loggedAt: map[string]time.Time{},
+	t.of[d.ID] = &window{since: now, retrying: map[string]bool{}, loggedAt: map[string]time.Time{},
 		over: first && s.LogTime-d.FinishedAt > fsm.Time(length)}
 }
 
@@ -93,14 +94,23 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 			delete(t.of, id)
 			continue
 		}
-		x.over = x.over || now.Sub(x.since) > rollbackWindow(s, d).Std()
+		x.over = x.over || now.Sub(x.since) > rollbackWindow(s, d).Std()+x.extension(d.Spec.Health)
 		if stoppedOnPurpose(s, d) {
 			clear(x.unhealthy)
+			clear(x.retrying)
 		} else if reason := x.round(id, now, inventories); reason != "" && !x.over {
 			out[id] = reason
 		}
 	}
 	return out
+}
+
+// extension returns how long the window stays open after its end, so that a failing health check can use up its retries.
+func (x *window) extension(h fsm.Health) time.Duration {
+	if len(x.retrying) == 0 {
+		return 0
+	}
+	return min(fsm.Millis(h.Retries)*(h.Interval+h.Timeout), fsm.Longest).Std() + pollTimeout
 }
 
 // stoppedOnPurpose reports whether d's container may be down because another deployment needs its volumes, or because it has yet
@@ -135,6 +145,9 @@ func (x *window) round(id string, now time.Time, inventories map[string]inventor
 				// must not reset the count.
 			case h.Server:
 				delete(x.unhealthy, node)
+				delete(x.retrying, node)
+			case h.Container != nil && h.Container.Retrying:
+				x.retrying[node] = true
 			case now.Sub(x.loggedAt[node]) >= windowPause/2:
 				x.unhealthy.bad(node)
 				x.loggedAt[node] = now

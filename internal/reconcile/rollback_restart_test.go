@@ -1,12 +1,16 @@
 package reconcile
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
+	"kontiki/internal/monitor"
 	"kontiki/inventory"
 )
 
@@ -16,6 +20,7 @@ type life struct {
 	node       string
 	deployment *fsm.Deployment
 	starting   time.Duration
+	retrying   time.Duration // how long it then takes to use up the health check's retries
 	began      time.Time
 	restarts   int // restarts that were ordered
 }
@@ -37,8 +42,11 @@ func (s *stage) live(name string, starting time.Duration) *life {
 
 func (l *life) holding() inventory.Holding {
 	c := &inventory.Container{ID: hash(l.node), State: "running", Health: fsm.HealthUnhealthy, AsSpec: true, Reason: "GET /: 500"}
-	if time.Since(l.began) < l.starting {
+	c.StartedAt = fsm.Time(l.began.UnixMilli())
+	if up := time.Since(l.began); up < l.starting {
 		c.Health = fsm.HealthStarting
+	} else {
+		c.Retrying = up < l.starting+l.retrying
 	}
 	return inventory.Holding{Project: "blog", Deployment: l.deployment.ID, Release: true, Current: true, Webroot: true,
 		Server: c.Health == fsm.HealthStarting, Container: c}
@@ -72,6 +80,63 @@ func TestUnhealthyWhileItRunsRollsBackDespiteRestarts(t *testing.T) {
 			t.Errorf("the rollbacks are %+v, after %d restarts", back, l.restarts)
 		}
 	})
+}
+
+// failFor makes the container fail its checks, and use up its retries after the given time.
+func (s *stage) failFor(name string, retrying time.Duration) *life {
+	l := s.live(name, 40*time.Second)
+	s.set(func() { l.retrying = retrying })
+	return l
+}
+
+func (s *stage) recovers(name string) {
+	s.set(func() { s.says.more = nil })
+	s.unhealthy(name, false)
+}
+
+func (s *stage) wantRollbacks(when string, want int) {
+	s.t.Helper()
+	if got := len(s.automatic()); got != want {
+		s.t.Fatalf("%s, there are %d rollbacks, want %d", when, got, want)
+	}
+}
+
+func TestARollbackWaitsForTheRetries(t *testing.T) {
+	inWindow(t, func(s *stage) {
+		s.failFor("d2", time.Minute).pass(50 * time.Second)
+		s.recovers("d2")
+		pass(time.Minute)
+		s.wantRollbacks("after a short outage", 0)
+		s.failFor("d2", time.Minute).pass(65 * time.Second)
+		s.wantRollbacks("after all retries", 1)
+	})
+}
+
+// Otherwise a failing health check could never cause a rollback within a short window.
+func TestRetriesThatBeginInTheWindowMayEndAfterIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		retrying time.Duration
+		recovers bool
+		want     int
+	}{
+		"the retries fail":             {retrying: time.Minute, want: 1},
+		"it recovers, and fails again": {retrying: time.Minute, recovers: true},
+		"the retries do not end":       {retrying: 4 * time.Minute}, // for example because the node keeps restarting
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWindow(t, func(s *stage) {
+				s.image("d3", 10*time.Second)
+				l := s.failFor("d3", c.retrying)
+				if l.pass(30 * time.Second); c.recovers {
+					s.recovers("d3")
+					pass(2 * time.Second)
+					l = s.failFor("d3", 0)
+				}
+				l.pass(c.retrying)
+				s.wantRollbacks("in the end", c.want)
+			})
+		})
+	}
 }
 
 // A new leader also rolls back, without knowing what the previous one observed.
@@ -158,6 +223,25 @@ func TestStartPeriodDoesNotResetTheBackoff(t *testing.T) {
 		l.pass(2 * longestPause)
 		if n := l.restarts - before; n != 2 {
 			t.Errorf("after %d restarts, there were %d more in twice the longest delay", before, n)
+		}
+	})
+}
+
+// With the default start period and retries, five restarts take about ten minutes, and later ones are even further apart.
+func TestRestartsForFailingChecksRaiseTheRestartLoopAlert(t *testing.T) {
+	testtier.Slow(t)
+	onStage(t, nil, func(s *stage) {
+		newCrasher(s)
+		l := s.failFor("d1", time.Minute)
+		for range 60 {
+			l.pass(time.Minute)
+			alerts := monitor.View{State: s.f.State(), Now: fsm.Now()}.Alerts()
+			if raised := slices.ContainsFunc(alerts, func(a api.Alert) bool { return a.Kind == "restart_loop" }); raised != (l.restarts >= 5) {
+				t.Fatalf("after %d restarts, the alerts are %+v", l.restarts, alerts)
+			}
+		}
+		if l.restarts < 10 {
+			t.Errorf("there were only %d restarts", l.restarts)
 		}
 	})
 }
