@@ -73,6 +73,8 @@ type Failures struct {
 	Count       int           // repairs and engine restarts since the part was last healthy for ten minutes
 	Consecutive int           // consecutive failures, which determine the repair backoff
 	Since       time.Duration // time since the last repair was ordered
+	// InStartPeriod is set until the health check's start period has passed since the last restart finished.
+	InStartPeriod bool
 }
 
 // StepID identifies one attempt of a step in one state.

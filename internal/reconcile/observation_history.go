@@ -154,6 +154,9 @@ func (w *Watch) recentFailures(s *fsm.State, now time.Time) map[InstanceID]map[s
 		for r := range s.PendingRepairs(id.Node) {
 			if p := f.parts[partOf(r.Kind, r.Object)]; p != nil && r.Deployment == id.Deployment {
 				p.last = now
+				if d := s.Deployment(r.Deployment); d != nil && r.Kind == fsm.RepairRestart {
+					p.startsBy = now.Add(d.Spec.Health.StartPeriod.Std())
+				}
 			}
 		}
 		for name, p := range f.parts {
@@ -170,7 +173,7 @@ func (w *Watch) recentFailures(s *fsm.State, now time.Time) map[InstanceID]map[s
 			if out[id] == nil {
 				out[id] = map[string]Failures{}
 			}
-			out[id][name] = Failures{Count: p.Count, Consecutive: p.Consecutive, Since: now.Sub(p.ordered)}
+			out[id][name] = Failures{Count: p.Count, Consecutive: p.Consecutive, Since: now.Sub(p.ordered), InStartPeriod: now.Before(p.startsBy)}
 		}
 	}
 	return out

@@ -154,6 +154,9 @@ func (p *planner) repair(n *fsm.Node, r *inventory.Report, h *inventory.Holding)
 	if f := p.o.Failures[InstanceID{n.ID, d.ID}][v.part]; f.Since < f.pause() {
 		return
 	}
+	if v.repair == fsm.RepairRestart && p.awaitsRestartTurn(d, n.ID) {
+		return
+	}
 	order := fsm.RepairOrder{Repair: v.repair, Node: n.ID, Project: d.Project, Deployment: d.ID, Reason: v.reasonText(d, h, r.Deep)}
 	switch {
 	case v.repair != fsm.RepairPlace:
@@ -163,6 +166,39 @@ func (p *planner) repair(n *fsm.Node, r *inventory.Report, h *inventory.Holding)
 		order.Object = v.part
 	}
 	p.emit(order)
+}
+
+// awaitsRestartTurn reports whether another replica of d's service is being restarted. Replicas that fail together often
+// share the cause, and may still serve some requests. The members of a replicated database do not wait, because one may
+// need the other to become healthy.
+func (p *planner) awaitsRestartTurn(d *fsm.Deployment, node string) bool {
+	if !d.IsImage() || d.Replicated() {
+		return false
+	}
+	for _, w := range p.s.Workloads(p.s.Owner(d)) {
+		for _, x := range w.Instances {
+			if w.Service == d.Service && (w.ID != d.ID || x.Node != node) && p.restarting(x.Node, w.ID) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// restarting reports whether an instance has a restart that is expected to finish, or is still starting after one.
+func (p *planner) restarting(node, deployment string) bool {
+	switch {
+	case !p.ready(node) || p.unobservable(node) != "":
+		return false
+	case p.open(node, fsm.RepairRestart, deployment, ""):
+		return p.repairExpected(node, fsm.RepairRestart, deployment, "")
+	case p.o.Failures[InstanceID{node, deployment}][fsm.ObjectContainer].InStartPeriod && !p.o.Complete[node][deployment]:
+		return true
+	}
+	return slices.ContainsFunc(p.out, func(b fsm.Body) bool {
+		o, ok := b.(fsm.RepairOrder)
+		return ok && o.Repair == fsm.RepairRestart && o.Node == node && o.Deployment == deployment
+	})
 }
 
 // reasonText returns the user-facing reason for a finding.

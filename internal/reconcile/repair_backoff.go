@@ -40,9 +40,10 @@ type record struct {
 // part tracks the failures and repairs of one part of an instance, such as its container or its release.
 type part struct {
 	Failures
-	last    time.Time // when the part was last unhealthy or under repair
-	ordered time.Time // time of the last repair
-	wrong   bool      // whether the latest report shows the part as unhealthy
+	last     time.Time // when the part was last unhealthy or under repair
+	ordered  time.Time // time of the last repair
+	startsBy time.Time // end of the start period after the last restart
+	wrong    bool      // whether the latest report shows the part as unhealthy
 }
 
 // failed counts n failures of a part at time now.
