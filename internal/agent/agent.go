@@ -111,6 +111,7 @@ type Agent struct {
 	stopOrder stopOrder
 
 	checks     checkHistory
+	liveChecks *liveChecks
 	replaced   replacedProcesses
 	verified   verified
 	zombies    zombies
@@ -156,7 +157,7 @@ func New(cfg Config) *Agent {
 	locks := new(lock.Locks)
 	return &Agent{cfg: cfg, locks: locks, slots: locks.Semaphore(cfg.Jobs),
 		repairSlots: locks.Semaphore(few), fetches: locks.Semaphore(2 * few), copies: locks.Semaphore(few), drains: locks.Semaphore(cfg.Jobs), builds: make(chan struct{}, max(1, cfg.Apps.Builds)), done: make(chan struct{}, 1), runEnded: make(chan struct{}, 1),
-		jobs: map[jobKey]*job{}, current: map[string]placementKey{}, kept: map[string]string{}, taskLocks: map[string]bool{}}
+		jobs: map[jobKey]*job{}, current: map[string]placementKey{}, kept: map[string]string{}, taskLocks: map[string]bool{}, liveChecks: newLiveChecks()}
 }
 
 // Run starts the jobs assigned to this node until ctx is done, then waits for them to return.
@@ -164,6 +165,7 @@ func (a *Agent) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	defer a.liveChecks.stop()
 	defer a.drain()
 	defer cancel()
 	if a.cfg.Apps.Jobs != nil {

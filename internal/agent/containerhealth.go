@@ -21,11 +21,8 @@ const maxTries = 3
 // a brief failure, and the delay with which the engine reports an exit. All containers of an inventory share it.
 const retrySpan = 2 * time.Second
 
-// reportTime is how long before a request's deadline the checks end, so that the leader still receives the inventory.
+// reportTime is how long before a request's deadline it stops waiting for checks, so that the leader still receives the inventory.
 const reportTime = 2 * time.Second
-
-// minCheckTime is how long a check must have run to count as failed when that deadline interrupts it.
-const minCheckTime = 10 * time.Second
 
 const stateMissing = "missing" // state of a container that does not exist
 
@@ -140,7 +137,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	if found.Unhealthy {
 		failed = errs.New(errs.Unhealthy, "health check failed")
 	} else if failed, err = a.checkTimes(ctx, d, started, spreadUntil); err != nil {
-		if ctx.Err() == nil && err != errPaused {
+		if ctx.Err() == nil && err != errPaused && err != errCheckRunning {
 			a.cfg.Logger.Warn("cannot inspect a container", "project", d.Project, "deployment", d.ID, "error", err)
 		}
 		return nil, false
@@ -173,13 +170,18 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		c.Busy = c.AsSpec && !wasHealthy || a.cfg.Apps.Importing != nil && a.cfg.Apps.Importing(d.ID)
 	}
 	if h := d.Spec.Health; c.AsSpec && !found.Unhealthy { // the engine counts the retries of its own checks
-		c.Retrying = a.checks.fail(d.ID) < time.Duration(h.Retries-1)*h.Interval.Std()
+		c.Retrying = failed == errCheckOverdue || a.checks.fail(d.ID) < time.Duration(h.Retries-1)*h.Interval.Std()
 	}
 	return c, true
 }
 
-// errPaused is the result of a health check that does not count; see overlapsPause.
-var errPaused = errors.New("the health check was interrupted by a volume snapshot")
+var (
+	// errPaused is the result of a health check that does not count; see overlapsPause.
+	errPaused       = errors.New("the health check was interrupted by a volume snapshot")
+	errCheckRunning = errors.New("the health check is still running")
+	// errCheckOverdue makes a container unhealthy, but does not count as a failed check; see maxCheckAge.
+	errCheckOverdue = errors.New("the health check has been running for more than a minute")
+)
 
 // checkTimes checks a container until it passes, or runs out of retries or time. failed is the last check's failure. err
 // is set if the container cannot be checked at all.
@@ -191,19 +193,22 @@ func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment, started, spre
 		defer cancel()
 	}
 	tries, interval := min(d.Spec.Health.Retries, maxTries), d.Spec.Health.Interval.Std()
+	check := func(ctx context.Context) error { return a.checkApp(ctx, d) }
+	var began time.Time
 	for try := 1; ; try++ {
-		began, previous := time.Now(), failed
-		failed = a.checkApp(limited, d)
-		interrupted := limited.Err() != nil && time.Since(began) < minCheckTime
+		previous := failed
+		began, failed = a.liveChecks.await(limited, containerStart{d.ID, started}, check)
 		switch {
 		case failed == nil:
 			return nil, nil
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
-		case interrupted && previous == nil:
-			return nil, errs.New(errs.Timeout, "the health check did not finish before the request's deadline")
-		case interrupted:
+		case failed == errCheckRunning && previous != nil:
 			return previous, nil
+		case failed == errCheckRunning && time.Since(began) > maxCheckAge:
+			return errCheckOverdue, nil
+		case failed == errCheckRunning:
+			return nil, failed
 		case isStillStarting(failed) && !d.Replicated() && a.checks.passedSince(d.ID, started): // see newServiceUptime
 			return nil, nil
 		case a.overlapsPause(ctx, d, began, failed):

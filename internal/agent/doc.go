@@ -7,5 +7,5 @@
 // outdated report, and the agent then discards it.
 //
 // Concurrency: one goroutine watches the state and starts a goroutine per job. A job's context is canceled when the
-// state no longer needs the job. Run returns when all jobs have returned.
+// state no longer needs the job. Run returns when all jobs and health checks have returned.
 package agent

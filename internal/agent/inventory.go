@@ -207,6 +207,9 @@ func (a *Agent) matches(ctx context.Context, d *fsm.Deployment, pace Throttle) (
 	return err == nil, err
 }
 
+// slotTime is how long the inspection of one container may delay that of the next.
+const slotTime = 250 * time.Millisecond
+
 // inspectApps inspects the containers of the deployments concurrently.
 func (a *Agent) inspectApps(ctx context.Context, apps []*fsm.Deployment, seen *snapshot) []inventory.Holding {
 	found := make([]*inventory.Holding, len(apps))
@@ -215,7 +218,9 @@ func (a *Agent) inspectApps(ctx context.Context, apps []*fsm.Deployment, seen *s
 	for i, d := range apps {
 		slots <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-slots }()
+			release := sync.OnceFunc(func() { <-slots })
+			defer release()
+			defer time.AfterFunc(slotTime, release).Stop()
 			found[i] = a.inspectApp(ctx, d, seen.apps, spreadUntil)
 		})
 	}
