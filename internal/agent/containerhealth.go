@@ -153,7 +153,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 			return a.appHealth(ctx, d, fresh, spreadUntil)
 		}
 	}
-	c.Reason = errs.ClipTo(a.maskedFor(ctx, d, failed.Error()), 500)
+	c.Reason = errs.ClipTo(a.maskedFor(ctx, d, errs.From(failed).Message), 500)
 	period := d.Spec.Health.StartPeriod.Std()
 	if isPending(failed) {
 		period = max(period, a.startLimit())

@@ -35,7 +35,7 @@ func (s *stage) respondAfter(delay, timeout time.Duration) {
 		defer cancel()
 		select {
 		case <-ctx.Done():
-			return errs.New(errs.Unhealthy, "no response")
+			return errs.New(errs.Unhealthy, "no response").WithHint("respond sooner")
 		case <-time.After(delay):
 			return nil
 		}
@@ -66,6 +66,16 @@ func TestASlowContainerGetsItsFullTimeoutBeforeARestart(t *testing.T) {
 		pass(5 * time.Minute)
 		if s.wantDone(s.repair(r.ID)); s.disk.count("Containers.StopContainer") != 0 {
 			t.Error("the container was stopped")
+		}
+	})
+}
+
+func TestTheReasonOfAnUnhealthyContainerOmitsTheHint(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.run(1)
+		s.respondAfter(time.Hour, time.Second)
+		if got := s.poll()[0].Container.Reason; got != "no response" {
+			t.Errorf("the reason is %q", got)
 		}
 	})
 }

@@ -38,10 +38,12 @@ func noRouteError(host string, route Route) *errs.Error {
 		WithHint("check the spelling, or add the domain to its project")
 }
 
+const unavailableMessage = "this service is temporarily unavailable"
+
 // neutral returns the error that a site's visitors see in place of e. It has the same code, but names no project and has no
 // hints for operators.
 func neutral(e *errs.Error) *errs.Error {
-	message, hint := "this service is temporarily unavailable", "please try again later"
+	message, hint := unavailableMessage, "please try again later"
 	switch errs.Status(e.Code) {
 	case http.StatusNotFound:
 		message, hint = "this site was not found", "check the address and try again"

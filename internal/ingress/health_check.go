@@ -1,8 +1,10 @@
 package ingress
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -10,6 +12,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"kontiki/errs"
@@ -117,28 +120,45 @@ func (g *Ingress) probe(ctx context.Context, client *http.Client, d *fsm.Deploym
 	path.Scheme, path.Host = "http", addr
 	req.Method, req.URL = http.MethodGet, path
 	req.Header.Set("User-Agent", proxy.HealthCheckAgent)
-	ctx, cancel := context.WithTimeout(ctx, health.Timeout.Std())
+	ctx, cancel := context.WithTimeoutCause(ctx, health.Timeout.Std(), fmt.Errorf("timed out after %s", health.Timeout.Std()))
 	defer cancel()
 	if err = sendCheck(client, req.WithContext(ctx), meant); err == nil {
 		return nil
 	}
-	return errs.New(errs.Unhealthy, "health check of deployment %s of project %q on node %q: GET %s %w", d.ID, d.Project, g.cfg.NodeID, health.HTTPPath(), err).
+	return errs.New(errs.Unhealthy, "GET %s: %w", health.HTTPPath(), err).
 		WithHint("the health check path must return a status below 400 within %s", health.Timeout.Std())
 }
 
 // sendCheck sends a health check request and returns an error if it fails.
 func sendCheck(client *http.Client, req *http.Request, meant func(*http.Response) error) error {
-	began := time.Now()
 	res, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("no response after %s: %w", time.Since(began).Round(time.Millisecond), err)
+		return cmp.Or(context.Cause(req.Context()), withoutAddress(err))
 	}
 	defer res.Body.Close()
 	if res.StatusCode >= http.StatusBadRequest {
 		start, _ := io.ReadAll(io.LimitReader(res.Body, 200)) // a partial body is enough for the message
+		switch start = bytes.TrimSpace(start); {
+		case len(start) == 0:
+			return fmt.Errorf("returned %s", res.Status)
+		case bytes.Contains(start, []byte(`"message":"`+unavailableMessage)): // the ingress's own error page
+			return fmt.Errorf("returned %s: no response from the application", res.Status)
+		}
 		return fmt.Errorf("returned %s: %q", res.Status, start)
 	}
 	return meant(res)
+}
+
+// withoutAddress returns the cause of a failed request. The node's address, which the error also names, would not help
+// the user.
+func withoutAddress(err error) error {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return errno
+	}
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		return failed.Err
+	}
+	return err
 }
 
 // shownHost returns the Host header for health checks. It is a public host of the project, because many applications

@@ -25,7 +25,7 @@ func TestProbeQueriesOnlyThisNode(t *testing.T) {
 	p := n["n1"].prober()
 	t.Cleanup(p.client.CloseIdleConnections)
 	err := p.Probe(t.Context(), d)
-	if errs.CodeOf(err) != errs.Unhealthy || !strings.Contains(err.Error(), "503") {
+	if errs.CodeOf(err) != errs.Unhealthy || errs.Plain(err) != "GET /: returned 503 Service Unavailable: no response from the application" {
 		t.Errorf("a release that is only elsewhere: %v", err)
 	}
 	if n["n2"].site.count() != 0 {
@@ -74,7 +74,7 @@ func TestProbeReportsTheResponse(t *testing.T) {
 		},
 		`from deployment "other"`: func(w http.ResponseWriter, _ *http.Request, _ string) { w.Header().Set(HeaderRelease, "other") },
 		`from node "n7"`:          func(w http.ResponseWriter, _ *http.Request, _ string) { w.Header().Set(HeaderNode, "n7") },
-		"no response after":       hang,
+		"timed out after":         hang,
 		"/health?deep=1":          hang,
 	} {
 		n.site.mu.Lock()
@@ -82,7 +82,7 @@ func TestProbeReportsTheResponse(t *testing.T) {
 		n.site.mu.Unlock()
 		d := *w.fsm.State().Deployment(id)
 		d.Spec.Health.Path, d.Spec.Health.Timeout = "/health?deep=1", 60_000
-		if want == "no response after" || want == "/health?deep=1" { // these handlers never respond
+		if want == "timed out after" || want == "/health?deep=1" { // these handlers never respond
 			d.Spec.Health.Timeout = 100
 		}
 		err := p.Probe(t.Context(), &d)
@@ -209,5 +209,30 @@ func TestProbeBeforeTheInstanceIsRecorded(t *testing.T) {
 	d := w.fsm.State().Deployment(id)
 	if err := errors.Join(p.Routed(t.Context(), d), p.Probe(t.Context(), d)); err != nil || n["n2"].site.count() != 0 {
 		t.Errorf("%v; the other node was asked %d times", err, n["n2"].site.count())
+	}
+}
+
+func TestProbeErrorsAreShort(t *testing.T) {
+	w := newWorld(t, "n1")
+	id := w.deploy("shop", fsm.PhaseActive, "n1")
+	d, n := *w.fsm.State().Deployment(id), w.nodes("n1")["n1"]
+	for want, handle := range map[string]http.HandlerFunc{
+		"timed out after 100ms":                             func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
+		`returned 500 Internal Server Error: "no database"`: func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no database", 500) },
+		"returned 404 Not Found":                            func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(404) },
+		"connection refused":                                nil,
+	} {
+		app := httptest.NewServer(handle)
+		if handle == nil {
+			app.Close()
+		}
+		d.Spec.Health.Path, d.Spec.Health.Timeout = "/healthz", 60_000
+		if strings.HasPrefix(want, "timed out") {
+			d.Spec.Health.Timeout = 100
+		}
+		if err := n.ProbeAt(t.Context(), &d, app.Listener.Addr().String()); err == nil || errs.Plain(err) != "GET /healthz: "+want {
+			t.Errorf("got %q, want %q", err, "GET /healthz: "+want)
+		}
+		app.Close()
 	}
 }

@@ -67,6 +67,9 @@ func TestChecks(t *testing.T) {
 			if err != nil && (errs.CodeOf(err) != errs.Unhealthy || !strings.Contains(err.Error(), c.text)) {
 				t.Errorf("error is %s: %v", errs.CodeOf(err), err)
 			}
+			if err != nil && (strings.Contains(err.Error(), d.ID) || strings.Contains(err.Error(), "dial tcp")) {
+				t.Errorf("the error names the deployment or an address: %v", err)
+			}
 		})
 	}
 }

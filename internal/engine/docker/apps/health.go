@@ -164,7 +164,7 @@ func (rn *Runner) checkOwn(ctx context.Context, p daemon.Part, c container.Inspe
 		if log := c.State.Health.Log; len(log) > 0 {
 			output = containers.TruncateOutput(log[len(log)-1].Output)
 		}
-		return errs.New(errs.Unhealthy, "the health check of %s failed: %s", p, output)
+		return errs.New(errs.Unhealthy, "health check failed: %s", output)
 	}
 	return rn.execute(ctx, p, c, limit)
 }
@@ -174,7 +174,7 @@ func (rn *Runner) execute(ctx context.Context, p daemon.Part, c container.Inspec
 	// The engine cannot kill a check that has timed out, so new checks would pile up.
 	if id, ok := rn.timedOutChecks.Load(p); ok {
 		if last, err := rn.InspectExec(ctx, id.(string)); err == nil && last.Running {
-			return errs.New(errs.Unhealthy, "the previous health check of %s is still running", p)
+			return errs.New(errs.Unhealthy, "the previous health check is still running")
 		}
 		rn.timedOutChecks.CompareAndDelete(p, id)
 	}
@@ -187,14 +187,14 @@ func (rn *Runner) execute(ctx context.Context, p daemon.Part, c container.Inspec
 	output, err := rn.RunExec(ctx, made.ID, limit)
 	if errs.CodeOf(err) == errs.DockerTimeout && ctx.Err() == nil {
 		rn.timedOutChecks.Store(p, made.ID)
-		return errs.New(errs.Unhealthy, "the health check of %s timed out after %s: %s", p, limit, output)
+		return errs.New(errs.Unhealthy, "health check timed out after %s: %s", limit, cmp.Or(output, "no output"))
 	}
 	if err != nil {
 		return err
 	}
 	result, err := rn.InspectExec(ctx, made.ID)
 	if err == nil && result.ExitCode != 0 {
-		err = errs.New(errs.Unhealthy, "the health check of %s exited with code %d: %s", p, result.ExitCode, cmp.Or(output, "no output"))
+		err = errs.New(errs.Unhealthy, "health check exited with code %d: %s", result.ExitCode, cmp.Or(output, "no output"))
 	}
 	return err
 }
@@ -244,17 +244,20 @@ func (rn *Runner) checkTCP(ctx context.Context, p daemon.Part, c container.Inspe
 		case known && err == nil:
 			return nil
 		case known:
-			return notListening(p, err)
+			return notListening(err)
 		}
 	}
 	if err := staysOpen(ctx, at.Host, rn.Limits.Open); err != nil {
-		return notListening(p, err)
+		return notListening(err)
 	}
 	return nil
 }
 
-func notListening(p daemon.Part, err error) error {
-	return errs.New(errs.Unhealthy, "%s does not accept connections: %w", p, err).
+func notListening(err error) error {
+	if failed, ok := errors.AsType[*net.OpError](err); ok {
+		err = failed.Err // without the address, which only this node uses
+	}
+	return errs.New(errs.Unhealthy, "the container does not accept connections: %w", err).
 		WithHint("make the application listen on 0.0.0.0:$PORT, or set \"port\" to the port that the application uses")
 }
 
