@@ -63,6 +63,9 @@ func unusedSnapshots(s *fsm.State, p *fsm.Project, b fsm.SnapshotsImport) (warni
 			if unused && v.Root == newest.Root && v.CreatedAt == newest.CreatedAt {
 				warnings = append(warnings, fmt.Sprintf("volume %s: not restored from its newest snapshot in S3, which was created at %s. To use that snapshot, run kontiki volume restore %s --snapshot %d",
 					r.Name, v.Instant().Std().UTC().Format(time.RFC3339), p.Name, v.Number))
+				if db, err := s.DatabaseIn(v, r.Name); err == nil {
+					warnings[len(warnings)-1] += ". The WAL may have later commits; see kontiki db status " + strings.TrimSpace(p.Name+" "+db.Service)
+				}
 			}
 		}
 	}
