@@ -28,8 +28,14 @@ type SnapshotsImport struct {
 	Recover bool `cbor:"recover,omitempty"`
 	// BackupAt is the time of the backup whose data is in Project.Kept. With Recover, newer snapshots replace that data.
 	BackupAt Time `cbor:"backup_at,omitzero"`
-	// PastBackup lists the bases whose WAL in S3 has commits after BackupAt. They count as newer if they will be rolled forward.
-	PastBackup []DatabaseBase `cbor:"past_backup,omitempty"`
+	// Archived says how far the WAL in S3 leads from the newest bases. A base that will be rolled forward counts as that recent.
+	Archived []ArchivedBase `cbor:"archived,omitempty" level:"9,optional"`
+}
+
+// ArchivedBase is a base with the time of the last commit that can be replayed on it.
+type ArchivedBase struct {
+	Base  DatabaseBase `cbor:"base"`
+	Until Time         `cbor:"until"`
 }
 
 // Kind implements Body.
@@ -44,7 +50,7 @@ func (b SnapshotsImport) Split() (out []SnapshotsImport) {
 		n, part := max(len(rest)-importBatch, 0), b
 		rest, part.Snapshots, part.More = rest[:n], rest[n:], n > 0
 		if len(out) > 0 {
-			part.Expired, part.BackupAt, part.PastBackup = nil, 0, nil
+			part.Expired, part.BackupAt, part.Archived = nil, 0, nil
 		}
 		out = append(out, part)
 	}
@@ -207,8 +213,13 @@ func (t *tx) planRecoveries(p *Project, b SnapshotsImport) {
 		return best
 	}
 	outdated := func(name, node string) bool {
-		v := newest(name, node)
-		return b.BackupAt != 0 && v != nil && (v.Instant() > b.BackupAt || t.has(feature.Recovery) && t.state().replaysAll(v, name, b.PastBackup))
+		v, at := newest(name, node), b.BackupAt
+		for _, k := range p.Kept {
+			if k.From == node && slices.Contains(k.Names, name) {
+				at = cmp.Or(k.ReadAt, at)
+			}
+		}
+		return b.BackupAt != 0 && v != nil && t.state().recoversUntil(v, name, b.Archived) > at
 	}
 	if t.has(feature.Recovery) {
 		p.dropBackupData(outdated)

@@ -18,6 +18,8 @@ type KeptVolumes struct {
 	Holder string   `json:"holder" cbor:"holder"`                 // the node that holds the data now
 	Node   string   `json:"node,omitempty" cbor:"node,omitempty"` // the node that restores the data into volumes
 	Done   bool     `json:"done,omitempty" cbor:"done,omitempty"` // the data has been restored
+	// ReadAt is when the backup read the data, or 0 if it does not say.
+	ReadAt Time `json:"read_at,omitzero" cbor:"read_at,omitzero" level:"9,optional"`
 }
 
 // VolumesKeep records volume data that is waiting to be restored. It is the first command that a restored cluster

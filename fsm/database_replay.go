@@ -48,17 +48,23 @@ func (s *State) PlanReplays(v *VolumeSnapshot, volumes []string) (out []Replay) 
 	return out
 }
 
-// replaysAll reports whether v's base of a volume is among bases, and rolling it forward recovers every write to the volume.
-func (s *State) replaysAll(v *VolumeSnapshot, volume string, bases []DatabaseBase) bool {
-	db, err := s.DatabaseIn(v, volume)
-	return err == nil && len(s.PlanReplays(v, []string{volume})) > 0 && !s.HasOtherWriter(db, volume) &&
-		slices.ContainsFunc(v.Bases, func(b DatabaseBase) bool { return b.Volume == volume && slices.Contains(bases, b) })
+// recoversUntil returns the time up to which a recovery from v has every write to a volume.
+func (s *State) recoversUntil(v *VolumeSnapshot, volume string, archived []ArchivedBase) Time {
+	for _, x := range archived {
+		if x.Base.Volume != volume || !slices.Contains(v.Bases, x.Base) || len(s.PlanReplays(v, []string{volume})) == 0 {
+			continue
+		}
+		if db, _ := s.DatabaseIn(v, volume); !s.HasOtherWriter(db, volume) { // PlanReplays has found it
+			return max(v.Instant(), x.Until)
+		}
+	}
+	return v.Instant()
 }
 
 // MissingBase returns the newest snapshot of a missing volume if the database in it can be rolled forward, and neither a standby nor an
 // automatic restore will bring the data back. Otherwise it returns nil.
 func (s *State) MissingBase(p *Project, r VolumeRecord) *VolumeSnapshot {
-	if r.Missing == "" || r.Adopt || p.AwaitsRecovery(r) || len(s.StandbyNodes(p.Name, r.Name)) > 0 {
+	if r.Missing == "" || r.Adopt || p.AwaitsRecovery(r) || s.checkNoStandby(p.Name, []VolumeRecord{r}) != nil {
 		return nil
 	}
 	if v := s.LatestSnapshot(p.Name, r.Name, r.Node); v != nil && len(s.PlanReplays(v, []string{r.Name})) > 0 {
@@ -72,7 +78,7 @@ func (s *State) RollForwardCommand(p *Project, r VolumeRecord) string {
 	switch {
 	case s.MissingBase(p, r) == nil:
 		return ""
-	case s.Node(r.Node) == nil:
+	case s.Node(r.Node) == nil && slices.Contains(s.failoverVolumes(p, r.Node), r.Name):
 		return "kontiki node failover " + r.Node + " " + p.Name
 	}
 	return "kontiki db restore " + strings.TrimSpace(p.Name+" "+s.PostgresServiceOf(p, r.Name)) + " --at latest --switch"
@@ -101,7 +107,8 @@ func (s *State) PostgresServiceOf(p *Project, volume string) string {
 	return ""
 }
 
-func (v *VolumeSnapshot) hasBase(volume string) bool {
+// HasBase reports whether the snapshot has a base of a database in the volume.
+func (v *VolumeSnapshot) HasBase(volume string) bool {
 	return slices.ContainsFunc(v.Bases, func(b DatabaseBase) bool { return b.Volume == volume })
 }
 

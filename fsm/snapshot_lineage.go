@@ -169,7 +169,7 @@ func (t *tx) forkLineage(project string, volumes []string, node string, base uin
 			case v.Number > base || !keepEarlier:
 				v.Discarded = with(v.Discarded, name)
 			}
-			if v.hasBase(name) && !slices.ContainsFunc(replays, func(r Replay) bool { return r.Volume == name }) {
+			if v.HasBase(name) && !slices.ContainsFunc(replays, func(r Replay) bool { return r.Volume == name }) {
 				v.Forked = with(v.Forked, name)
 			}
 			t.putLineage(old, v.Discarded, v.Forked)

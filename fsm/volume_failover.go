@@ -119,7 +119,7 @@ func (s *State) unleasedWriter(p *Project, node string, volumes []string) uint64
 func (f FailoverPlan) Warnings() []string {
 	warnings := SnapshotChoice{f.Snapshot, f.Skipped, f.Migration}.Warnings()
 	for _, name := range f.Volumes {
-		if f.Snapshot != nil && f.Snapshot.hasBase(name) && !slices.Contains(f.Replays, Replay{Volume: name}) {
+		if f.Snapshot != nil && f.Snapshot.HasBase(name) && !slices.Contains(f.Replays, Replay{Volume: name}) {
 			warnings = append(warnings, "the database in volume "+name+" is not rolled forward from this snapshot; kontiki db status shows whether later commits can be recovered")
 		}
 	}

@@ -49,8 +49,8 @@ func (caughtUp) Blocked(context.Context, *fsm.State, []*fsm.DatabaseGroup) api.R
 	return nil
 }
 
-func (caughtUp) PlanPromotion(context.Context, *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, error) {
-	return fsm.DatabaseAcceptLoss{}, nil
+func (caughtUp) PlanPromotion(context.Context, *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, fsm.WALPosition, error) {
+	return fsm.DatabaseAcceptLoss{}, fsm.WALPosition{}, nil
 }
 
 // losingFirstResponse returns a client of a node whose first response is replaced with an error, and the number of requests.

@@ -248,7 +248,7 @@ func removeOtherNodes(s *fsm.State, reason string, keep ...string) (out []fsm.Bo
 // stagingCommands returns the commands that record which volume data is staged on a restored cluster's first node.
 func stagingCommands(holder string, data []backup.VolumeData) (out []fsm.Body) {
 	for _, d := range data {
-		kept := fsm.KeptVolumes{Digest: d.Digest, Size: d.Size, Names: d.Names, From: d.Node, Holder: holder}
+		kept := fsm.KeptVolumes{Digest: d.Digest, Size: d.Size, Names: d.Names, From: d.Node, Holder: holder, ReadAt: d.ReadAt}
 		if last := len(out) - 1; last >= 0 && out[last].(fsm.VolumesKeep).Project == d.Project {
 			out[last] = fsm.VolumesKeep{Project: d.Project, Kept: append(out[last].(fsm.VolumesKeep).Kept, kept)}
 			continue

@@ -53,7 +53,9 @@ func (o RestoreOptions) importSnapshots(ctx context.Context, c *cluster.Cluster,
 	if storage.Key, err = layout.KeyOf(bundle.CA); err != nil {
 		return err
 	}
-	compare := func(b *fsm.SnapshotsImport) { wal.CompareWithBackup(ctx, storage, b, m.DataTime(b.Project)) }
+	compare := func(b *fsm.SnapshotsImport) {
+		b.BackupAt, b.Archived = m.CreatedAt, wal.Archived(ctx, storage, b.Snapshots)
+	}
 	imported, err := storage.ImportSnapshots(ctx, api.ImportSnapshots{Generation: o.Generation, Restore: true}, compare, commit)
 	if err != nil {
 		cause := errs.From(err)

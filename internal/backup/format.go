@@ -95,17 +95,6 @@ type VolumeData struct {
 	ReadAt fsm.Time `json:"read_at,omitzero"`
 }
 
-// DataTime returns the time after which the backup has no writes to a project's volumes.
-func (m Manifest) DataTime(project string) fsm.Time {
-	at := m.CreatedAt
-	for _, d := range m.Data {
-		if d.Project == project {
-			at = max(at, d.ReadAt)
-		}
-	}
-	return at
-}
-
 // Has reports whether the backup contains a volume's data from every node that holds it.
 func (m Manifest) Has(v Volume) bool {
 	for _, node := range v.Nodes {

@@ -43,8 +43,8 @@ func (x *streamingMembers) Status(_ context.Context, _ *fsm.State, g *fsm.Databa
 	return r
 }
 
-func (*streamingMembers) PlanPromotion(context.Context, *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, error) {
-	return fsm.DatabaseAcceptLoss{}, errors.ErrUnsupported
+func (*streamingMembers) PlanPromotion(context.Context, *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, fsm.WALPosition, error) {
+	return fsm.DatabaseAcceptLoss{}, fsm.WALPosition{}, errors.ErrUnsupported
 }
 
 // newReplicatedCluster returns a cluster whose database has failed over from n1 to n2.

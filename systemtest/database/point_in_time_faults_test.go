@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/systemtest/harness"
 )
@@ -84,4 +86,55 @@ func TestRecoveryToATimeAcrossFailovers(t *testing.T) {
 		t.Errorf("after the switch, the database has %d rows, want %d", len(now), len(got))
 	}
 	c.StartWriters(t, 50*time.Millisecond).Check(t)
+}
+
+// A standby is down while the others commit, and is then the only member that is left. Following the promotion's hint recovers what it has missed.
+func TestAForcedPromotionKeepsTheArchivedCommits(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	const project = harness.ReplicatedProject
+	c := harness.StartReplicated(t, harness.ReplicatedOptions{})
+	c.AwaitLive(t, c.Deploy(t, harness.ReplicatedApp{Version: "v1", Mode: fsm.PostgresReplicated}))
+	survivor := c.Others(c.AwaitProtected(t))[0]
+	awaitArchived := func(at time.Time) {
+		harness.Await(t, "the commits are archived", 3*time.Minute, func() error {
+			status, err := c.Client(t).DatabaseStatus(t.Context(), project, "db")
+			if err == nil && (len(status.Recovery.Ranges) == 0 || !slices.ContainsFunc(status.Recovery.Copies, func(x api.WALCopy) bool { return x.Until >= fsm.TimeOf(at) })) {
+				err = fmt.Errorf("the status is %+v", status.Recovery)
+			}
+			return err
+		})
+	}
+	writers := c.StartWriters(t, 50*time.Millisecond)
+	awaitArchived(time.Now())
+	engine := c.Daemons[slices.Index(c.Nodes, survivor)]
+	engine.PowerOff()
+	writers.AwaitWrites(t, time.Now())
+	missed := time.Now()
+	awaitArchived(missed)
+	writers.Stop()
+	for _, n := range c.Others(survivor) {
+		c.Daemons[slices.Index(c.Nodes, n)].PowerOff()
+	}
+	engine.PowerOn(t)
+
+	var commands []string
+	harness.Await(t, "the promotion names the archived commits", 5*time.Minute, func() error {
+		_, err := c.Client(t).PromoteDatabase(t.Context(), project, "db", api.Promote{AcceptLoss: true})
+		if err == nil {
+			t.Fatal("the promotion was accepted")
+		}
+		if commands = strings.Split(errs.From(err).Hint, "`"); len(commands) != 5 {
+			return err
+		}
+		return nil
+	})
+	c.CLI(t, survivor, strings.Fields(commands[1])[1:]...)
+	c.CLI(t, survivor, "db", "promote", project, "--accept-loss")
+	c.CLI(t, survivor, append(strings.Fields(commands[3])[1:], "--yes")...)
+	if lost := writers.Missing(t); len(lost) > 0 && lost[0].Acked.Before(missed) {
+		t.Errorf("%d commits are lost, from %+v on", len(lost), lost[0])
+	}
 }

@@ -54,7 +54,9 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 	current, err := c.Volumes(ctx, target)
 	for _, x := range current.Items {
 		if target == project && v.preview == 0 && slices.Contains(s.Volumes, x.Name) && cmp.Or(v.selector.Name, x.Name) == x.Name {
-			warnOfArchive(v.app, x)
+			if warnOfArchive(v.app, x); x.RollForward == "" && s.HasBase(x.Name) {
+				v.app.Notice("The database in volume %s can also be recovered to a later time. For the range, run: kontiki db status %s", x.Name, project)
+			}
 		}
 	}
 	create := errs.CodeOf(err) == errs.NotFound && v.preview == 0

@@ -49,10 +49,11 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 		a.Say("\nRestore from a backup:   kontiki volume restore %[1]s <backup>\nStart without the data:  kontiki volume accept-empty %[1]s", project)
 	}
 	for _, v := range volumes.Items {
+		if v.RollForward != "" {
+			a.Say("\nRestore %s up to its last archived commit (recommended):\n  %s", v.Name, v.RollForward)
+		}
 		switch {
 		case v.Status != api.VolumeMissing || v.Snapshot == nil:
-		case v.RollForward != "":
-			a.Say("\nRestore %s up to its last archived commit:\n  %s", v.Name, v.RollForward)
 		case v.RestoreError != "": // the newest snapshot may be the one that fails
 			a.Say("\nTo restore %s from another snapshot, see the error above, or: kontiki volume snapshots %s", v.Name, project)
 		default:

@@ -102,6 +102,15 @@ func (s *Handlers) PromoteDatabase(c *rest.Call, in api.Promote) error {
 		if stopped {
 			return state.PlanStoppedPromotion(g)
 		}
-		return c.Replication.PlanPromotion(c.Request.Context(), g)
+		b, position, err := c.Replication.PlanPromotion(c.Request.Context(), g)
+		if err != nil || s.Archive == nil {
+			return b, err
+		}
+		p := state.Project(g.Project)
+		db, err := state.Database(p, g.Service)
+		if err != nil {
+			return nil, err
+		}
+		return b, s.Archive.CheckPromotion(c.Request.Context(), state, p, db, position)
 	})
 }

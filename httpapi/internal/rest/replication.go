@@ -11,7 +11,7 @@ import (
 type Replication interface {
 	Status(ctx context.Context, s *fsm.State, g *fsm.DatabaseGroup) api.Replication
 	Blocked(ctx context.Context, s *fsm.State, groups []*fsm.DatabaseGroup) api.Replications
-	PlanPromotion(ctx context.Context, g *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, error)
+	PlanPromotion(ctx context.Context, g *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, fsm.WALPosition, error)
 }
 
 // BlockedDatabases returns the replicated databases that accept no writes although their stored health says that they do. It checks

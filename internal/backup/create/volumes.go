@@ -62,7 +62,7 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 			if k.Done {
 				continue
 			}
-			data := backup.VolumeData{Project: p.Name, Node: k.From, Names: k.Names, Digest: k.Digest, Size: k.Size}
+			data := backup.VolumeData{Project: p.Name, Node: k.From, Names: k.Names, Digest: k.Digest, Size: k.Size, ReadAt: k.ReadAt}
 			err := readStaged(ctx, volumes, k, hold, progress)
 			if err != nil {
 				data.Digest = ""

@@ -14,7 +14,6 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/backup"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/database/wal"
 	"kontiki/internal/secret"
@@ -110,7 +109,7 @@ func (im *Importer) Import(ctx context.Context, name string, archive io.Reader, 
 			return err
 		}
 		defer release()
-		data.From = d.Node
+		data.From, data.ReadAt = d.Node, d.ReadAt
 		b.Data = append(b.Data, data)
 	}
 	for _, x := range c.Blobs {
@@ -176,7 +175,6 @@ func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Projec
 	if err != nil || b == nil {
 		return nil, warnings, err
 	}
-	b.Recover = true
-	wal.CompareWithBackup(ctx, im.Snapshots, b, backup.Manifest{CreatedAt: c.BackupAt, Data: c.Data}.DataTime(p.Name))
+	b.Recover, b.BackupAt, b.Archived = true, c.BackupAt, wal.Archived(ctx, im.Snapshots, b.Snapshots)
 	return b.Split(), warnings, nil
 }

@@ -81,10 +81,15 @@ func (l *Link) status(s *fsm.State, g *fsm.DatabaseGroup, m *failover.Monitor, n
 	return out
 }
 
-// PlanPromotion returns the command that continues with one member's data, or why that is refused.
-func (l *Link) PlanPromotion(ctx context.Context, g *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, error) {
+// PlanPromotion returns the command that continues with one member's data and that member's position, or why that is refused.
+func (l *Link) PlanPromotion(ctx context.Context, g *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, fsm.WALPosition, error) {
 	monitors, now := l.observe(ctx, []*fsm.DatabaseGroup{g}, false)
-	return monitors[g.ID].AcceptLoss(g, now)
+	b, err := monitors[g.ID].AcceptLoss(g, now)
+	if err != nil {
+		return b, fsm.WALPosition{}, err
+	}
+	r, _ := monitors[g.ID].Report(g, *g.Member(b.Member), now) // AcceptLoss has chosen it by that report
+	return b, r.Position, nil
 }
 
 func describe(g *fsm.DatabaseGroup, monitor *failover.Monitor, now time.Time) api.Replication {

@@ -37,7 +37,7 @@ func TestAStateThatIsOlderThanTheDatabaseIsReported(t *testing.T) {
 			t.Errorf("the member is %+v", m)
 		}
 	}
-	if _, err := link.PlanPromotion(t.Context(), g); err == nil || !strings.Contains(errs.From(err).Message, older) {
+	if _, _, err := link.PlanPromotion(t.Context(), g); err == nil || !strings.Contains(errs.From(err).Message, older) {
 		t.Errorf("a promotion returns %v", err)
 	}
 

@@ -570,8 +570,55 @@ func TestTheLatestTimeOfAMissingVolumeIsItsLastArchivedCommit(t *testing.T) {
 		t.Errorf("the recovery is %+v: %v", point, err)
 	}
 	c.down.Store("n2", true)
-	if point, err := choose(); err == nil || !strings.Contains(err.Error(), "node n2 may have more WAL") {
+	if point, err := choose(); err == nil || !strings.Contains(err.Error(), "failed to list the WAL (node n2)") {
 		t.Errorf("without a node: %+v, %v", point, err)
+	}
+	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+	if point, err := choose(); err != nil || point.Time != 501 {
+		t.Errorf("once that node is lost: %+v, %v", point, err)
+	}
+	c.write(7)
+	if point, err := choose(); err == nil || !strings.Contains(err.Error(), "has a gap") || !strings.HasSuffix(errs.From(err).Hint, "--at 1970-01-01T00:00:00.501Z") {
+		t.Errorf("after a gap: %+v, %v", point, err)
+	}
+}
+
+func TestAForcedPromotionWaitsUntilTheArchivedCommitsAreSaved(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.write(2)
+	check := func(lsn uint64) error {
+		return c.nodes["n1"].CheckPromotion(t.Context(), c.State(), c.project(), c.database(), fsm.WALPosition{Timeline: 1, LSN: lsn})
+	}
+	must(t, check(3*size))
+	for _, at := range []fsm.Time{150, 201} {
+		if err := check(2 * size); err == nil || !strings.Contains(errs.From(err).Hint, "--at 1970-01-01T00:00:00.201Z") {
+			t.Fatalf("before the recovery to %d: %v", at, err)
+		}
+		c.Must(t, fsm.DatabaseRecover{Project: "shop", Volume: "data", Target: fsm.PointInTime{Base: 1, Time: at}})
+		if check(2*size) == nil {
+			t.Fatal("a pending recovery counts")
+		}
+		c.Must(t, fsm.SnapshotReport{Ref: c.State().VolumeSnapshot("shop", c.project().LastSnapshot).Ref(), Root: "sha256:" + strings.Repeat("b", 64)})
+	}
+	must(t, check(2*size))
+}
+
+// A failover would start from that snapshot, and could not roll it forward.
+func TestASnapshotOfAStoppedDatabaseIsFollowedByABase(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.Must(t, fsm.SnapshotCreate{Project: "shop"})
+	c.Must(t, fsm.SnapshotReport{Ref: c.State().VolumeSnapshot("shop", 2).Ref(), Root: "sha256:" + strings.Repeat("b", 64)})
+	for _, segment := range []uint64{2, 3} {
+		clear(c.own("n1").ordered)
+		if c.write(segment); c.project().LastSnapshot != 3 {
+			t.Fatalf("there are %d snapshots", c.project().LastSnapshot)
+		} else if segment == 2 {
+			c.finishSnapshot(base(first, 1, 2))
+		}
 	}
 }
 

@@ -121,7 +121,8 @@ func (a *Archive) collectFile(ctx context.Context, own *project, client archiver
 }
 
 // ensureBase requests a snapshot unless one can be rolled forward to the end of an archive. That is not so for a new or restored
-// database, or after a gap. It also requests one before the size limit evicts WAL that the newest base needs.
+// database, or after a gap. It also requests one before the size limit evicts WAL that the newest base needs, and after a snapshot without a
+// base, such as that of a stopped database, because a failover starts from the newest snapshot.
 func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, archive string, grown bool) error {
 	s := a.Replica.State()
 	own.state.Lock()
@@ -139,7 +140,14 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(reaches(basesOf(s, p.Name, s.HasCopy), files), func(r reach) bool { return r.Archive == archive && !r.broken && !own.overHalf(r.segments) }) {
+	suffices := func(r reach) bool {
+		if r.Archive != archive || r.broken || own.overHalf(r.segments) {
+			return false
+		}
+		newest := s.LatestSnapshot(p.Name, r.Volume, a.Node)
+		return newest == nil || newest.HasBase(r.Volume)
+	}
+	if !slices.ContainsFunc(reaches(basesOf(s, p.Name, s.HasCopy), files), suffices) {
 		if a.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: a.Node}) != nil {
 			return nil // the cluster has no leader, or a restore has just begun; the next pass retries
 		}

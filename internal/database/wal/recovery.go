@@ -24,7 +24,7 @@ type Recovery struct {
 
 	// Archive.Latest sets these if there may be commits after Time.
 	Gap    bool  // later WAL exists, but cannot be replayed
-	Unread error // a node that is not lost, or a directory in S3 that has had the base, cannot be listed
+	Unread error // see survey.unlisted
 }
 
 // Recovery locates the WAL for a pending snapshot of a point in time.
@@ -62,13 +62,19 @@ func (a *Archive) Latest(ctx context.Context, from *fsm.VolumeSnapshot, db fsm.D
 			r.Gap = x.broken
 		}
 	}
-	for i, failure := range v.failures {
+	r.Unread = v.unlisted(from)
+	return r, err
+}
+
+// unlisted returns an error if a node that is not lost, or a directory in S3 that has had a base, cannot be listed.
+func (v survey) unlisted(base *fsm.VolumeSnapshot) error {
+	for i, failure := range slices.Backward(v.failures) {
 		dir, isS3 := v.stores[i].(s3Store)
-		if failure != nil && failure != errLost && (!isS3 || slices.Contains(from.WALDirectories(), dir.url) && !dir.wal.Deleted(failure)) {
-			r.Unread = fmt.Errorf("failed to list the WAL (%s): %w", v.stores[i], failure)
+		if failure != nil && failure != errLost && (!isS3 || slices.Contains(base.WALDirectories(), dir.url) && !dir.wal.Deleted(failure)) {
+			return fmt.Errorf("failed to list the WAL (%s): %w", v.stores[i], failure)
 		}
 	}
-	return r, err
+	return nil
 }
 
 // recovery returns the recovery from r. until is 0 if it has no commit to replay.

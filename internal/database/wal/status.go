@@ -136,6 +136,11 @@ func (v survey) outOfRange(p *fsm.Project, db fsm.Database, t fsm.Time) error {
 // unless that has worked or the database's volume is missing.
 func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database, t fsm.Time) (point fsm.PointInTime, base fsm.DatabaseBase, err error) {
 	v := a.survey(ctx, s, p)
+	for _, r := range p.Volumes {
+		if from := s.MissingBase(p, r); t == 0 && from != nil && s.PostgresServiceOf(p, r.Name) == db.Service {
+			return v.lastArchived(db, from, r.Name)
+		}
+	}
 	unflushed := "the database is not running, so they may not have been archived"
 	end := latest(v.reaches(db)) // in the future if a clock was wrong, which the next commit reveals
 	if node, _ := v.primary(db.Workload); node != "" && (t == 0 || t >= end || end.Std().After(time.Now())) {
@@ -159,20 +164,9 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 				WithHint("create one, and try again: kontiki volume snapshot %s", p.Name)
 		}
 	}
-	if from, volume := missingBase(s, p, db); t == 0 && from != nil {
-		// An earlier base could give older data than that snapshot has.
-		all = slices.DeleteFunc(all, func(r reach) bool { return r.Snapshot != from.Number || r.lastCommit() == 0 })
-		if len(all) == 0 {
-			return point, base, errs.New(errs.Conflict, "the archive has no commits that follow snapshot %d%s", from.Number, v.unread()).
-				WithHint("restore that snapshot: kontiki volume restore %s --snapshot %d --volume %s", p.Name, from.Number, volume)
-		}
-		if v.unread() == "" {
-			unflushed = ""
-		}
-	}
 	if t == 0 && unflushed != "" && latest(all) != 0 {
 		return point, base, errs.New(errs.Conflict, "cannot recover the latest commits, because %s%s", describe(unflushed), v.unread()).
-			WithHint("try again while the database runs, or recover the latest archived commit: --at %s", latest(all).Std().UTC().Format("2006-01-02T15:04:05.000Z"))
+			WithHint("try again while the database runs, or recover the latest archived commit: --at %s", latest(all).Std().UTC().Format(exactTime))
 	}
 	t = cmp.Or(t, latest(all))
 	for _, r := range slices.Backward(all) {
@@ -183,14 +177,53 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 	return point, base, v.outOfRange(p, db, t)
 }
 
-// missingBase returns the snapshot to roll forward and the name of the database's volume, if that is missing.
-func missingBase(s *fsm.State, p *fsm.Project, db fsm.Database) (*fsm.VolumeSnapshot, string) {
-	for _, r := range p.Volumes {
-		if v := s.MissingBase(p, r); v != nil && s.PostgresServiceOf(p, r.Name) == db.Service {
-			return v, r.Name
+// lastArchived chooses the last archived commit of a database whose volume is missing, and fails if there may be later ones. It uses only
+// the newest snapshot, because an earlier one could give older data than that has.
+func (v survey) lastArchived(db fsm.Database, from *fsm.VolumeSnapshot, volume string) (point fsm.PointInTime, base fsm.DatabaseBase, err error) {
+	var r reach
+	for _, x := range v.allReaches(db) {
+		if x.Snapshot == from.Number {
+			r = x
 		}
 	}
-	return nil, ""
+	instead := fmt.Sprintf("restore snapshot %d: kontiki volume restore %s --snapshot %[1]d --volume %[3]s", from.Number, from.Project, volume)
+	if r.lastCommit() != 0 {
+		instead = "recover the commits that are available: --at " + r.until.Std().UTC().Format(exactTime)
+	}
+	switch err := v.unlisted(from); {
+	case err != nil:
+		return point, base, errs.New(errs.Conflict, "cannot find the last archived commit: %w", err).WithHint("make that location available, or %s", instead)
+	case r.broken:
+		return point, base, errs.New(errs.Conflict, "the last archived commits cannot be recovered, because the WAL has a gap%s", v.unread()).WithHint("%s", instead)
+	case r.lastCommit() == 0:
+		return point, base, errs.New(errs.Conflict, "the archive has no commits that follow snapshot %d%s", from.Number, v.unread()).WithHint("%s", instead)
+	}
+	return fsm.PointInTime{Service: db.Service, Base: r.Snapshot, Time: r.until}, r.DatabaseBase, nil
+}
+
+// exactTime is the format of a time that users pass to --at.
+const exactTime = "2006-01-02T15:04:05.000Z"
+
+// CheckPromotion returns an error if the archive has commits beyond the position of the member that a forced promotion would continue with,
+// unless their recovery has been attempted. The promotion abandons those commits.
+func (a *Archive) CheckPromotion(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database, position fsm.WALPosition) error {
+	all := a.survey(ctx, s, p).reaches(db)
+	if len(all) == 0 {
+		return nil
+	}
+	r := all[len(all)-1]
+	ahead := slices.ContainsFunc(r.segments, func(f spool.File) bool {
+		return f.LastCommit != 0 && position.Compare(fsm.WALPosition{Timeline: f.Timeline, LSN: f.End}) < 0
+	})
+	attempted := slices.ContainsFunc(s.VolumeSnapshots(p.Name), func(v *fsm.VolumeSnapshot) bool {
+		return v.Recovered != nil && !v.Recovered.Clone && v.Recovered.Service == db.Service && v.Recovered.Time >= r.until && v.Status != fsm.SnapshotPending
+	})
+	if !ahead || attempted || !r.covers(r.until) || len(s.PlanReplays(s.VolumeSnapshot(p.Name, r.Snapshot), []string{r.Volume})) == 0 {
+		return nil
+	}
+	return errs.New(errs.Conflict, "the WAL archive has commits that the remaining member lacks, and they cannot be recovered after the promotion").
+		WithHint("save them with `kontiki db restore %[1]s %[2]s --at %[3]s`, repeat the promotion, and then use them with `kontiki db restore %[1]s %[2]s --switch`",
+			p.Name, db.Service, r.until.Std().UTC().Format(exactTime))
 }
 
 func latest(all []reach) (t fsm.Time) {

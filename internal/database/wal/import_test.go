@@ -12,15 +12,18 @@ import (
 func TestARestoreUsesTheWALIfItLeadsPastTheBackup(t *testing.T) {
 	for name, tt := range map[string]struct {
 		segments       []uint64
+		readAt         fsm.Time
 		forked, s3Down bool
 		wantSnapshot   bool
 	}{
-		"later commits":         {segments: []uint64{2, 3}, wantSnapshot: true},
-		"a gap after it":        {segments: []uint64{2, 3, 5}, wantSnapshot: true},
-		"no later commits":      {segments: []uint64{2}},
-		"a gap before it":       {segments: []uint64{3, 4}},
-		"the data was replaced": {segments: []uint64{2, 3}, forked: true},
-		"unreadable WAL":        {segments: []uint64{2, 3}, s3Down: true},
+		"later commits":           {segments: []uint64{2, 3}, wantSnapshot: true},
+		"a gap after it":          {segments: []uint64{2, 3, 5}, wantSnapshot: true},
+		"no later commits":        {segments: []uint64{2}},
+		"read late":               {segments: []uint64{2, 3}, readAt: 350},
+		"read by a former backup": {segments: []uint64{2}, readAt: 150, wantSnapshot: true},
+		"a gap before it":         {segments: []uint64{3, 4}},
+		"the data was replaced":   {segments: []uint64{2, 3}, forked: true},
+		"unreadable WAL":          {segments: []uint64{2, 3}, s3Down: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, "n1")
@@ -39,9 +42,9 @@ func TestARestoreUsesTheWALIfItLeadsPastTheBackup(t *testing.T) {
 			must(t, err)
 			key := fsm.Sealed{Key: "k1", Box: []byte("box")}
 			b.ID, b.Project.SnapshotKey = fsm.NewID(), nil
-			b.Data = []fsm.KeptVolumes{{Digest: "sha256:" + strings.Repeat("b", 64), Size: 1, Names: v.Volumes, From: "n1", Holder: "n1"}}
+			b.Data = []fsm.KeptVolumes{{Digest: "sha256:" + strings.Repeat("b", 64), Size: 1, Names: v.Volumes, From: "n1", Holder: "n1", ReadAt: tt.readAt}}
 			b.Snapshots = &fsm.SnapshotsImport{Project: "shop", Key: key, Last: 1, Snapshots: []fsm.VolumeSnapshot{v}, Recover: true}
-			CompareWithBackup(t.Context(), c.nodes["n1"].S3, b.Snapshots, 250)
+			b.Snapshots.BackupAt, b.Snapshots.Archived = 250, Archived(t.Context(), c.nodes["n1"].S3, b.Snapshots.Snapshots)
 
 			next := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
 			next.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.SecretKey{Key: key.Key}, b)
