@@ -37,8 +37,8 @@ func (r Replication) Summary() string {
 		return "tolerates the loss of any node"
 	case r.Primary == "":
 		return "no primary (" + string(r.Phase) + ")"
-	case !r.Writable && !r.responds():
-		return "no member responds"
+	case r.undetermined():
+		return "too few members respond to tell whether it accepts writes"
 	case !r.Writable:
 		return "writes are blocked"
 	case !r.Synchronous:
@@ -47,20 +47,35 @@ func (r Replication) Summary() string {
 	return "writes stop if another member fails"
 }
 
-func (r Replication) responds() bool {
-	return slices.ContainsFunc(r.Members, func(m ReplicationMember) bool { return m.Responds })
+// undetermined reports whether the database may accept writes although no response shows it. A single member cannot rule that out,
+// unless it is the primary and is not ready.
+func (r Replication) undetermined() bool {
+	responses := 0
+	for _, m := range r.Members {
+		if m.Responds {
+			if responses++; m.Role == RolePrimary && !m.Ready {
+				return false
+			}
+		}
+	}
+	return r.Primary != "" && !r.Writable && responses < min(2, len(r.Members))
 }
 
-// Confirm takes the stored health of the database, and returns it unless it says that requests succeed while r shows no writes.
+// Confirm takes the stored health of the database, and returns it unless r shows that it is worse.
 // The stored health changes only once the leader has declared a failure, which takes several seconds.
 func (r Replication) Confirm(stored fsm.Condition) fsm.Condition {
+	unready := slices.IndexFunc(r.Members, func(m ReplicationMember) bool { return !m.Ready })
 	switch {
-	case r.Writable || !stored.Status.Serving():
-		return stored
-	case r.Primary != "" && !r.responds():
+	case !stored.Status.Serving():
+	case r.undetermined():
 		return fsm.Condition{Status: fsm.HealthUnknown, Reason: r.Summary()}
+	case !r.Writable:
+		return fsm.Condition{Status: fsm.HealthUnhealthy, Reason: r.Summary()}
+	case unready >= 0 && stored.Status == fsm.HealthHealthy:
+		m := r.Members[unready]
+		return fsm.Condition{Status: fsm.HealthDegraded, Reason: "member " + m.Name + " on " + m.Node + ": " + m.Activity}
 	}
-	return fsm.Condition{Status: fsm.HealthUnhealthy, Reason: r.Summary()}
+	return stored
 }
 
 // Replications holds the status of replicated databases, of any projects.
@@ -76,13 +91,13 @@ func (all Replications) ConfirmService(project, service string, stored fsm.Condi
 	return stored
 }
 
-// ConfirmProject returns p, or a copy with the health of one of its databases that accepts no writes.
+// ConfirmProject returns p, or a copy with the health of one of its databases, if that is worse.
 func (all Replications) ConfirmProject(p *fsm.Project) *fsm.Project {
 	for _, r := range all {
 		if health := r.Confirm(p.Health); r.Project == p.Name && health != p.Health {
 			c := *p
 			c.Health = fsm.Condition{Status: health.Status, Reason: "service " + r.Service + ": " + health.Reason}
-			return &c
+			p = &c
 		}
 	}
 	return p

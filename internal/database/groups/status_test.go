@@ -85,7 +85,8 @@ func TestADatabaseWithoutWritesIsNotShownAsServing(t *testing.T) {
 	for _, tt := range []struct {
 		down, ready string
 		want        fsm.HealthStatus
-	}{{"", "n1 n2 n3", fsm.HealthHealthy}, {"n2", "n1 n3", fsm.HealthHealthy}, {"n2", "", fsm.HealthUnhealthy}, {"n1 n3", "n2", fsm.HealthUnhealthy}, {"n1 n2 n3", "", fsm.HealthUnknown}} {
+	}{{"", "n1 n2 n3", fsm.HealthHealthy}, {"n2", "n1 n3", fsm.HealthDegraded}, {"", "n1 n2", fsm.HealthDegraded}, {"n2", "", fsm.HealthUnhealthy},
+		{"n1 n3", "", fsm.HealthUnhealthy}, {"n1 n3", "n2", fsm.HealthUnknown}, {"n2 n3", "", fsm.HealthUnknown}, {"n1 n2 n3", "", fsm.HealthUnknown}} {
 		c := failedOver(t, 3)
 		s, g := c.State(), c.Group()
 		synctest.Test(t, func(t *testing.T) {
@@ -109,7 +110,11 @@ func TestADatabaseWithoutWritesIsNotShownAsServing(t *testing.T) {
 			if waited := time.Since(began); waited > callTimeout || tt.want.Serving() && waited > 0 {
 				t.Errorf("%+v: the checks wait %s for an unreachable node", tt, waited)
 			}
-			if r := link.Status(t.Context(), s, g); r.Health.Status != tt.want || project.Health.Status != tt.want {
+			listed := tt.want
+			if listed == fsm.HealthDegraded { // a list does not wait for every member
+				listed = fsm.HealthHealthy
+			}
+			if r := link.Status(t.Context(), s, g); r.Health.Status != tt.want || project.Health.Status != listed {
 				t.Errorf("%+v: the database is %+v, and the project %+v", tt, r.Health, project.Health)
 			}
 			synctest.Wait()
