@@ -13,12 +13,27 @@ import (
 func (o View) projectAlerts() []api.Alert {
 	var out []api.Alert
 	for p := range o.State.Projects("") {
-		if a, is := projectAlert(p); is {
+		if a, is := projectAlert(p); is && !o.onlyPlannedDisruptions(p) {
 			a.Message += skippedRollback(o.State, p)
 			out = append(out, a)
 		}
 	}
 	return out
+}
+
+// onlyPlannedDisruptions reports whether all of a project's services that are not healthy are databases with a planned disruption.
+func (o View) onlyPlannedDisruptions(p *fsm.Project) (planned bool) {
+	for _, w := range o.State.ActiveWorkloads(p) {
+		health := o.State.HealthOf(w).Status
+		if !w.Live() || health == "" || health == fsm.HealthHealthy {
+			continue
+		}
+		g := o.State.GroupOf(w)
+		if planned = g != nil && o.plannedDisruption(g, !health.Serving()); !planned {
+			break
+		}
+	}
+	return planned
 }
 
 // projectAlert returns the alert for a project's health. It is critical when no replica is known to serve requests.

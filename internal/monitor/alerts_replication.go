@@ -15,6 +15,8 @@ import (
 const (
 	// databaseFailedOverFor is how long the failover of a replicated database is reported.
 	databaseFailedOverFor = fsm.Time(10 * 60_000)
+	// switchoverPhaseLimit is how long a phase of a switchover, or the catch-up after it, may last before it counts as stuck.
+	switchoverPhaseLimit = fsm.Time(2 * 60_000)
 	// maxReplayLag is the amount of WAL whose replay would noticeably delay a failover.
 	maxReplayLag = 256 << 20
 )
@@ -39,6 +41,7 @@ func (o View) replicationAlerts() (out []api.Alert) {
 		}
 		restore := "start the members' nodes and containers; check them with: " + members
 		switch unready := listMembers(r, notReady); {
+		case o.plannedDisruption(g, !r.Writable):
 		case r.Primary == "":
 			add(api.SeverityCritical, api.AlertDatabaseUnavailable, restore, "has no primary: %s", cmp.Or(unready, r.Reason, string(r.Phase)))
 		case !r.Writable:
@@ -60,6 +63,22 @@ func (o View) replicationAlerts() (out []api.Alert) {
 		}
 	}
 	return out
+}
+
+// plannedDisruption reports whether a switchover or a rolling update that is not stuck explains why a group is degraded or, if outage
+// is set, accepts no writes. The deployment's deadline limits an update.
+func (o View) plannedDisruption(g *fsm.DatabaseGroup, outage bool) bool {
+	down := func(m fsm.DatabaseMember) bool {
+		n := o.State.Node(m.Node)
+		return n == nil || n.State == fsm.NodeAway || n.State == fsm.NodeLost
+	}
+	if g.Attempts > 0 || !g.Synchronous || slices.ContainsFunc(g.Members, down) || outage && g.Phase == fsm.GroupServing {
+		return false
+	}
+	if _, next := o.State.GroupWorkloads(g); next != nil && o.State.UpdatesInTurn(next) && g.Phase == fsm.GroupServing {
+		return true
+	}
+	return g.Reason != "" && g.PhaseAt > g.LastFailover.EndedAt && o.now() < g.PhaseAt+switchoverPhaseLimit
 }
 
 func databaseName(g *fsm.DatabaseGroup) string { return strings.TrimSuffix(g.Key(), "/") }

@@ -146,3 +146,48 @@ func TestRevertsAreNoRestartLoop(t *testing.T) {
 		t.Errorf("the alerts are %+v", alerts)
 	}
 }
+
+func TestAPlannedOperationRaisesNoAlertUnlessItIsStuck(t *testing.T) {
+	c := protected(t)
+	health := func(service string, status fsm.HealthStatus) {
+		c.Must(t, fsm.HealthNote{Deployment: c.Workload(service).ID, Status: status, Reason: "test"})
+	}
+	want := func(what string, after fsm.Time, writable bool, kinds string) {
+		t.Helper()
+		o := observed(c, func(r *api.Replication) { silence(r, 0); r.Writable = writable })
+		o.Now = c.State().LogTime + after
+		var got []string
+		for _, a := range append(o.replicationAlerts(), o.projectAlerts()...) {
+			got = append(got, a.Kind)
+		}
+		if strings.Join(got, " ") != kinds {
+			t.Errorf("%s: got %v, want %q", what, got, kinds)
+		}
+	}
+	const outage, degraded = "database_unavailable project_unhealthy", "database_unprotected project_degraded"
+	c.Must(t, fsm.DatabaseSwitchover{Group: c.Group().Ref(), Reason: "requested"})
+	health("db", fsm.HealthUnhealthy)
+	want("switching", 0, false, "")
+	c.Fence()
+	want("fencing", 0, false, "")
+	want("a stuck switchover", switchoverPhaseLimit, false, outage)
+	c.Promote("n2")
+	want("an outage after the switchover", 0, false, outage)
+	health("db", fsm.HealthDegraded)
+	want("the former primary rejoins", 0, true, "")
+	want("it does not rejoin", switchoverPhaseLimit, true, degraded)
+
+	c.Advance(c.Create(), fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "2"), func(w *fsm.Deployment, _ fsm.StepReport) bool {
+		return w.Service == "db" && w.Phase == fsm.PhaseCopyingFiles
+	})
+	want("a rolling update", switchoverPhaseLimit, true, "")
+	health("web", fsm.HealthDegraded)
+	want("another service", 0, true, "project_degraded")
+	health("web", fsm.HealthHealthy)
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
+	want("an unreachable node", 0, true, degraded)
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady})
+	c.Fence()
+	health("db", fsm.HealthUnhealthy)
+	want("a failure during the update", 0, false, outage)
+}
