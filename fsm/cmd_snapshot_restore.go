@@ -212,7 +212,7 @@ func (s *State) planRestore(project string, r *Restore, v *VolumeSnapshot, to st
 	if err != nil {
 		return err
 	}
-	if old := p.Restore; s.RestoreBlocks(p) { // a restore that keeps failing can be replaced by one that overwrites the same volumes
+	if old := p.Restore; s.RestoreBlocks(p) && !p.retriesRecovery() { // a restore that keeps failing can be replaced by one that overwrites the same volumes
 		if old.Error == "" || old.Node != r.Node || old.Owner != r.Owner || slices.ContainsFunc(old.Targets(), func(n string) bool { return !slices.Contains(r.Targets(), n) }) {
 			return p.checkNoRestore()
 		}
@@ -348,7 +348,7 @@ func (t *tx) stopForRestore(cmd Command, p *Project, r *Restore) error {
 	for _, w := range t.state().RestoreWorkloads(p, r) {
 		// A service that waits for a recovery is not stopped. Starting it again would take a deployment, which would block
 		// the recovery of the services that it depends on.
-		if r.Preview == 0 && !w.Stopped && !w.OneShot && (len(w.Instances) > 0 || !p.isRecovery(r)) {
+		if r.Preview == 0 && !w.Stopped && !w.OneShot && (len(w.Instances) > 0 || !p.isRecovery(r) && !t.awaitsOtherVolume(p, w, r)) {
 			r.Services = with(r.Services, w.Service)
 		}
 	}
@@ -357,6 +357,13 @@ func (t *tx) stopForRestore(cmd Command, p *Project, r *Restore) error {
 	}
 	_, err := applyProjectStop(t, cmd, ProjectStop{Project: p.Name, Services: r.Services})
 	return err
+}
+
+// awaitsOtherVolume reports whether w will still be waiting for the recovery of a volume after the restore r.
+func (t *tx) awaitsOtherVolume(p *Project, w *Deployment, r *Restore) bool {
+	return t.has(feature.Recovery) && slices.ContainsFunc(p.Volumes, func(x VolumeRecord) bool {
+		return w.mounts(x.Name) && !slices.Contains(r.Volumes, x.Name) && p.AwaitsRecovery(x)
+	})
 }
 
 // endRestore stores a restore that has ended, and starts the services that it has stopped.

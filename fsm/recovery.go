@@ -202,6 +202,15 @@ func (p *Project) stillMissing(r *Restore) bool {
 	})
 }
 
+// retriesRecovery reports whether the project's restore, which must be active, repeats a failed recovery and has changed nothing yet.
+// Any other restore may replace it. The leader starts the recovery again later.
+func (p *Project) retriesRecovery() bool {
+	r := p.Restore
+	return r.Recovery && r.Phase == RestoreVerifying && slices.ContainsFunc(p.Volumes, func(x VolumeRecord) bool {
+		return x.RestoreError != "" && slices.Contains(r.Volumes, x.Name)
+	})
+}
+
 // RestoreBlocks reports whether a restore in progress excludes the project's other operations. The recovery of volumes that
 // no service needs does not; see preemptRecovery.
 func (s *State) RestoreBlocks(p *Project) bool {

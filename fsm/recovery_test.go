@@ -235,3 +235,31 @@ func TestRecoveryOfAnUnusedVolumeLocksOnlyThatVolume(t *testing.T) {
 		t.Error("the data that was found in place of the missing volume is in its lineage")
 	}
 }
+
+func TestARestoreReplacesTheRetryOfARecovery(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "uploads", Path: "/uploads"}}
+	l.DeployImage(t, "db", "n1", spec)
+	b, snapshots := l.exportAndDelete(), catalogOf(1000, 2000)
+	for i := range snapshots.Snapshots {
+		snapshots.Snapshots[i].Volumes = []string{"data", "uploads"}
+	}
+	b.Snapshots = &snapshots
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, b)
+	older := restoreOf(1)
+	older.Volume = "data"
+
+	l.startRecovery("data")
+	l.refuse(errs.Conflict, older)
+	l.report("damaged", fsm.RestoreFailed)
+	l.startRecovery("data")
+	l.Must(t, older)
+	l.finishRecovery()
+	if r := l.project().Restore; r.Started || r.Error != "" {
+		t.Errorf("the service was started without its other volume: %+v", r)
+	}
+	if r := l.startRecovery("uploads"); r.Snapshot != 2 || len(r.Volumes) != 1 {
+		t.Errorf("the recovery of the intact volume is %+v", r)
+	}
+}
