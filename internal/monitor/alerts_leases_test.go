@@ -38,9 +38,9 @@ func TestLeaseAndDamagedCopyAlerts(t *testing.T) {
 	want("", expiry, api.AlertLeaseExpiring, "stopped at "+alertTime(expiry))
 
 	log.Must(t, fsm.SnapshotCopy{Ref: ref, Node: "n2", Lost: true})
-	want("n2", 0, api.AlertSnapshotDamaged, "snapshot 1 on n2 (other copies: n1)")
+	want("n2", 0, api.AlertSnapshotDamaged, "snapshot 1 on n2 (could not be repaired from n1)")
 	log.Must(t, fsm.SnapshotS3Copy{Ref: ref, S3: "s3://bucket/db"})
-	want("n2", 0, api.AlertSnapshotDamaged, "(other copies: n1, S3 (not configured))")
+	want("n2", 0, api.AlertSnapshotDamaged, "(could not be repaired from n1, S3 (not configured))")
 	log.Must(t, fsm.SnapshotCopy{Ref: ref, Node: "n2"})
 	want("n2", 0, "", "")
 

@@ -18,8 +18,8 @@ func (o View) damagedCopyAlerts() (out []api.Alert) {
 				continue
 			}
 			intact := "no intact copy"
-			if places := o.State.WithS3Status(v).Locations(); len(places) > 0 {
-				intact = "other copies: " + strings.Join(places, ", ")
+			if places := o.State.WithS3Status(v).Locations(); len(places) > 0 { // the node has tried them all, so they may be damaged too
+				intact = "could not be repaired from " + strings.Join(places, ", ")
 			}
 			copies = append(copies, fmt.Sprintf("snapshot %d on %s (%s)", v.Number, strings.Join(nodes, ", "), intact))
 		}
@@ -29,7 +29,7 @@ func (o View) damagedCopyAlerts() (out []api.Alert) {
 		if len(copies) > 0 {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertSnapshotDamaged, Object: p.Name, Project: p.Name,
 				Message: fmt.Sprintf("project %s has damaged snapshot copies: %s", p.Name, strings.Join(copies, "; ")),
-				Hint:    "check the disks of those nodes. Copies are repaired automatically once an intact one is reachable; if a snapshot has no intact copy, delete it and create a new one: kontiki volume snapshot " + p.Name})
+				Hint:    "check the disks of those nodes. Copies are repaired automatically once an intact one is reachable; if there is none, keep the snapshot only for its undamaged volumes, and create a new one: kontiki volume snapshot " + p.Name})
 		}
 	}
 	return out

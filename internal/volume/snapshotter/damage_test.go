@@ -108,7 +108,7 @@ func TestALostPackBlocksOnlyItsVolume(t *testing.T) {
 			t.Errorf("S3: %t: the intact volume: %s", inS3, got)
 		}
 		must(t, n.m.Export(t.Context(), n.log.State().VolumeSnapshot("db", 3), "uploads", false, func() io.Writer { return io.Discard }))
-		for volume, command := range map[string]string{"": "db --snapshot 1)", "data": "db --snapshot 1 --volume data)"} {
+		for volume, command := range map[string]string{"": "db --snapshot 1 --volume data && kontiki volume restore db --snapshot 3 --volume uploads)", "data": "db --snapshot 1 --volume data)"} {
 			got := n.verify(3, volume)
 			if !strings.HasPrefix(got, `cannot read volume data of project "db": snapshot 3 is damaged`) || !strings.HasSuffix(got, "kontiki volume restore "+command) {
 				t.Errorf("S3: %t: the error is: %s", inS3, got)
@@ -120,6 +120,24 @@ func TestALostPackBlocksOnlyItsVolume(t *testing.T) {
 		n.log.Must(t, fsm.SnapshotDelete{Project: "db", Number: 1})
 		if got := n.verify(3, "data"); !strings.Contains(got, "no older snapshot is intact") {
 			t.Errorf("S3: %t: without an intact snapshot, the error is: %s", inS3, got)
+		}
+	}
+}
+
+func TestTheAdviceFitsTheRestore(t *testing.T) {
+	source := newStore(t)
+	n, pack := newDamageNode(t, source)
+	must(t, source.Blobs.Remove(pack))
+	for want, r := range map[string]fsm.Restore{
+		": restore db --snapshot 1 --volume data":                                               {Recovery: true},
+		": restore db --snapshot 1 && restore db --snapshot 3 --volume uploads":                 {Incomplete: true},
+		": restore db --snapshot 1 --to n1 && restore db --snapshot 3 --to n1 --volume uploads": {Owner: "n2", Node: "n1"},
+	} {
+		p := *n.log.State().Project("db")
+		r.Volumes, p.Restore = []string{"data", "uploads"}, &r
+		got := n.m.damageHint(t.Context(), &p, n.log.State().VolumeSnapshot("db", 3))
+		if !strings.HasSuffix(strings.ReplaceAll(got, "kontiki volume ", ""), want) {
+			t.Errorf("for %+v, the advice is: %s", r, got)
 		}
 	}
 }
