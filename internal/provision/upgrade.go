@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"kontiki/api"
 	"kontiki/internal/base/backoff"
@@ -13,11 +12,7 @@ import (
 // Upgrade returns the steps that install a package on the nodes of the cluster with the given ID, one at a time and the leader last.
 func Upgrade(ctx context.Context, c Cluster, id string, hosts []*Host, packages Packages) (steps []Step, err error) {
 	all := func(api.Peer) bool { return true }
-	peers, err := c.Peers(ctx)
-	// A busy node can miss a status request.
-	for try := 1; try < 5 && err == nil && checkReady(peers.Items, all) != nil && backoff.For(ctx, 500*time.Millisecond) == nil; try++ {
-		peers, err = c.Peers(ctx)
-	}
+	peers, err := backoff.Recheck(ctx, c.Peers, func(p api.Page[api.Peer]) bool { return checkReady(p.Items, all) == nil })
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/disk"
 )
 
@@ -95,10 +96,7 @@ func (p *Plan) add(check, result, hint, format string, args ...any) {
 
 // queryNode queries this machine's node, or reads its Raft log if it is stopped.
 func (u *Upgrader) queryNode(ctx context.Context, data string, p *Plan) error {
-	status, err := u.Node.Inspect(ctx, data)
-	for try := 1; try < 5 && err == nil && missesNode(status.ClusterStatus); try++ { // a busy node can miss a status request
-		status, err = u.Node.Inspect(ctx, data)
-	}
+	status, err := backoff.Recheck(ctx, func(ctx context.Context) (NodeStatus, error) { return u.Node.Inspect(ctx, data) }, reachesAll)
 	if errs.CodeOf(err) == errs.Conflict && status.Node != "" { // the node is running but does not respond
 		p.add("node", resultWarning, "check the node's log", "node %s is running but not responding: %s", status.Node, status.Unready)
 		err = nil
@@ -110,8 +108,8 @@ func (u *Upgrader) queryNode(ctx context.Context, data string, p *Plan) error {
 	return err
 }
 
-func missesNode(cluster api.ClusterStatus) bool {
-	return slices.ContainsFunc(cluster.Peers, func(p api.Peer) bool { return !p.Reachable })
+func reachesAll(status NodeStatus) bool {
+	return !slices.ContainsFunc(status.ClusterStatus.Peers, func(p api.Peer) bool { return !p.Reachable })
 }
 
 // queryCluster queries the API, which requires a token. It is needed for older nodes, which do not report the cluster

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -82,7 +83,8 @@ func TestANodeThatMissesOneStatusRequestIsNotDown(t *testing.T) {
 			}
 			return NodeStatus{ClusterStatus: clusterOf("L", "F", "F")}, nil
 		}
-		err := u.queryNode(t.Context(), "data", p)
+		var err error
+		synctest.Test(t, func(t *testing.T) { err = u.queryNode(t.Context(), "data", p) })
 		if down := downNodes(p.status.ClusterStatus, ""); err != nil || (len(down) > 0) != want {
 			t.Errorf("the nodes %v are down, want any: %t; the error is %v", down, want, err)
 		}

@@ -27,3 +27,14 @@ func For(ctx context.Context, d time.Duration) error {
 		return ctx.Err()
 	}
 }
+
+// Recheck calls get until it fails or ok accepts its result, for about two seconds, and returns the last result. It keeps a
+// momentary condition, such as a busy node that misses one status request, from being taken for a lasting one.
+func Recheck[T any](ctx context.Context, get func(context.Context) (T, error), ok func(T) bool) (T, error) {
+	for try := 1; ; try++ {
+		result, err := get(ctx)
+		if err != nil || ok(result) || try == 5 || For(ctx, 500*time.Millisecond) != nil {
+			return result, err
+		}
+	}
+}
