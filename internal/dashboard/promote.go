@@ -1,6 +1,9 @@
 package dashboard
 
 import (
+	"net/url"
+	"strings"
+
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/internal/plantext"
@@ -8,15 +11,20 @@ import (
 
 // promotePage asks for the target of a promotion, and shows its plan.
 type promotePage struct {
-	From, To   string
-	Targets    []string
-	Deployment api.PlanDeployment
-	Lines      []plantext.Line
-	Refused    *errs.Error
+	api.Promotion
+	To      string
+	Targets []string
+	Planned api.PlanDeployment
+	Lines   []plantext.Line
+	Refused *errs.Error
+}
+
+func promotionOf(from string, form url.Values) api.Promotion {
+	return api.Promotion{From: from, Environment: strings.TrimSpace(form.Get("environment")), ReplaceEnvironment: form.Get("replace-environment") != ""}
 }
 
 func planPromotion(v *request) (view, error) {
-	p := promotePage{From: v.project(), To: v.URL.Query().Get("to")}
+	p := promotePage{Promotion: promotionOf(v.project(), v.URL.Query()), To: v.URL.Query().Get("to")}
 	if _, err := v.api.Project(v.Context(), p.From); err != nil {
 		return view{}, err
 	}
@@ -30,10 +38,10 @@ func planPromotion(v *request) (view, error) {
 		}
 	}
 	if p.To != "" {
-		if plan, err := v.api.PlanPromotion(v.Context(), p.To, api.Promotion{From: p.From}); err != nil {
+		if plan, err := v.api.PlanPromotion(v.Context(), p.To, p.Promotion); err != nil {
 			p.Refused = errs.From(err)
 		} else {
-			p.Deployment, p.Lines = plan.From, plantext.Promotion(plan, p.From)
+			p.Planned, p.Lines = plan.From, plantext.Promotion(plan, p.From)
 		}
 	}
 	return view{name: "promote", title: "Promote " + p.From, data: p}, nil
@@ -41,6 +49,8 @@ func planPromotion(v *request) (view, error) {
 
 // promote releases the deployment that the plan showed, even if another one has gone live since.
 func promote(v *request) (string, error) {
-	made, err := v.api.Promote(v.Context(), v.PostForm.Get("to"), api.Promotion{From: v.project(), Deployment: v.PostForm.Get("deployment")})
-	return "/deployments/" + made.ID, err
+	in := promotionOf(v.project(), v.PostForm)
+	in.Deployment = v.PostForm.Get("deployment")
+	created, err := v.api.Promote(v.Context(), v.PostForm.Get("to"), in)
+	return "/deployments/" + created.ID, err
 }
