@@ -23,6 +23,8 @@ func TestAddUpdateAndRemoveDatabase(t *testing.T) {
 	for line, want := range map[string]string{
 		"add shop postgres":              "received POST /api/projects/shop/databases\n",
 		"add shop postgres --dry-run":    "- restart service web",
+		"add shop postgres --yes":        "received POST /api/projects/shop/databases\n",
+		"update shop --replicated -y":    "received PATCH /api/projects/shop/databases/-",
 		"list shop":                      "DATABASE_URL",
 		"update shop":                    "nothing to change",
 		"update shop --replicated=false": "received PATCH /api/projects/shop/databases/-",

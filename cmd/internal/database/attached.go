@@ -186,3 +186,9 @@ func attached(ctx context.Context, c *client.Client, project, service string) (a
 	}
 	return found[0], nil
 }
+
+// acceptYes lets scripts pass --yes to a command that changes a database without a prompt.
+func acceptYes(c *cobra.Command) *cobra.Command {
+	c.Flags().Bool("yes", false, "has no effect, because this command does not prompt")
+	return c
+}

@@ -10,13 +10,13 @@ import (
 // Command returns kontiki db.
 func Command(a *cli.App) *cobra.Command {
 	return cli.Group("db", "Add and manage databases", nil,
-		newAdd(a),
+		acceptYes(newAdd(a)),
 		newList(a),
-		newUpdate(a),
+		acceptYes(newUpdate(a)),
 		newRemove(a),
 		newMembers(a),
-		newSwitchover(a),
-		newPromote(a),
+		acceptYes(newSwitchover(a)),
+		acceptYes(newPromote(a)),
 		newShell(a),
 		newDump(a),
 		newImport(a),
