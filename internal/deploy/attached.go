@@ -23,7 +23,7 @@ func DatabaseChanges(s *fsm.State, d *fsm.Deployment) []api.PlanChange {
 			l.releaseStandbys(s, w)
 		}
 	case fsm.OperationRemoveDatabase:
-		l.add(api.PlanRemove, true, service, "stop the database %s, and move its volume %s to the trash", service, w.Spec.Container.NamedVolumes()[0].Name)
+		l.add(api.PlanRemove, true, service, "the database %s will stop, and its volume %s will be moved to the trash", service, w.Spec.Container.NamedVolumes()[0].Name)
 		l.releaseStandbys(s, w)
 		l.add(api.PlanRemove, false, service, "remove %s from the application at its next deployment or restart", w.Variable())
 	}
@@ -54,13 +54,13 @@ func (l *changeList) addDatabase(s *fsm.State, live *fsm.Deployment, db *fsm.Dat
 		case w.Stopped || w.OneShot:
 			l.add(api.PlanUpdate, false, m.Name, "set %s in %s the next time it runs", db.Variable, w.DisplayName())
 		case w.Keeping().Spec.Exclusive():
-			l.add(api.PlanUpdate, true, m.Name, "stop %s and start it with %s; this causes downtime, because two containers cannot use its volumes at once", w.DisplayName(), db.Variable)
+			l.add(api.PlanUpdate, true, m.Name, "%s will be stopped and started with %s; this causes downtime, because two containers cannot use its volumes at once", w.DisplayName(), db.Variable)
 		default:
 			l.add(api.PlanUpdate, false, m.Name, "restart %s with %s, without downtime", w.DisplayName(), db.Variable)
 		}
 	}
 	if live.OnSharedBridge() {
-		l.add(api.PlanUpdate, true, "", "move the project from the shared bridge to its own network; other containers can then reach it only through links")
+		l.add(api.PlanUpdate, true, "", "the project will move from the shared bridge to its own network; other containers can then reach it only through links")
 	}
 }
 
@@ -85,11 +85,11 @@ func (l *changeList) warnOfAdd(s *fsm.State, p *fsm.Project, live *fsm.Deploymen
 	case live != nil && live.Spec.Snapshots.Off:
 		l.add(api.PlanAdd, true, db.Service, "the project has no scheduled snapshots, so the database gets none; set snapshots in the project file, and deploy")
 	case !p.DefaultSnapshots && !s.SnapshotPolicy(p).Enabled():
-		l.add(api.PlanAdd, len(p.Volumes) > 0, db.Service, "snapshot all of the project's volumes every hour and before migrations, which briefly pauses the containers "+
+		l.add(api.PlanAdd, len(p.Volumes) > 0, db.Service, "all of the project's volumes will be snapshotted every hour and before migrations, which briefly pauses the containers "+
 			"that use them; to prevent that, set snapshots to off in the project file")
 	}
 	if p.Stopped() {
-		l.add(api.PlanAdd, true, db.Service, "start only the database %s; the other services stay stopped, also after a deployment, until you run kontiki start %s", db.Service, p.Name)
+		l.add(api.PlanAdd, true, db.Service, "only the database %s will start; the other services stay stopped, also after a deployment, until you run kontiki start %s", db.Service, p.Name)
 	}
 	for _, w := range s.ActiveWorkloads(p) {
 		if fromComposeFile(w) && w.Connections[db.Variable] != "" {
@@ -123,16 +123,16 @@ func (l *changeList) updateDatabase(w *fsm.Deployment, change *fsm.DatabaseChang
 	switch mode := change.Spec.Container.Postgres; {
 	case mode == w.Spec.Container.Postgres:
 	case mode == fsm.PostgresReplicated:
-		l.add(api.PlanUpdate, true, w.Service, "restart the database %s, and replicate it to three nodes", w.Service)
+		l.add(api.PlanUpdate, true, w.Service, "the database %s will restart, and be replicated to three nodes", w.Service)
 	default:
-		l.add(api.PlanUpdate, true, w.Service, "restart the database %s as a single server; it then no longer survives the loss of its node", w.Service)
+		l.add(api.PlanUpdate, true, w.Service, "the database %s will restart as a single server, which does not survive the loss of its node", w.Service)
 	}
 	switch {
 	case change.Image == nil:
 	case change.Image.Reference == w.Source.Image.Reference:
-		l.add(api.PlanUpdate, true, w.Service, "pull %s again, and restart the database %s if the image has changed", shortImage(change.Image), w.Service)
+		l.add(api.PlanUpdate, true, w.Service, "%s will be pulled again, and the database %s will restart if the image has changed", shortImage(change.Image), w.Service)
 	default:
-		l.add(api.PlanUpdate, true, w.Service, "restart the database %s with %s; its connections are closed", w.Service, shortImage(change.Image))
+		l.add(api.PlanUpdate, true, w.Service, "the database %s will restart with %s, which closes its connections", w.Service, shortImage(change.Image))
 	}
 }
 

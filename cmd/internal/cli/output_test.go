@@ -25,7 +25,7 @@ func TestConfirm(t *testing.T) {
 	} {
 		var problems bytes.Buffer
 		a := &App{Env: Env{In: strings.NewReader(tt.in), Err: &problems, Terminal: tt.terminal}}
-		err := a.Confirm(tt.yes, "Permanently delete project hello?")
+		err := a.Confirm(tt.yes, "Delete project hello?")
 		code := ExitOK
 		if err != nil {
 			code = ExitCode(err)
@@ -33,7 +33,7 @@ func TestConfirm(t *testing.T) {
 		if code != tt.code {
 			t.Errorf("%s: exit code %d, want %d (%v)", tt.name, code, tt.code, err)
 		}
-		if tt.terminal && !strings.Contains(problems.String(), "Permanently delete project hello? [y/N]") {
+		if tt.terminal && !strings.Contains(problems.String(), "Delete project hello? [y/N]") {
 			t.Errorf("%s: asks %q", tt.name, &problems)
 		}
 	}

@@ -100,7 +100,7 @@ func (p *projectDeleteCmd) run(ctx context.Context, c *client.Client, args []str
 	for _, line := range plantext.ProjectDelete(project, plan) {
 		p.app.Say("%s %s", line.Mark, line.Text)
 	}
-	if err := p.app.Confirm(p.yes, fmt.Sprintf("Permanently delete project %s?", name)); err != nil {
+	if err := p.app.Confirm(p.yes, fmt.Sprintf("Delete project %s?", name)); err != nil {
 		return err
 	}
 	if p.yes { // nobody has reviewed the plan
