@@ -258,7 +258,7 @@ func (t *tx) recordRecovery(project string, r Restore) {
 		t.retryPlacement(project, records, "a volume was restored from "+r.Origin())
 		return
 	case r.Phase == RestoreCanceled:
-		problem = "the automatic restore from " + r.Origin() + " was canceled"
+		problem = "the automatic restore from " + r.Origin() + " was cancelled"
 	case r.Error != "":
 		problem = "the automatic restore from " + r.Origin() + " failed: " + r.Error
 	default:

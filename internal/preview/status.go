@@ -56,7 +56,7 @@ func statusOf(s *fsm.State, p *fsm.Project, c fsm.CommitStatus) report {
 			}
 			return is("skipped", forge.Success, unaffected)
 		case d.Status == fsm.StatusCancelled:
-			return is("canceled", forge.Canceled, fmt.Sprintf("Deployment #%d was canceled", d.Number))
+			return is("canceled", forge.Canceled, fmt.Sprintf("Deployment #%d was cancelled", d.Number))
 		case s.WithServices(d).Listens():
 			r.URL = siteURL(s, d)
 		}

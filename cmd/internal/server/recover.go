@@ -141,7 +141,7 @@ func (r *recoverCmd) show(found node.Recovery) error {
 		return err
 	}
 	for _, u := range found.Unmanaged {
-		r.app.Say("! %s will be stopped, because its data is in a host path or driver volume on node %s. Any deployment or move in progress in its project will be canceled", u.Name(), u.Node)
+		r.app.Say("! %s will be stopped, because its data is in a host path or driver volume on node %s. Any deployment or move in progress in its project will be cancelled", u.Name(), u.Node)
 	}
 	for _, other := range found.Running {
 		if other.Index > found.Index && !r.keep {

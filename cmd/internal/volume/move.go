@@ -93,7 +93,7 @@ func (v *volumeMoveCmd) cancelMove(ctx context.Context, c *client.Client, projec
 	if err := c.CancelMove(ctx, project); err != nil {
 		return err
 	}
-	return v.app.Result(map[string]string{"canceled": project}, "Canceled the move. The volumes stay on their node.\n  next: kontiki status %s", project)
+	return v.app.Result(map[string]string{"canceled": project}, "Cancelled the move. The volumes stay on their node.\n  next: kontiki status %s", project)
 }
 
 // RenderMove returns the lines of a move's plan.

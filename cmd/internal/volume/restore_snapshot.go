@@ -101,7 +101,7 @@ func (v *volumeRestoreCmd) cancelRestore(ctx context.Context, project string) er
 		return err
 	}
 	if !v.app.JSON {
-		v.app.Say("Canceled the restore. The %s.", afterCancel(canceled.Restore))
+		v.app.Say("Cancelled the restore. The %s.", afterCancel(canceled.Restore))
 	}
 	return followRestart(ctx, v.app, c, project, canceled.Restore)
 }
@@ -153,7 +153,7 @@ func awaitRestore(ctx context.Context, a *cli.App, c *client.Client, project str
 		case r.Phase == fsm.RestoreComplete:
 			return r, nil
 		case r.Phase == fsm.RestoreCanceled:
-			return nil, errs.New(errs.Conflict, "the restore was canceled").WithHint("the %s", afterCancel(r))
+			return nil, errs.New(errs.Conflict, "the restore was cancelled").WithHint("the %s", afterCancel(r))
 		case r.Phase == fsm.RestoreFailed:
 			return nil, errs.New(errs.Conflict, "the restore failed: %s", r.Error).WithHint("the volumes were not changed; check the services with: kontiki status %s", project)
 		case r.Error != "":
@@ -175,7 +175,7 @@ func awaitRestore(ctx context.Context, a *cli.App, c *client.Client, project str
 	return nil, errs.New(errs.Conflict, "this restore was superseded by a newer restore").WithHint("check the status of the newer restore with kontiki volume snapshots %s", project)
 }
 
-// afterCancel describes the data after a restore, which may be nil, was canceled.
+// afterCancel describes the data after a restore, which may be nil, was cancelled.
 func afterCancel(r *fsm.Restore) string {
 	if r != nil && r.Preview != 0 {
 		return "preview's volumes may have been partly replaced"
