@@ -136,13 +136,21 @@ func applyDatabaseRecover(t *tx, _ Command, b DatabaseRecover) (any, error) {
 	return SnapshotsCreated{Numbers: []uint64{t.addSnapshot(v)}}, nil
 }
 
-// RecoveryNodes returns the ready nodes that can run a copy of a database, because they run it or did so before it was stopped.
+// RecoveryNodes returns the ready nodes that can run a copy of a database, because they run it or did so before it was stopped. It omits
+// those whose Docker engine does not respond, unless no other is left.
 func (s *State) RecoveryNodes(w *Deployment) []string {
 	nodes := w.nodes()
 	if len(nodes) == 0 {
 		nodes = slices.Clone(w.Targets)
 	}
-	return slices.DeleteFunc(nodes, func(node string) bool { return !s.isReady(node) })
+	nodes = slices.DeleteFunc(nodes, func(node string) bool { return !s.isReady(node) })
+	observed := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
+		return slices.ContainsFunc(w.Instances, func(i Instance) bool { return i.Node == node && i.Status == HealthUnknown })
+	})
+	if len(observed) > 0 {
+		return observed
+	}
+	return nodes
 }
 
 // CheckCloneTarget refuses to copy a database into the preview of a fork, whose code would be able to read it.

@@ -119,6 +119,15 @@ func TestAForcedPromotionKeepsTheArchivedCommits(t *testing.T) {
 		c.Daemons[slices.Index(c.Nodes, n)].PowerOff()
 	}
 	engine.PowerOn(t)
+	harness.Await(t, "the leader knows which engines respond", 3*time.Minute, func() error {
+		replicas, err := c.Client(t).Replicas(t.Context(), project)
+		if err == nil && slices.ContainsFunc(replicas.Items, func(r api.Replica) bool {
+			return r.Service == "db" && (r.Health == fsm.HealthUnknown) == (r.Node == survivor.Name)
+		}) {
+			err = fmt.Errorf("the replicas are %+v", replicas.Items)
+		}
+		return err
+	})
 
 	var commands []string
 	harness.Await(t, "the promotion names the archived commits", 5*time.Minute, func() error {
@@ -137,4 +146,8 @@ func TestAForcedPromotionKeepsTheArchivedCommits(t *testing.T) {
 	if lost := writers.Missing(t); len(lost) > 0 && lost[0].Acked.Before(missed) {
 		t.Errorf("%d commits are lost, from %+v on", len(lost), lost[0])
 	}
+	for _, n := range c.Others(survivor) {
+		c.Daemons[slices.Index(c.Nodes, n)].PowerOn(t)
+	}
+	c.AwaitProtected(t)
 }
