@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -218,7 +219,25 @@ func (a *Agent) awaitMember(ctx context.Context, d *fsm.Deployment, log *stepLog
 	if err := a.ensureAppHealthy(ctx, d, log); err != nil {
 		return err
 	}
+	a.awaitCatchUp(ctx, d)
 	return a.awaitState(ctx, func(s *fsm.State) bool { return s.GroupOf(d) == nil || s.GroupOf(d).Routed() != nil })
+}
+
+// awaitCatchUp waits, for at most switchoverWait, until a streaming standby in d's container has what the primary had at its previous
+// report. Until then it acknowledges no commit, so stopping the other standby would block writes.
+func (a *Agent) awaitCatchUp(ctx context.Context, d *fsm.Deployment) {
+	if a.cfg.Apps.Postgres == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, switchoverWait)
+	defer cancel()
+	for target := uint64(math.MaxUint64); ; {
+		r := a.memberReport(ctx, d)
+		if !r.Ready || r.Lag == 0 || r.Position.LSN >= target || backoff.For(ctx, memberPoll) != nil {
+			return
+		}
+		target = r.Position.LSN + r.Lag
+	}
 }
 
 // isRefused reports whether a check found that a supervisor refuses its container's image, settings or data.

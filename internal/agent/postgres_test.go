@@ -11,6 +11,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/database/failover"
 	"kontiki/internal/engine"
 )
 
@@ -84,6 +85,27 @@ func TestThePrimarysNodeWaitsForTheStandbysAndTheSwitchover(t *testing.T) {
 		r.Promote("n2")
 		if synctest.Wait(); len(done) == 0 || <-done != nil {
 			t.Fatal("the node does not proceed after the switchover")
+		}
+	})
+}
+
+func TestTheNextMemberWaitsUntilAStandbyHasCaughtUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, member := fsmtest.NewReplicated(t, 3), &fakeMember{}
+		a, db, done := databaseAgent(r, "n2"), startDatabase(r, fsm.PostgresReplicated, "1"), make(chan bool, 1)
+		a.cfg.Apps.Postgres = member
+		finishes := func(replayed, flushed uint64) bool {
+			member.set(failover.Report{Ready: true, Position: fsm.WALPosition{Timeline: 1, LSN: replayed}, Lag: flushed - replayed})
+			pass(4 * memberPoll)
+			return len(done) > 0
+		}
+		finishes(10, 100)
+		go func() {
+			a.awaitCatchUp(t.Context(), db)
+			done <- true
+		}()
+		if finishes(10, 100) || finishes(90, 110) || !finishes(110, 115) {
+			t.Fatal("the node does not wait for the primary's previous position")
 		}
 	})
 }

@@ -101,7 +101,11 @@ func (a *Agent) awaitRevertedMember(ctx context.Context, d *fsm.Deployment) {
 			return
 		}
 		_, waiting := s.RevertOrder(g)
-		if !slices.ContainsFunc(waiting, func(node string) bool { return node != a.cfg.Node }) || a.memberReport(ctx, d).Ready || backoff.For(ctx, memberPoll) != nil {
+		if !slices.ContainsFunc(waiting, func(node string) bool { return node != a.cfg.Node }) {
+			return
+		}
+		if a.memberReport(ctx, d).Ready || backoff.For(ctx, memberPoll) != nil {
+			a.awaitCatchUp(ctx, d)
 			return
 		}
 	}
