@@ -221,7 +221,7 @@ func (s *State) planRestore(project string, r *Restore, v *VolumeSnapshot, to st
 		if len(r.Volumes) != len(old.Volumes) {
 			return invalid("volume", "an earlier restore of %s has not finished", strings.Join(old.Volumes, ", ")).WithHint("first finish the earlier restore by running it again for the same volumes")
 		}
-		r.Incomplete, r.Previous, r.SetAside, r.Services = old.Incomplete, old.Previous, old.SetAside, old.Services
+		r.Incomplete, r.Previous, r.Substitute, r.SetAside, r.Services = old.Incomplete, old.Previous, old.Substitute, old.SetAside, old.Services
 	} else if live := s.ActiveOf(p); old != nil && old.Error == nodeRemoved && !old.Started && live != nil && r.Preview == 0 {
 		for _, name := range old.Services { // they are still stopped, unless a deployment has removed them
 			if slices.Contains(live.serviceNames(), name) {
@@ -311,9 +311,12 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 		}
 	case r.Phase == RestoreStopping && len(b.Existing) > 0 && !r.Incomplete && r.Preview == 0:
 		v := VolumeSnapshot{Project: p.Name, Node: r.Worker(), Volumes: b.Existing, Trigger: SnapshotRestore, MaxPause: maxSnapshotPause}
-		if r.Recovery { // what is in the place of a missing volume is not its data, even if the recovery never completes
-			v.Discarded = slices.Sorted(slices.Values(b.Existing))
+		for _, name := range b.Existing { // what is in the place of a missing volume is not its data, even if the restore never completes
+			if r.Recovery || t.has(feature.Recovery) && p.substitutes(name, v.Node) {
+				v.Discarded = with(v.Discarded, name)
+			}
 		}
+		r.Substitute = len(v.Discarded) == len(b.Existing)
 		r.Phase, r.Previous = RestoreSnapshotting, t.addSnapshot(v)
 	case r.Phase == RestoreSnapshotting && s.VolumeSnapshot(p.Name, r.Previous).Status != SnapshotComplete && !t.has(feature.Recovery):
 		r.Phase, r.Error = RestoreFailed, "cannot snapshot the current data: "+s.VolumeSnapshot(p.Name, r.Previous).Error
@@ -340,6 +343,14 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 		t.recordRecovery(p.Name, r)
 	}
 	return nil, nil
+}
+
+// substitutes reports whether a node's volume of this name can only be a substitute for a missing one, such as a new standby's.
+func (p *Project) substitutes(name, node string) bool {
+	if i := p.volume(name, node); i >= 0 {
+		return p.Volumes[i].Missing != ""
+	}
+	return slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == name && r.Missing != "" })
 }
 
 // stopForRestore stops the services that mount the volumes, and adds them to r.Services. The containers of a preview are

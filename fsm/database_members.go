@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"net/netip"
 	"slices"
@@ -275,6 +276,11 @@ func (s *State) hasStandby(g *DatabaseGroup) bool {
 	return slices.ContainsFunc(s.Copies(g), func(m DatabaseMember) bool { return m.Name != g.Primary })
 }
 
+// LastCopyHint says what to do if no member of a database is left. node is its primary's.
+func LastCopyHint(project, node string) string {
+	return fmt.Sprintf("start a node that has its data. If they are permanently lost, remove them (kontiki peers remove %s), and restore the volume as kontiki volume list %s shows", node, project)
+}
+
 // stranded reports whether the primary's node has left the cluster, and no standby can take over.
 func (s *State) stranded(g *DatabaseGroup) bool {
 	return s.Node(g.PrimaryNode()) == nil && !s.hasStandby(g)
@@ -445,7 +451,7 @@ func (s *State) checkMembersCanStart(d *Deployment) *errs.Error {
 func (s *State) PlanStoppedPromotion(g *DatabaseGroup) (DatabaseAcceptLoss, error) {
 	switch copies := s.reachableCopies(g); {
 	case len(copies) == 0:
-		return DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no eligible member is available").WithHint("start one of the database's nodes, or restore a snapshot")
+		return DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no eligible member is available").WithHint("%s", LastCopyHint(g.Project, g.PrimaryNode()))
 	case len(copies) > 1 || !g.Synchronous:
 		return DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the database has enough members to start without losing commits").WithHint("start it: kontiki start %s %s", g.Project, g.Service)
 	default:

@@ -55,6 +55,8 @@ type Restore struct {
 	Replays []Replay `json:"replays,omitempty" level:"9,optional"`
 	// SetAside is why the replaced data could not be snapshotted. That data is kept as stale volumes instead.
 	SetAside string `json:"set_aside,omitempty" level:"9,optional"`
+	// Substitute is set if Previous has only what was in the place of missing volumes. Restoring it does not undo the restore.
+	Substitute bool `json:"substitute,omitempty" level:"9,optional"`
 	// Move is set if this is a move, which has its own phases and commands.
 	Move *Move `json:"move,omitempty"`
 }

@@ -25,6 +25,8 @@ type FailoverPlan struct {
 	Remaining []string `json:"remaining,omitempty"`
 	// Unmanaged lists the paths at which those services also keep data in a host path or driver volume, which is not copied.
 	Unmanaged []string `json:"unmanaged,omitempty"`
+	// Unprotected lists the replicated databases that are left behind, because the node has their only copy.
+	Unprotected []string `json:"unprotected,omitempty"`
 	// Snapshot is the newest snapshot in the current lineage of all the volumes that has a copy on another ready node or in S3.
 	Snapshot *VolumeSnapshot `json:"snapshot,omitempty"`
 	// Replays lists the databases that are rolled forward from Snapshot. It is empty if a user has selected an older snapshot.
@@ -62,8 +64,16 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 	lease := s.Lease(from)
 	f := FailoverPlan{Project: p.Name, From: from, Volumes: s.failoverVolumes(p, from), MaxLoss: s.FailoverPolicy(p).MaxLoss,
 		Lease: lease.Projects[p.Name], LeaseExpiry: lease.Expiry(p.Name)}
+	for g := range s.DatabaseGroupsOf(p.Name) {
+		if g.PrimaryNode() == from && !s.hasStandby(g) {
+			f.Unprotected = append(f.Unprotected, g.Service)
+		}
+	}
 	if len(f.Volumes) == 0 {
 		f.Refused = errs.New(errs.Conflict, "project %q has no volumes in use on node %q", p.Name, clip(from)).WithHint("list its volumes: kontiki volume list %s", p.Name)
+		if len(f.Unprotected) > 0 {
+			f.Refused = errs.New(errs.Conflict, "the replicated database %s cannot fail over, because no standby has its data yet", join(f.Unprotected)).WithHint("%s", LastCopyHint(p.Name, from))
+		}
 		return f
 	}
 	if part := s.failoverPart(p, f, snapshot); part != nil {
@@ -122,6 +132,9 @@ func (f FailoverPlan) Warnings() []string {
 		if f.Snapshot != nil && f.Snapshot.HasBase(name) && !slices.Contains(f.Replays, Replay{Volume: name}) {
 			warnings = append(warnings, "the database in volume "+name+" is not rolled forward from this snapshot; kontiki db status shows whether later commits can be recovered")
 		}
+	}
+	if len(f.Unprotected) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the replicated database %s stays down, because no standby has its data yet; %s", join(f.Unprotected), LastCopyHint(f.Project, f.From)))
 	}
 	if f.Stopped {
 		warnings = append(warnings, "stopped services stay stopped; to start them, run: kontiki start "+f.Project)

@@ -210,7 +210,7 @@ func Openers(a *cli.App, k KeyFlags) (backup.Openers, error) {
 			candidates = append(candidates, trimmed)
 		}
 	} else if candidates[0] == "" {
-		return nil, err
+		return nil, cli.Usage("provide it in a file, on standard input or at the prompt; for a backup that was encrypted to a public key, use --identity-file", "the passphrase is empty")
 	}
 	var all backup.Openers
 	for _, passphrase := range candidates {

@@ -118,7 +118,9 @@ func FollowRestore(ctx context.Context, a *cli.App, c *client.Client, project st
 		} else {
 			a.Say("Restored %s on node %s", r.Origin(), r.Node)
 		}
-		if r.Previous != 0 {
+		if r.Previous != 0 && r.Substitute {
+			a.Say("  snapshot %d has the files that were in the place of the missing data, if any", r.Previous)
+		} else if r.Previous != 0 {
 			a.Say("  to undo: kontiki volume restore %s --snapshot %d", project, r.Previous)
 		}
 		if r.SetAside != "" {

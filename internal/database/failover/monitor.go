@@ -417,7 +417,7 @@ func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseA
 	case slices.ContainsFunc(append(v.standbys, v.primary), func(p peer) bool { return p.usable() && p.report.Position.Timeline == 0 }):
 		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the remaining member is still starting").WithHint("try again in a few seconds")
 	case len(survivors) == 0:
-		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no member with usable data responds").WithHint("start one of the database's nodes, or restore a snapshot")
+		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no member with usable data responds").WithHint("%s", fsm.LastCopyHint(g.Project, g.PrimaryNode()))
 	}
 	best := slices.MaxFunc(survivors, func(a, b peer) int { return a.report.Position.Compare(b.report.Position) })
 	return fsm.DatabaseAcceptLoss{Group: g.Ref(), Member: best.Name}, nil

@@ -523,6 +523,28 @@ func TestAVolumeIsMissingIfNoStandbyHasItsData(t *testing.T) {
 	c.want("", "", "n2")
 }
 
+func TestADatabaseThatIsLostBeforeItsStandbysHaveDataIsRestored(t *testing.T) {
+	c := cluster{fsmtest.NewReplicated(t, 3), t}
+	c.mustDeploy(replicated("1", "1"))
+	c.Must(t, fsm.SnapshotCreate{Project: "shop"})
+	v := c.State().VolumeSnapshots("shop")[0]
+	c.Must(t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64)}, fsm.SnapshotCopy{Ref: v.Ref(), Node: "n2"})
+	c.Must(t, fsm.DatabaseJoin{Group: c.Group().Ref(), Node: "n2"})
+	c.Repair()
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost})
+	if f := c.State().PlanFailover(c.State().Project("shop"), "n1", "", 0); f.Refused == nil || !strings.Contains(f.Refused.Hint, "kontiki peers remove n1") {
+		t.Errorf("the failover's plan is %+v", f)
+	}
+	id := fsm.NewID()
+	c.Must(t, fsm.NodeRemove{ID: "n1"}, fsm.RestoreStart{ID: id, Project: "shop", Snapshot: 1})
+	c.Must(t, fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreVerifying})
+	c.Repair()
+	c.Must(t, fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreStopping, Existing: []string{"data"}}) // the standby's partial copy
+	if r := c.State().Project("shop").Restore; !r.Substitute || !slices.Equal(c.State().VolumeSnapshot("shop", r.Previous).Discarded, r.Volumes) {
+		t.Errorf("the standby's files count as the volume's data: %+v", r)
+	}
+}
+
 // A restored cluster removes all former nodes, and then restores the data of each missing volume.
 func TestWithoutMembersOnlyThePrimarysVolumeIsMissing(t *testing.T) {
 	for _, order := range [][]string{{"n1", "n2", "n3"}, {"n2", "n3", "n1"}, {"n3", "n1", "n2"}} {
