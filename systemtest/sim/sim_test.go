@@ -59,9 +59,9 @@ func TestSimulation(t *testing.T) {
 	}
 	if len(all) >= 40 {
 		total.wantHeld(t)
-		if total.n["nodes lost"] == 0 { // this requires a long-lived leader
-			t.Error("no node was ever given up")
-		}
+	}
+	if len(all) >= 200 && total.n["nodes lost"] == 0 { // this requires a long-lived leader, which 50 seeds may not have
+		t.Error("no node was ever given up")
 	}
 	if len(all) >= 200 && total.n[staleDecisions] == 0 { // they occur in about one seed in twelve
 		t.Error("no decision of a leader came after its successor's")
