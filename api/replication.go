@@ -147,4 +147,6 @@ type Switchover struct {
 type Promote struct {
 	// AcceptLoss must be true: commits that only the other members have are lost.
 	AcceptLoss bool `json:"accept_loss"`
+	// IgnoreArchive also gives up the commits that the WAL archive has and the member lacks.
+	IgnoreArchive bool `json:"ignore_archive,omitempty"`
 }

@@ -167,6 +167,9 @@ func (VolumeRestore) Kind() Kind { return "volume.restore" }
 
 // requeueBackup queues backup data in place of whatever its volumes were waiting for.
 func (t *tx) requeueBackup(project string, k KeptVolumes) error {
+	if p := t.state().Project(project); p.Restore.Active() && p.retriesRecovery() {
+		t.cancelRestore(Command{}, p) // a recovery has no services to start, which is all that needs the command
+	}
 	p := *t.state().Project(project)
 	replaced := func(name, node string) bool { return node == k.From && slices.Contains(k.Names, name) }
 	if r := p.Restore; r.Active() && (!r.Recovery || slices.ContainsFunc(r.Volumes, func(name string) bool { return replaced(name, r.From) })) {

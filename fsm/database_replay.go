@@ -61,14 +61,23 @@ func (s *State) recoversUntil(v *VolumeSnapshot, volume string, archived []Archi
 	return v.Instant()
 }
 
-// MissingBase returns the newest snapshot of a missing volume if the database in it can be rolled forward, and neither a standby nor an
-// automatic restore will bring the data back. Otherwise it returns nil.
+// LatestBase returns the newest snapshot from which the database in a node's volume can be rolled forward, or nil. A later one may have no
+// base, such as that of a stopped database.
+func (s *State) LatestBase(project, volume, node string) *VolumeSnapshot {
+	replays := func(v *VolumeSnapshot) bool { return len(s.PlanReplays(v, []string{volume})) > 0 }
+	return s.ChooseSnapshot(SnapshotQuery{Project: project, Volumes: []string{volume}, Node: node, Available: replays}).Snapshot
+}
+
+// MissingBase returns the LatestBase of a missing volume if kontiki db restore can use it, and neither a standby nor an automatic restore
+// will bring the data back. Otherwise it returns nil.
 func (s *State) MissingBase(p *Project, r VolumeRecord) *VolumeSnapshot {
 	if r.Missing == "" || r.Adopt || p.AwaitsRecovery(r) || s.checkNoStandby(p.Name, []VolumeRecord{r}) != nil {
 		return nil
 	}
-	if v := s.LatestSnapshot(p.Name, r.Name, r.Node); v != nil && len(s.PlanReplays(v, []string{r.Name})) > 0 {
-		return v
+	if v := s.LatestBase(p.Name, r.Name, r.Node); v != nil {
+		if db, _ := s.DatabaseIn(v, r.Name); db.Workload.Supervised() { // LatestBase has found it
+			return v
+		}
 	}
 	return nil
 }

@@ -263,3 +263,16 @@ func TestARestoreReplacesTheRetryOfARecovery(t *testing.T) {
 		t.Errorf("the recovery of the intact volume is %+v", r)
 	}
 }
+
+func TestABackupReplacesTheRetryOfARecovery(t *testing.T) {
+	l := restoreWithUnusedVolume(t, "n1", 2000)
+	upload := fsm.VolumeRestore{Project: "db", Data: backupData("c", "n1", "data")}
+	l.startRecovery("data")
+	l.refuse(errs.Conflict, upload)
+	l.report("failed to roll the database forward", fsm.RestoreFailed)
+	l.startRecovery("data")
+	l.Must(t, upload)
+	if r := l.startRecovery("data"); !r.Backup || r.Root != upload.Data.Digest {
+		t.Errorf("the restore is %+v", r)
+	}
+}

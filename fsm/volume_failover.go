@@ -31,6 +31,8 @@ type FailoverPlan struct {
 	Snapshot *VolumeSnapshot `json:"snapshot,omitempty"`
 	// Replays lists the databases that are rolled forward from Snapshot. It is empty if a user has selected an older snapshot.
 	Replays []Replay `json:"replays,omitempty"`
+	// NotReplayed lists the other volumes with a database whose WAL archive may have later commits than Snapshot.
+	NotReplayed []string `json:"not_replayed,omitempty"`
 	// Skipped and Migration are as in SnapshotChoice.
 	Skipped   []SkippedSnapshot `json:"skipped,omitempty"`
 	Migration uint64            `json:"migration,omitempty"`
@@ -95,6 +97,11 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 	if len(f.Snapshot.Bases) > 0 && f.Snapshot == s.chooseForFailover(f, f.Volumes, 0).Snapshot {
 		f.Replays = s.PlanReplays(f.Snapshot, f.Volumes)
 	}
+	for _, name := range f.Volumes {
+		if !slices.Contains(f.Replays, Replay{Volume: name}) && (f.Snapshot.HasBase(name) || s.LatestBase(p.Name, name, from) != nil) {
+			f.NotReplayed = append(f.NotReplayed, name)
+		}
+	}
 	if snapshot == 0 && s.Has(feature.PlanDigests) {
 		sum := sha256.Sum256(fmt.Appendln(nil, f.Snapshot.Ref(), f.Volumes))
 		f.Digest = hex.EncodeToString(sum[:16])
@@ -128,10 +135,8 @@ func (s *State) unleasedWriter(p *Project, node string, volumes []string) uint64
 // Warnings describes what the failover would leave out, apart from the writes after its snapshot.
 func (f FailoverPlan) Warnings() []string {
 	warnings := SnapshotChoice{f.Snapshot, f.Skipped, f.Migration}.Warnings()
-	for _, name := range f.Volumes {
-		if f.Snapshot != nil && f.Snapshot.HasBase(name) && !slices.Contains(f.Replays, Replay{Volume: name}) {
-			warnings = append(warnings, "the database in volume "+name+" is not rolled forward from this snapshot; kontiki db status shows whether later commits can be recovered")
-		}
+	for _, name := range f.NotReplayed {
+		warnings = append(warnings, "the database in volume "+name+" is not rolled forward from this snapshot; kontiki db status shows whether later commits can be recovered")
 	}
 	if len(f.Unprotected) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the replicated database %s stays down, because no standby has its data yet; %s", join(f.Unprotected), LastCopyHint(f.Project, f.From)))

@@ -122,7 +122,7 @@ func newPromote(a *cli.App) *cobra.Command {
 		Use: "promote <project> [service]", Short: "Continue with the last member of a replicated database", Args: cobra.RangeArgs(1, 2),
 		Long: `Makes the remaining member the primary after two members were permanently lost. Commits that only those two had are lost,
 and their volumes become stale. Commits do not wait for a standby until two new members have joined. If the WAL archive has
-some of the lost commits, you must recover them first.
+some of the lost commits, the command is refused until you have recovered them.
 
 If a node is only down, start it instead: writes then resume with every commit.`,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
@@ -140,6 +140,7 @@ If a node is only down, start it instead: writes then resume with every commit.`
 		}),
 	}
 	c.Flags().BoolVar(&in.AcceptLoss, "accept-loss", false, "accept that acknowledged commits may be lost (required)")
+	c.Flags().BoolVar(&in.IgnoreArchive, "ignore-archive", false, "also give up the commits that only the WAL archive has")
 	return c
 }
 

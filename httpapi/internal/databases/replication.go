@@ -103,7 +103,7 @@ func (s *Handlers) PromoteDatabase(c *rest.Call, in api.Promote) error {
 			return state.PlanStoppedPromotion(g)
 		}
 		b, position, err := c.Replication.PlanPromotion(c.Request.Context(), g)
-		if err != nil || s.Archive == nil {
+		if err != nil || s.Archive == nil || in.IgnoreArchive {
 			return b, err
 		}
 		p := state.Project(g.Project)

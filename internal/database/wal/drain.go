@@ -121,7 +121,7 @@ func (a *Archive) collectFile(ctx context.Context, own *project, client archiver
 }
 
 // ensureBase requests a snapshot unless one can be rolled forward to the end of an archive. That is not so for a new or restored
-// database, or after a gap. It also requests one before the size limit evicts WAL that the newest base needs, and after a snapshot without a
+// database, or after a gap. It also requests one before the size limit evicts WAL that the newest base needs, and once after a snapshot without a
 // base, such as that of a stopped database, because a failover starts from the newest snapshot.
 func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, archive string, grown bool) error {
 	s := a.Replica.State()
@@ -133,21 +133,25 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 		// Another request would only repeat the dump or the pause. The schedule retries.
 		return errs.New(errs.Conflict, "the database's snapshots cannot be rolled forward: remove the snapshot hook from its service, or see the log of node %s", a.Node)
 	}
-	if seen && !grown || time.Since(last) < orderInterval || !s.SnapshotPolicy(p).Enabled() || creating(s, p) || s.RestoreBlocksLive(p) || len(s.SnapshotVolumes(p, a.Node)) == 0 {
+	if seen && !grown || !s.SnapshotPolicy(p).Enabled() || creating(s, p) || s.RestoreBlocksLive(p) || len(s.SnapshotVolumes(p, a.Node)) == 0 {
+		return nil
+	}
+	bases := basesOf(s, p.Name, s.HasCopy)
+	displaced := slices.ContainsFunc(bases, func(b Base) bool {
+		if b.Archive != archive {
+			return false
+		}
+		newest := s.LatestSnapshot(p.Name, b.Volume, a.Node)
+		return newest != nil && newest.Number >= requested && !newest.HasBase(b.Volume) // if the request fails, the schedule retries
+	})
+	if !displaced && time.Since(last) < orderInterval {
 		return nil
 	}
 	files, _, err := own.list()
 	if err != nil {
 		return err
 	}
-	suffices := func(r reach) bool {
-		if r.Archive != archive || r.broken || own.overHalf(r.segments) {
-			return false
-		}
-		newest := s.LatestSnapshot(p.Name, r.Volume, a.Node)
-		return newest == nil || newest.HasBase(r.Volume)
-	}
-	if !slices.ContainsFunc(reaches(basesOf(s, p.Name, s.HasCopy), files), suffices) {
+	if displaced || !slices.ContainsFunc(reaches(bases, files), func(r reach) bool { return r.Archive == archive && !r.broken && !own.overHalf(r.segments) }) {
 		if a.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: a.Node}) != nil {
 			return nil // the cluster has no leader, or a restore has just begun; the next pass retries
 		}

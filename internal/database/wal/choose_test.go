@@ -1,0 +1,124 @@
+package wal
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/database/archiver"
+)
+
+func TestTheLatestTimeIsRefusedIfTheDatabaseCannotArchiveIt(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.nodes["n1"].Connect = nil
+	if err := c.recoverTo("n1", 0); err == nil || !strings.Contains(err.Error(), "the database cannot archive them") {
+		t.Errorf("got %v", err)
+	}
+	must(t, c.recoverTo("n1", 101))
+}
+
+func TestTheLatestTimeOfAMissingVolumeIsItsLastArchivedCommit(t *testing.T) {
+	c := newCluster(t, "n1", "n2")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.write(2, 3)
+	c.Must(t, fsm.SnapshotCreate{Project: "shop"})
+	c.finishSnapshot(base(first, 1, 4))
+	a := c.nodes["n1"]
+	connect := a.Connect
+	choose := func() (fsm.PointInTime, error) {
+		a.Connect = nil
+		defer func() { a.Connect = connect }()
+		point, _, err := a.Choose(t.Context(), c.State(), c.project(), c.database(), 0)
+		return point, err
+	}
+	lost := fsm.VolumesReport{Project: "shop", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data", Generation: c.project().VolumeGeneration("data", "n1")}}}
+	c.Must(t, lost)
+	if got := c.State().RollForwardCommand(c.project(), c.project().Volumes[0]); got != "kontiki db restore shop --at latest --switch" {
+		t.Errorf("the command is %q", got)
+	}
+	if point, err := choose(); err == nil || !strings.HasSuffix(errs.From(err).Hint, "--snapshot 2 --volume data") {
+		t.Errorf("without commits after the newest snapshot: %+v, %v", point, err)
+	}
+	c.write(4, 5)
+	if point, err := choose(); err != nil || point.Base != 2 || point.Time != 501 {
+		t.Errorf("the recovery is %+v: %v", point, err)
+	}
+	c.down.Store("n2", true)
+	if point, err := choose(); err == nil || !strings.Contains(err.Error(), "failed to list the WAL (node n2)") {
+		t.Errorf("without a node: %+v, %v", point, err)
+	}
+	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+	if point, err := choose(); err != nil || point.Time != 501 {
+		t.Errorf("once that node is lost: %+v, %v", point, err)
+	}
+	c.write(7)
+	if point, err := choose(); err == nil || !strings.Contains(err.Error(), "has a gap") || !strings.HasSuffix(errs.From(err).Hint, "--at 1970-01-01T00:00:00.501Z") {
+		t.Errorf("after a gap: %+v, %v", point, err)
+	}
+}
+
+func TestAForcedPromotionWaitsUntilTheArchivedCommitsAreSaved(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.useS3()
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.write(2)
+	c.Must(t, fsm.SnapshotCreate{Project: "shop"})
+	c.finishSnapshot(base(first, 1, 3)) // the database has been idle since
+	check := func(lsn uint64) error {
+		return c.nodes["n1"].CheckPromotion(t.Context(), c.State(), c.project(), c.database(), fsm.WALPosition{Timeline: 1, LSN: lsn})
+	}
+	must(t, check(3*size))
+	for _, at := range []fsm.Time{150, 201} {
+		if err := check(2 * size); err == nil || !strings.Contains(errs.From(err).Hint, "--at 1970-01-01T00:00:00.201Z") {
+			t.Fatalf("before the recovery to %d: %v", at, err)
+		}
+		c.Must(t, fsm.DatabaseRecover{Project: "shop", Volume: "data", Target: fsm.PointInTime{Base: 1, Time: at}})
+		if check(2*size) == nil {
+			t.Fatal("a pending recovery counts")
+		}
+		c.Must(t, fsm.SnapshotReport{Ref: c.State().VolumeSnapshot("shop", c.project().LastSnapshot).Ref(), Root: "sha256:" + strings.Repeat("b", 64)})
+	}
+	must(t, check(2*size))
+	c.down.Store("S3", true)
+	if err := check(3 * size); err == nil || !strings.Contains(err.Error(), "cannot check") {
+		t.Errorf("without S3: %v", err)
+	}
+}
+
+// A failover starts from the newest snapshot, and cannot roll it forward if it has no base.
+func TestASnapshotOfAStoppedDatabaseDoesNotHideTheWAL(t *testing.T) {
+	c := newCluster(t, "n1", "n2")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.Must(t, fsm.SnapshotCreate{Project: "shop"})
+	stopped := c.State().VolumeSnapshot("shop", 2).Ref()
+	c.Must(t, fsm.SnapshotReport{Ref: stopped, Root: "sha256:" + strings.Repeat("b", 64)}, fsm.SnapshotCopy{Ref: stopped, Node: "n2"})
+	if c.write(2); c.project().LastSnapshot != 3 {
+		t.Fatal("no base was requested")
+	}
+	c.Must(t, fsm.SnapshotReport{Ref: c.State().VolumeSnapshot("shop", 3).Ref(), Error: "the pause was too long"})
+	clear(c.own("n1").ordered)
+	if c.write(3); c.project().LastSnapshot != 3 {
+		t.Error("the request was repeated")
+	}
+	if got := c.State().PlanFailover(c.project(), "n1", "", 0).Warnings(); !slices.ContainsFunc(got, func(w string) bool { return strings.Contains(w, "not rolled forward") }) {
+		t.Errorf("the failover's warnings are %q", got)
+	}
+	c.Must(t, fsm.VolumesReport{Project: "shop", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data", Generation: c.project().VolumeGeneration("data", "n1")}}})
+	if _, _, err := c.nodes["n1"].Choose(t.Context(), c.State(), c.project(), c.database(), 0); err == nil || !strings.Contains(errs.From(err).Hint, "--snapshot 2") {
+		t.Errorf("with commits that predate the snapshot: %v", err)
+	}
+	later := segments(first, 1, 4)[0]
+	later.LastCommit = int64(c.State().VolumeSnapshot("shop", 2).Instant() + 1)
+	c.edit(func(s *archiver.Status) { s.Files = append(s.Files, later) })
+	c.settle("n1")
+	if point, _, err := c.nodes["n1"].Choose(t.Context(), c.State(), c.project(), c.database(), 0); err != nil || point.Base != 1 || int64(point.Time) != later.LastCommit {
+		t.Errorf("the recovery of the missing volume is %+v: %v", point, err)
+	}
+}
