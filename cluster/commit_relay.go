@@ -30,13 +30,14 @@ type relay struct {
 	last     *raft.AppendEntriesRequest
 	notified uint64
 	known    commitPoint
+	snapshot logPos // the last one that the node has installed, or started from; see deliver
 }
 
 // commitPoint states that the log is committed up to index, in the given term or an earlier one.
 type commitPoint struct{ term, index uint64 }
 
-func newRelay(in <-chan raft.RPC, votes *voteGuard) *relay {
-	r := &relay{voteGuard: votes, in: in, out: make(chan raft.RPC), received: make(chan commitPoint, 1), closed: make(chan struct{})}
+func newRelay(in <-chan raft.RPC, votes *voteGuard, snapshot logPos) *relay {
+	r := &relay{voteGuard: votes, snapshot: snapshot, in: in, out: make(chan raft.RPC), received: make(chan commitPoint, 1), closed: make(chan struct{})}
 	r.stop = sync.OnceFunc(func() { close(r.closed) })
 	r.done.Go(r.run)
 	return r
@@ -75,7 +76,7 @@ func (r *relay) run() {
 				ok = r.sendCommitIndex(before(args), commitPoint{args.Term, args.LeaderCommitIndex})
 				r.last = r.latest(after(args), len(args.Entries))
 			}
-			ok = ok && r.pass(rpc) && (!is || r.sendCommitIndex(r.last, r.known))
+			ok = ok && r.deliver(rpc) && (!is || r.sendCommitIndex(r.last, r.known))
 		case <-r.closed:
 			ok = false
 		}

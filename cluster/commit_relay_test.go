@@ -94,7 +94,7 @@ type raftStub struct {
 
 func newRaftStub(t *testing.T) *raftStub {
 	s := &raftStub{t: t, in: make(chan raft.RPC)}
-	s.relay = newRelay(s.in, nil)
+	s.relay = newRelay(s.in, nil, logPos{})
 	t.Cleanup(s.relay.close)
 	return s
 }

@@ -1,0 +1,46 @@
+package cluster
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	"github.com/hashicorp/raft"
+)
+
+// install sends a state as the snapshot up to the given index.
+func (l *fakeLeader) install(state []byte, index uint64) {
+	servers := raft.Configuration{Servers: []raft.Server{
+		{ID: "n2", Address: serverAddress("n2", "n2"), Suffrage: raft.Voter},
+		{ID: "n1", Address: serverAddress("n1", "n1"), Suffrage: raft.Nonvoter},
+	}}
+	args := &raft.InstallSnapshotRequest{
+		RPCHeader:       raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n2"), Addr: []byte(serverAddress("n2", "n2"))},
+		SnapshotVersion: raft.SnapshotVersionMax, Term: 1, LastLogIndex: index, LastLogTerm: 1,
+		Configuration: raft.EncodeConfiguration(servers), ConfigurationIndex: 1, Size: int64(len(state)),
+	}
+	var resp raft.InstallSnapshotResponse
+	if err := l.tr.InstallSnapshot("n1", serverAddress("n1", "n1"), args, &resp, bytes.NewReader(state)); err != nil || !resp.Success {
+		l.t.Fatalf("snapshot %d: %+v, %v", index, resp, err)
+	}
+	l.last = index
+}
+
+// The responses are lost, so the leader repeats the first entries after a snapshot, or the snapshot itself.
+func TestAFollowerAcceptsRetriesAfterASnapshot(t *testing.T) {
+	g := newGroup(t, true, nil)
+	n := g.open("n1")
+	l := leadFrom(g)
+	var state bytes.Buffer
+	_, err := n.machine.Snapshot().WriteTo(&state)
+	g.must(err)
+	l.install(state.Bytes(), 10)
+	l.send(10, note("a"))
+
+	l.last = 10
+	l.send(11, note("a"))
+	l.install(state.Bytes(), 10)
+	l.send(11, note("a"))
+	l.send(12, note("b"))
+	g.until("the entries are applied", func() bool { return slices.Equal(n.machine.ids(), []string{"a", "b"}) })
+}
