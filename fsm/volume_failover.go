@@ -54,7 +54,7 @@ type FailoverPlan struct {
 // PlanFailovers returns what would happen to each project that has volumes in use on a node, if that node were lost.
 func (s *State) PlanFailovers(node string) (plans []FailoverPlan) {
 	for p := range s.Projects("") {
-		if plan := s.PlanFailover(p, node, "", 0); len(plan.Volumes) > 0 {
+		if plan := s.PlanFailover(p, node, "", 0); len(plan.Volumes)+len(plan.Unprotected) > 0 {
 			plans = append(plans, plan)
 		}
 	}
@@ -67,7 +67,7 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 	f := FailoverPlan{Project: p.Name, From: from, Volumes: s.failoverVolumes(p, from), MaxLoss: s.FailoverPolicy(p).MaxLoss,
 		Lease: lease.Projects[p.Name], LeaseExpiry: lease.Expiry(p.Name)}
 	for g := range s.DatabaseGroupsOf(p.Name) {
-		if g.PrimaryNode() == from && !s.hasStandby(g) {
+		if g.PrimaryNode() == from && s.Node(from) != nil && !s.hasStandby(g) {
 			f.Unprotected = append(f.Unprotected, g.Service)
 		}
 	}

@@ -154,6 +154,7 @@ func (n *Node) agentApps() agent.Apps {
 		apps.FindVolumes, apps.Traffic, apps.Jobs = n.containers.FindVolumes, n.proxy, n.containers
 		apps.PausedSince, apps.InspectProcess = n.snapshots.PausedSince, n.containers.InspectProcess
 		apps.Importing = func(workload string) bool { return n.exec.Importing(workload) }
+		apps.ArchiveWAL = func(ctx context.Context, w *fsm.Deployment) { n.archive.BeforeStop(ctx, w) }
 		apps.Postgres, apps.SealSecret = n.containers, n.secrets.SealSecret
 		apps.Snapshot = n.snapshots.BeforeDeployment
 	}

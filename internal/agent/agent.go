@@ -66,6 +66,8 @@ type Apps struct {
 	// PausedSince reports whether a pause on any node can explain a failed health check of the project that began at the given
 	// time. It may be nil.
 	PausedSince func(ctx context.Context, project string, since time.Time) bool
+	// ArchiveWAL runs before the container of a stopped service with supervised PostgreSQL is removed. It may be nil.
+	ArchiveWAL func(context.Context, *fsm.Deployment)
 	// Importing reports whether a dump is being imported into a workload's database on this node. It may be nil.
 	Importing func(workload string) bool
 	// InspectProcess describes a deployment's container; see engine.Engine. It may be nil.

@@ -66,6 +66,9 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 			return err
 		}
 	}
+	if d != nil && d.Stopped && d.Supervised() && a.cfg.Apps.ArchiveWAL != nil {
+		a.cfg.Apps.ArchiveWAL(ctx, d)
+	}
 	unlock, err := a.locks.Shared(ctx, r.Project, nil)
 	if err != nil {
 		return err

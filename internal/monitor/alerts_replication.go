@@ -40,6 +40,9 @@ func (o View) replicationAlerts() (out []api.Alert) {
 			continue
 		}
 		restore := "start the members' nodes and containers; check them with: " + members
+		if copies := o.State.Copies(g); len(copies) == 1 && copies[0].Name == g.Primary && o.State.Node(g.PrimaryNode()).State == fsm.NodeLost {
+			restore = fsm.LastCopyHint(g.Project, g.PrimaryNode())
+		}
 		switch unready := listMembers(r, notReady); {
 		case o.plannedDisruption(g, !r.Writable):
 		case r.Primary == "":

@@ -91,18 +91,28 @@ func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 	a.AwaitS3(t, "shop")
 	a.awaitCopy("S3", a.insert(41, 50))
 	a.Nodes[0].Kill(t)
+	lost := fsm.Now()
 	a.Restore(t, backup[0], backup[2], nil)
 	harness.ImportImage(t, a.Engines[0], "postgres", archivedImage)
 	a.wantOrders("shop", "{[1,11),[21,51)}")
+	a.awaitStatus("a range for the restored data", func(r api.DatabaseRecovery) bool { return len(r.Ranges) > 0 && r.Ranges[len(r.Ranges)-1].From > lost })
 	a.awaitCopy("node "+a.Nodes[0].Name, a.insert(51, 60))
 
-	a.Nodes[0].Stop(t)
+	a.insert(61, 70) // only the stop archives these
+	a.CLI(t, "stop", "shop", "--yes")
 	docker := func(args ...string) []string {
 		return harness.DockerFields(t, append([]string{"--host", a.Engines[0]}, args...)...)
 	}
-	docker(append([]string{"rm", "--force"}, docker("ps", "--all", "--quiet")...)...)
-	docker(append([]string{"volume", "rm"}, docker("volume", "ls", "--quiet")...)...)
-	a.Nodes[0].Start(t)
+	harness.Await(t, "the volumes are removed", time.Minute, func() error {
+		docker("volume", "prune", "--force")
+		if left := docker("volume", "ls", "--quiet", "--filter", "name=db-data"); len(left) > 0 {
+			return fmt.Errorf("the engine has %s", left)
+		}
+		return nil
+	})
+	if a.Command(t, "start", "shop").Run() == nil {
+		t.Fatal("the database has started without its volume")
+	}
 	var command string
 	harness.Await(t, "the volume is missing", 3*time.Minute, func() error {
 		volumes, err := a.Client(t).Volumes(t.Context(), "shop")
@@ -113,7 +123,8 @@ func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 		return nil
 	})
 	a.CLI(t, append(strings.Fields(command)[1:], "--yes")...)
-	a.wantOrders("shop", "{[1,11),[21,61)}")
+	a.CLI(t, "start", "shop")
+	a.wantOrders("shop", "{[1,11),[21,71)}")
 
 	a.CLI(t, "projects", "delete", "shop", "--yes")
 	harness.Await(t, "the project's WAL is removed", time.Minute, func() error {

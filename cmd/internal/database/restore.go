@@ -86,11 +86,11 @@ func (r *restoreCmd) run(ctx context.Context, args []string) (err error) {
 		return errs.New(errs.Conflict, "snapshot %d has the volume %s, which the database no longer uses", v.Number, v.Volumes[0]).
 			WithHint("export the data that you need: kontiki db inspect %s", name)
 	}
-	question := fmt.Sprintf("Stop the database of %s, and replace its data with that of %s? The current data is kept as a snapshot.", project, zonedTime(v.Recovered.Time))
+	question := fmt.Sprintf("Stop the database of %s, and replace its data with that of %s? Later commits are only kept in a snapshot of the current data, if its volume exists.", project, zonedTime(v.Recovered.Time))
 	if err := r.app.Confirm(r.yes, question); err != nil {
 		return err
 	}
-	r.app.Notice("Switching to the data of %s", zonedTime(v.Recovered.Time))
+	r.app.Notice("Switching to the data of %s; it has no later commits", zonedTime(v.Recovered.Time))
 	started, err := c.RestoreSnapshot(ctx, project, v.Number, api.RestoreSnapshot{Confirm: project})
 	if err != nil {
 		return err

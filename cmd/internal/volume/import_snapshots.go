@@ -67,7 +67,7 @@ func ShowImportedProject(a *cli.App, p api.ImportedProject, data []backup.Volume
 		inBackup := slices.ContainsFunc(data, func(d backup.VolumeData) bool { return d.Project == p.Name && slices.Contains(d.Names, v.Name) })
 		switch {
 		case v.Snapshot != 0 && inBackup:
-			a.Say("  volume %s: will be restored from snapshot %d (%s); skipped the older data in the backup", v.Name, v.Snapshot, v.TakenAt.Std().UTC().Format(time.RFC3339))
+			a.Say("  volume %s: will be restored from snapshot %d (%s); skipped the backup's data, which ends earlier", v.Name, v.Snapshot, v.TakenAt.Std().UTC().Format(time.RFC3339))
 		case v.SkippedSnapshot != 0:
 			a.Say("  volume %s: will be restored from the backup; skipped snapshot %d", v.Name, v.SkippedSnapshot)
 		case v.Snapshot != 0:

@@ -532,7 +532,7 @@ func TestADatabaseThatIsLostBeforeItsStandbysHaveDataIsRestored(t *testing.T) {
 	c.Must(t, fsm.DatabaseJoin{Group: c.Group().Ref(), Node: "n2"})
 	c.Repair()
 	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost})
-	if f := c.State().PlanFailover(c.State().Project("shop"), "n1", "", 0); f.Refused == nil || !strings.Contains(f.Refused.Hint, "kontiki peers remove n1") {
+	if f := c.State().PlanFailovers("n1"); len(f) != 1 || f[0].Refused == nil || !strings.Contains(f[0].Refused.Hint, "kontiki peers remove n1") {
 		t.Errorf("the failover's plan is %+v", f)
 	}
 	id := fsm.NewID()

@@ -19,6 +19,8 @@ const (
 	// A database that lacks a usable base gets a snapshot at most once per orderInterval.
 	orderInterval = 10 * time.Minute
 	flushTimeout  = 20 * time.Second
+	// stopFlushTimeout is the flushTimeout of a database that is being stopped.
+	stopFlushTimeout = 5 * time.Second
 )
 
 // server is the last status of a database on a node.
@@ -81,7 +83,7 @@ func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) er
 	if status.Error != "" && wanted(s, p, w) {
 		return fmt.Errorf("failed to complete a WAL segment on node %s: %s", a.Node, status.Error)
 	}
-	if status.Primary && !w.Preview {
+	if status.Primary && !w.Preview && !w.Stopped {
 		return a.ensureBase(ctx, own, p, status.Archive, len(files) > 0)
 	}
 	return nil
@@ -176,6 +178,20 @@ func (a *Archive) lacksBase(snapshots []*fsm.VolumeSnapshot, since uint64, archi
 	return lacks
 }
 
+// BeforeStop archives the latest commits of a stopped service, whose container is about to be removed. They would otherwise stay in its
+// spool until it runs again. A failure must not delay the stop for long.
+func (a *Archive) BeforeStop(ctx context.Context, w *fsm.Deployment) {
+	ctx, cancel := context.WithTimeout(ctx, stopFlushTimeout)
+	defer cancel()
+	s := a.Replica.State()
+	if p := s.Project(w.Project); p == nil || !wanted(s, p, w) || s.GroupOf(w) != nil && s.GroupOf(w).PrimaryNode() != a.Node {
+		return
+	}
+	if err := a.flushHere(ctx, w.ID); err != nil {
+		a.Logger.Warn("cannot archive the latest WAL before a database stops", "project", w.Project, "service", w.Service, "error", err)
+	}
+}
+
 // flushHere makes a primary on this node complete its current segment, and waits until the node has that segment.
 func (a *Archive) flushHere(ctx context.Context, workload string) error {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
@@ -193,7 +209,9 @@ func (a *Archive) flushHere(ctx context.Context, workload string) error {
 	for own := a.project(dirName(s.Project(w.Project))); err == nil; {
 		var files []spool.File
 		if files, _, err = own.list(); err == nil && !slices.ContainsFunc(files, end.Within) {
-			err = backoff.For(ctx, pollInterval/10)
+			if err = backoff.For(ctx, pollInterval/10); err == nil && w.Stopped { // Run no longer collects its WAL
+				err = a.drain(ctx, own, w)
+			}
 		} else {
 			break
 		}
