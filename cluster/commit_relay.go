@@ -116,18 +116,24 @@ func (r *relay) sendCommitIndex(args *raft.AppendEntriesRequest, c commitPoint) 
 	if args.LeaderCommitIndex <= r.notified {
 		return true
 	}
+	answer, open := r.call(raft.RPC{Command: args})
+	if resp, ok := answer.Response.(*raft.AppendEntriesResponse); ok && resp.Success {
+		r.notified = args.LeaderCommitIndex
+	}
+	return open
+}
+
+// call passes an RPC to Raft, and returns the response instead of sending it. open is false if the relay is closed.
+func (r *relay) call(rpc raft.RPC) (response raft.RPCResponse, open bool) {
 	answer := make(chan raft.RPCResponse, 1)
-	if !r.pass(raft.RPC{Command: args, RespChan: answer}) {
-		return false
+	if rpc.RespChan = answer; !r.pass(rpc) {
+		return response, false
 	}
 	select {
-	case a := <-answer:
-		if resp, ok := a.Response.(*raft.AppendEntriesResponse); ok && resp.Success {
-			r.notified = args.LeaderCommitIndex
-		}
-		return true
+	case response = <-answer:
+		return response, true
 	case <-r.closed:
-		return false
+		return response, false
 	}
 }
 

@@ -6,10 +6,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// After it has installed a snapshot, a follower's log begins after that snapshot. hashicorp/raft then accepts entries that follow the
-// snapshot only while the log is empty, so it rejects the retry of a request whose response was lost. The leader falls back to the
-// same snapshot. Installing that again deletes the later entries but still counts them, and every further request is rejected too.
-// The relay prevents both steps.
+// hashicorp/raft makes two mistakes with the snapshots that a follower receives, which the relay avoids:
+//
+//   - It accepts the entries that directly follow a snapshot only while the log is empty. It thus rejects the retry of a request whose
+//     response was lost, and the leader falls back to the snapshot.
+//   - It installs a snapshot even if the node already has its entries. That deletes the later ones, which may have been acknowledged,
+//     but still counts them, so every further request is rejected and the leader sends the snapshot in a loop.
 
 // deliver passes a leader's request to Raft. It returns false if the relay is closed.
 func (r *relay) deliver(rpc raft.RPC) bool {
@@ -26,26 +28,27 @@ func (r *relay) deliver(rpc raft.RPC) bool {
 	return r.pass(rpc)
 }
 
-// install passes a snapshot to Raft and waits for the result, unless the node already has that snapshot.
+// install passes a snapshot to Raft, unless the node already has what it covers.
 func (r *relay) install(rpc raft.RPC, args *raft.InstallSnapshotRequest) bool {
-	at := logPos{args.LastLogTerm, args.LastLogIndex}
-	if at == r.snapshot {
+	// A request without entries checks the leader's term, and whether the log has the snapshot's last entry.
+	probe := &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term, Leader: args.Leader}
+	if args.LastLogIndex > r.snapshot.Index {
+		probe.PrevLogTerm, probe.PrevLogEntry = args.LastLogTerm, args.LastLogIndex
+	}
+	answer, open := r.call(raft.RPC{Command: probe})
+	if resp, ok := answer.Response.(*raft.AppendEntriesResponse); ok && resp.Success {
 		_, err := io.Copy(io.Discard, rpc.Reader)
-		rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: args.RPCHeader, Term: args.Term, Success: err == nil}, err)
+		rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: resp.RPCHeader, Term: resp.Term, Success: err == nil}, err)
 		return true
 	}
-	answer := make(chan raft.RPCResponse, 1)
-	if !r.pass(raft.RPC{Command: args, Reader: rpc.Reader, RespChan: answer}) {
-		return false
+	if open {
+		answer, open = r.call(rpc)
 	}
-	select {
-	case a := <-answer:
-		if resp, ok := a.Response.(*raft.InstallSnapshotResponse); ok && resp.Success {
-			r.snapshot = at
-		}
-		rpc.Respond(a.Response, a.Error)
-		return true
-	case <-r.closed:
-		return false
+	if resp, ok := answer.Response.(*raft.InstallSnapshotResponse); ok && resp.Success {
+		r.snapshot = logPos{args.LastLogTerm, args.LastLogIndex}
 	}
+	if open {
+		rpc.Respond(answer.Response, answer.Error)
+	}
+	return open
 }

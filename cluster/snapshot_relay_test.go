@@ -26,7 +26,8 @@ func (l *fakeLeader) install(state []byte, index uint64) {
 	l.last = index
 }
 
-// The responses are lost, so the leader repeats the first entries after a snapshot, or the snapshot itself.
+// The responses are lost, so the leader repeats the first entries after a snapshot, or the snapshot itself. An older snapshot arrives
+// late, and a newer one covers only entries that the follower has.
 func TestAFollowerAcceptsRetriesAfterASnapshot(t *testing.T) {
 	g := newGroup(t, true, nil)
 	n := g.open("n1")
@@ -42,5 +43,10 @@ func TestAFollowerAcceptsRetriesAfterASnapshot(t *testing.T) {
 	l.install(state.Bytes(), 10)
 	l.send(11, note("a"))
 	l.send(12, note("b"))
-	g.until("the entries are applied", func() bool { return slices.Equal(n.machine.ids(), []string{"a", "b"}) })
+
+	l.install(state.Bytes(), 5)
+	l.install(state.Bytes(), 11)
+	l.send(12, note("b"))
+	l.send(13, note("c"))
+	g.until("the entries are applied", func() bool { return slices.Equal(n.machine.ids(), []string{"a", "b", "c"}) })
 }
