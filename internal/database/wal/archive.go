@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kontiki/errs"
@@ -61,6 +62,7 @@ const (
 // project is a node's state for a project's WAL.
 type project struct {
 	local
+	stoppedAt atomic.Uint64 // local.changes when a primary last stopped here; the node sends those files as if it still ran
 
 	state     sync.Mutex
 	servers   map[string]server    // by workload

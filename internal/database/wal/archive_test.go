@@ -81,6 +81,16 @@ func newCluster(t *testing.T, ids ...string) *cluster {
 	database.HandleFunc("GET /wal", func(w http.ResponseWriter, _ *http.Request) {
 		c.edit(func(s *archiver.Status) { _ = json.NewEncoder(w).Encode(s) })
 	})
+	database.HandleFunc("POST /wal/flush", func(w http.ResponseWriter, _ *http.Request) {
+		c.edit(func(s *archiver.Status) {
+			if len(s.Files) == 0 {
+				w.WriteHeader(http.StatusConflict)
+				return
+			}
+			last := s.Files[len(s.Files)-1]
+			_ = json.NewEncoder(w).Encode(archiver.Mark{Archive: last.Archive, Timeline: last.Timeline, Position: last.End})
+		})
+	})
 	database.HandleFunc("/wal/{file}", func(w http.ResponseWriter, r *http.Request) {
 		f, err := spool.ParseFile(r.PathValue("file"))
 		switch {
@@ -515,6 +525,18 @@ func TestTheLatestTimeIsNotGuessedWithoutARunningDatabase(t *testing.T) {
 	if warnings := c.want("n2", "[{100 101}] gaps [], node n1: 0?, node n2: 1, S3: 0?"); !strings.Contains(warnings, "the former location s3://bucket/") {
 		t.Errorf("the warnings are %q", warnings)
 	}
+}
+
+func TestTheWALOfAStoppingDatabaseReachesTheOtherNodes(t *testing.T) {
+	c := newCluster(t, "n1", "n2")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.edit(func(s *archiver.Status) { s.Files = segments(first, 1, 2) })
+	c.Must(t, fsm.ProjectStop{Project: "shop"})
+	c.settle("n1")
+	c.nodes["n1"].BeforeStop(t.Context(), c.database().Workload)
+	c.settle("n1")
+	c.want("n2", "[{100 201}] gaps [], node n1: 2, node n2: 2")
 }
 
 func TestACopyInS3DoesNotCountOnceS3IsTurnedOff(t *testing.T) {

@@ -184,9 +184,11 @@ func (a *Archive) BeforeStop(ctx context.Context, w *fsm.Deployment) {
 	ctx, cancel := context.WithTimeout(ctx, stopFlushTimeout)
 	defer cancel()
 	s := a.Replica.State()
-	if p := s.Project(w.Project); p == nil || !wanted(s, p, w) || s.GroupOf(w) != nil && s.GroupOf(w).PrimaryNode() != a.Node {
+	if p := s.Project(w.Project); p == nil || !wanted(s, p, w) || !w.Serves(a.Node) || s.GroupOf(w) != nil && s.GroupOf(w).PrimaryNode() != a.Node {
 		return
 	}
+	own := a.project(dirName(s.Project(w.Project)))
+	defer func() { own.stoppedAt.Store(own.changes()) }()
 	if err := a.flushHere(ctx, w.ID); err != nil {
 		a.Logger.Warn("cannot archive the latest WAL before a database stops", "project", w.Project, "service", w.Service, "error", err)
 	}
@@ -209,8 +211,8 @@ func (a *Archive) flushHere(ctx context.Context, workload string) error {
 	for own := a.project(dirName(s.Project(w.Project))); err == nil; {
 		var files []spool.File
 		if files, _, err = own.list(); err == nil && !slices.ContainsFunc(files, end.Within) {
-			if err = backoff.For(ctx, pollInterval/10); err == nil && w.Stopped { // Run no longer collects its WAL
-				err = a.drain(ctx, own, w)
+			if err = backoff.For(ctx, pollInterval/10); err == nil && w.Stopped {
+				_ = a.drain(ctx, own, w) // Run no longer collects its WAL; a failure is retried until ctx is done
 			}
 		} else {
 			break

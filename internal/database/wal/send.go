@@ -43,7 +43,7 @@ func (p *project) send(ctx context.Context, s *fsm.State, of *fsm.Project, to st
 	}
 	t := p.targets[to]
 	p.state.Unlock()
-	source, version := p.isSource() || leaving, p.changes()
+	source, version := p.isSource() || leaving || t.sent < p.stoppedAt.Load(), p.changes()
 	current := t.has != nil && time.Since(t.listed) < relistInterval && (t.source || !source)
 	if time.Now().Before(t.retryAt) || t.err == nil && t.has != nil && (t.sent == version && (current || !source) || !source && current) {
 		return t.err
