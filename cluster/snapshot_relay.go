@@ -31,7 +31,7 @@ func (r *relay) deliver(rpc raft.RPC) bool {
 // install passes a snapshot to Raft, unless the node already has what it covers.
 func (r *relay) install(rpc raft.RPC, args *raft.InstallSnapshotRequest) bool {
 	// A request without entries checks the leader's term, and whether the log has the snapshot's last entry.
-	probe := &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term, Leader: args.Leader}
+	probe := &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term}
 	if args.LastLogIndex > r.snapshot.Index {
 		probe.PrevLogTerm, probe.PrevLogEntry = args.LastLogTerm, args.LastLogIndex
 	}
