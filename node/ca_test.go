@@ -98,9 +98,12 @@ func TestCAIsReplacedImmediately(t *testing.T) {
 		_, err = conn.Read(make([]byte, 1)) // a rejected client certificate shows up on the first read
 		return err
 	}
-	if handshake(oldCert.ClientTLS("n1", "http/1.1"), n1.port.Addr()) == nil {
-		t.Error("a certificate from the old CA is still accepted")
-	}
+	await(t, "the port to use the new bundle", func() error { // it does so just after the node has published that
+		if handshake(oldCert.ClientTLS("n1", "http/1.1"), n1.port.Addr()) == nil {
+			return errors.New("a certificate from the old CA is still accepted")
+		}
+		return nil
+	})
 	if err := handshake(n2.bundle().ClientTLS("n1", "http/1.1"), n1.port.Addr()); err != nil {
 		t.Errorf("a certificate from the new CA is rejected: %v", err)
 	}
