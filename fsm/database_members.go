@@ -278,7 +278,7 @@ func (s *State) hasStandby(g *DatabaseGroup) bool {
 
 // LastCopyHint says what to do if no member of a database is left. node is its primary's.
 func LastCopyHint(project, node string) string {
-	return fmt.Sprintf("start a node that has its data. If they are permanently lost, remove them (kontiki peers remove %s), and restore the volume as kontiki volume list %s shows", node, project)
+	return fmt.Sprintf("start a node that has its data. If all such nodes are permanently lost, remove them (kontiki peers remove %s), and run the restore command that kontiki volume list %s prints", node, project)
 }
 
 // stranded reports whether the primary's node has left the cluster, and no standby can take over.

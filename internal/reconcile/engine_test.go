@@ -85,7 +85,7 @@ func TestAnEngineThatStaysDownIsLost(t *testing.T) {
 			s.hints <- inventory.Hint{Node: at, What: "its engine"}
 			pass(wait)
 			for _, n := range nodes {
-				placed += s.mend(n)
+				placed += s.runRepairs(n)
 			}
 			pass(time.Second)
 			return placed

@@ -15,8 +15,8 @@ import (
 	"kontiki/inventory"
 )
 
-// mend reports the node's pending repairs as done, and returns how many concerned deployments that it serves.
-func (s *stage) mend(node string) (count int) {
+// runRepairs reports the node's pending repairs as done, and returns how many concerned deployments that it serves.
+func (s *stage) runRepairs(node string) (count int) {
 	s.t.Helper()
 	for _, r := range orders(s.f.State(), node) {
 		report := fsm.RepairReport{ID: r.ID, Node: node, Attempt: r.Attempt}
@@ -73,7 +73,7 @@ func TestHintTriggersAnImmediatePoll(t *testing.T) {
 			t.Errorf("blog is %+v", h)
 		}
 		s.whole("d1", "blog")
-		s.mend("n2")
+		s.runRepairs("n2")
 		synctest.Wait()
 		if h := s.health("blog"); h.Status != fsm.HealthHealthy {
 			pass(time.Second) // its health has just changed, and can change only once per second
@@ -109,7 +109,7 @@ func TestCrashLoopRepairsBackOff(t *testing.T) {
 		began, before := time.Now(), s.entries()
 		var at []time.Duration
 		for time.Since(began) < 20*time.Minute {
-			if s.mend("n2") > 0 {
+			if s.runRepairs("n2") > 0 {
 				at = append(at, time.Since(began))
 			}
 			pass(200 * time.Millisecond)
@@ -129,7 +129,7 @@ func TestCrashLoopRepairsBackOff(t *testing.T) {
 			t.Errorf("that took %d log entries", entries)
 		}
 		s.whole("d1", "blog")
-		s.mend("n2")
+		s.runRepairs("n2")
 		pass(12 * time.Minute) // forgetAfter for ten failures
 		if h := s.health("blog"); h.Status != fsm.HealthHealthy {
 			t.Errorf("after it has run for long, blog is %+v", h)
@@ -143,11 +143,11 @@ func TestARestartLoopUnderTheNextLeader(t *testing.T) {
 		s.activate("d1", "blog")
 		s.lost("d1")
 		for range 180 {
-			s.mend("n2")
+			s.runRepairs("n2")
 			pass(time.Second)
 		}
 		s.stop()
-		s.mend("n2")
+		s.runRepairs("n2")
 		s.f.Lead(2)
 		s.run(2)
 		pass(3 * time.Second)
@@ -209,7 +209,7 @@ func TestDeepPass(t *testing.T) {
 		if count() != 1 || len(open) != 1 || open[0].Object != fsm.ObjectDeep || s.loop.Status().Deep.IsZero() {
 			t.Errorf("%d deep looks, orders %+v, deep at %s", count(), open, s.loop.Status().Deep)
 		}
-		s.mend("n2")
+		s.runRepairs("n2")
 		pass(time.Hour)
 		if count() != 2 {
 			t.Errorf("%d deep looks in two hours", count())
@@ -370,7 +370,7 @@ func TestOrphanRemovalsAreScheduledOnce(t *testing.T) {
 			t.Fatalf("%d removals", count())
 		}
 		s.set(func() { there = false })
-		s.mend("n3")
+		s.runRepairs("n3")
 		pass(5 * time.Minute)
 		if count() != 1 {
 			t.Errorf("%d removals of what is gone", count())
@@ -391,7 +391,7 @@ func TestBalanceAfterReturn(t *testing.T) {
 		pass(time.Second)
 		for _, n := range []string{"n1", "n2", "n3"} {
 			if n != first {
-				s.mend(n)
+				s.runRepairs(n)
 			}
 		}
 		pass(time.Second)

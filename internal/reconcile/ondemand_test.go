@@ -109,7 +109,7 @@ func TestReleasesOnDemandUnderTwoLeaders(t *testing.T) {
 			s.set(func() { s.until(name, fsm.PhaseActive) })
 		}
 		for _, n := range []string{"n1", "n2", "n3"} {
-			s.mend(n)
+			s.runRepairs(n)
 		}
 		s.stop() // the leader is killed before it has seen that
 		s.do(fsm.ReleaseWanted{ID: s.id("d1")})
@@ -118,7 +118,7 @@ func TestReleasesOnDemandUnderTwoLeaders(t *testing.T) {
 		pass(time.Second)
 		placed := 0
 		for _, n := range []string{"n1", "n2", "n3"} {
-			placed += s.mend(n)
+			placed += s.runRepairs(n)
 		}
 		if d := s.deployment("d1"); placed != 1 || len(d.Instances) != 1 {
 			t.Fatalf("%d orders, and it serves on %+v", placed, d.Instances)

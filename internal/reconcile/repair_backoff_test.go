@@ -23,7 +23,7 @@ func (s *stage) harm(name string, harm func(h *inventory.Holding)) time.Duration
 	}
 	took := time.Since(began)
 	s.whole(name, "blog")
-	s.mend("n2")
+	s.runRepairs("n2")
 	pass(100 * time.Millisecond)
 	return took
 }
@@ -160,7 +160,7 @@ func TestTheTimeOfARepairIsNotHealthyTime(t *testing.T) {
 				}
 				s.do(fsm.Checkpoint{}) // advance the log's time to now
 				s.whole("d1", "blog")
-				s.mend("n2")
+				s.runRepairs("n2")
 				pass(time.Second)
 				between(s)
 				s.harm("d1", parts[fsm.ObjectContainer])

@@ -139,7 +139,7 @@ func TestStatusOfACrashLoopAcrossLeaders(t *testing.T) {
 				case elects && level < fsm.Level8: // the state has no baseline to detect such a restart
 				case len(s.places(c.node)) > 0:
 					c.start(0)
-					s.mend(c.node)
+					s.runRepairs(c.node)
 				case tick%3 == 0 && c.runs():
 					c.crash()
 				}

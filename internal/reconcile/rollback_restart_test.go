@@ -183,7 +183,7 @@ func TestUnhealthyWithoutARollbackTargetIsRestarted(t *testing.T) {
 		}
 		s.do(fsm.DeploymentCancel{ID: back[0].ID}) // d3 has used its one rollback
 		l := s.live("d3", 40*time.Second)
-		s.mend(l.node)
+		s.runRepairs(l.node)
 		l.pass(time.Minute)
 		if back := s.automatic(); len(back) != 1 || l.restarts != 2 {
 			t.Errorf("there are %d rollbacks and %d restarts", len(back), l.restarts)

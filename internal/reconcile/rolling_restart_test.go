@@ -64,14 +64,14 @@ func (s *stage) wantRestarts(when string, want int) (nodes []string) {
 func TestUnhealthyReplicasAreRestartedOneAtATime(t *testing.T) {
 	withFailingReplicas(t, func(s *stage, first string) {
 		s.reportContainer(first, startingContainer)
-		s.mend(first)
+		s.runRepairs(first)
 		pass(5 * time.Second)
 		s.wantRestarts("while the first is starting", 0)
 		s.reportContainer(first, healthyContainer)
 		pass(15 * time.Second)
 		second := s.wantRestarts("once the first is healthy", 1)[0]
 		s.reportContainer(second, startingContainer)
-		s.mend(second)
+		s.runRepairs(second)
 		pass(35 * time.Second)
 		s.wantRestarts("during the start period of the second", 0)
 		pass(40 * time.Second)

@@ -49,7 +49,7 @@ func TestAServiceWithVolumesWaitsForItsNode(t *testing.T) {
 		placed := 0
 		for _, n := range []string{"n1", "n2", "n3"} {
 			if n != at[0] {
-				placed += s.mend(n)
+				placed += s.runRepairs(n)
 			}
 		}
 		if placed != 0 || !slices.Equal(s.servedBy("d1"), at) {
