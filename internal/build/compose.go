@@ -109,10 +109,18 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	if err := state.CheckNewDomains(a.d.Project, out.Hosts, state.ClusterWide(a.d)); err != nil {
 		return out, err
 	}
+	contexts, err := contextDigests(ctx, app, tree) // builds read the archive, so this precedes any change to the tree
+	if err != nil {
+		return out, err
+	}
+	warnings, err := replaceForeignFiles(app, tree, variables)
+	if err != nil {
+		return out, err
+	}
+	out.Warnings = append(out.Warnings, warnings...)
 	if err := a.identifySharedFiles(app, tree); err != nil {
 		return out, err
 	}
-	contexts := map[source.BuildPaths]string{}
 	for _, s := range app.Services {
 		a.applyProjectSettings(state, &s.Service)
 		if paths := s.Spec.Container.Compose.TreePaths(); len(paths) > 0 {
@@ -126,14 +134,8 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 			}
 			s.Spec.Container.Compose.Files, out.Held = held.Digest, append(out.Held, held)
 		}
-		paths := source.BuildPaths{Context: s.Spec.Build.Context, Dockerfile: s.Spec.Build.Dockerfile}
-		if s.Image == nil && contexts[paths] == "" {
-			if contexts[paths], err = tree.ContextDigest(ctx, paths); err != nil {
-				return out, errs.New(errs.Invalid, "service %s: %w", s.Name, err).WithField("build").WithHint("check the build context and its .dockerignore")
-			}
-		}
 		a.omitDatabaseURLs(&s, variables)
-		if s.Input, err = a.input(ctx, state, s, contexts[paths], secrets); err != nil {
+		if s.Input, err = a.input(ctx, state, s, contexts[buildPaths(s.Spec.Build)], secrets); err != nil {
 			return out, err
 		}
 		if s.Spec.Env, err = secrets.SealEnv(ctx, s.Env); err != nil {
@@ -149,6 +151,23 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	}
 	err = a.sealSource(ctx, app, tree, secrets, put, &out)
 	return out, err
+}
+
+func buildPaths(b fsm.Build) source.BuildPaths {
+	return source.BuildPaths{Context: b.Context, Dockerfile: b.Dockerfile}
+}
+
+// contextDigests returns the digest of each build context of app.
+func contextDigests(ctx context.Context, app *compose.App, tree *source.Folder) (digests map[source.BuildPaths]string, err error) {
+	digests = map[source.BuildPaths]string{}
+	for _, s := range app.Services {
+		if paths := buildPaths(s.Spec.Build); s.Image == nil && digests[paths] == "" {
+			if digests[paths], err = tree.ContextDigest(ctx, paths); err != nil {
+				return nil, errs.New(errs.Invalid, "service %s: %w", s.Name, err).WithField("build").WithHint("check the build context and its .dockerignore")
+			}
+		}
+	}
+	return digests, nil
 }
 
 // maxReferences limits the size of a fsm.VariableUse.

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"path"
 	"slices"
+	"strings"
 
 	"kontiki/fsm"
 	"kontiki/internal/agent"
@@ -23,7 +25,7 @@ func (a application) sealSource(ctx context.Context, app *compose.App, tree *sou
 		return nil
 	}
 	for _, b := range app.Inputs.Builds {
-		selected.Builds = append(selected.Builds, source.BuildPaths{Context: b.Context, Dockerfile: b.Dockerfile})
+		selected.Builds = append(selected.Builds, buildPaths(b))
 	}
 	entries, err := a.survey.Redactable(tree, selected)
 	if err != nil {
@@ -53,6 +55,36 @@ func (a application) sealSource(ctx context.Context, app *compose.App, tree *sou
 	out.Held = append(out.Held, held)
 	out.SealedSource = &fsm.SealedSource{Digest: held.Digest, Size: held.Size, Format: string(source.Tar), Files: sealed}
 	return nil
+}
+
+// replaceForeignFiles replaces the env files and secrets of a promoted source with the project's own, or removes them, so that
+// no service mounts those of the other project.
+func replaceForeignFiles(app *compose.App, tree *source.Folder, variables map[string]string) (warnings []string, err error) {
+	for _, name := range app.Inputs.Foreign {
+		info, err := tree.Root.Stat(name)
+		if err != nil {
+			return nil, fmt.Errorf("failed to read %s: %w", name, err)
+		}
+		// sealSource has emptied the files that no build or mount requires.
+		if info.Size() > 0 && slices.ContainsFunc(app.Inputs.Builds, func(b fsm.Build) bool {
+			dir := path.Clean(b.Context)
+			return dir == "." || strings.HasPrefix(name, dir+"/")
+		}) {
+			warnings = append(warnings, name+" of the promoted project is in a build context, so an image may contain it; add it to .dockerignore")
+		}
+		switch own, has := variables[compose.FileVariable(name)]; {
+		case has:
+			err = tree.Root.WriteFile(name, []byte(own), 0o600)
+		case slices.Contains(app.Inputs.Files, name):
+			return nil, compose.NoOwnFile(name)
+		default:
+			warnings, err = append(warnings, compose.NoOwnFile(name).Error()), tree.Root.Remove(name)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("failed to replace %s: %w", name, err)
+		}
+	}
+	return warnings, nil
 }
 
 // putBlob stores a blob in the cluster.

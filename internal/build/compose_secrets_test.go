@@ -92,3 +92,42 @@ secrets: {key: {file: keys/key.bin}, copy: {file: keys/copy}, unused: {file: key
 		t.Errorf("variables %q, were %q; sealed again: %t", after, before, again.SealedSource != nil)
 	}
 }
+
+func TestAPromotionMountsNoEnvFileOfTheOtherProject(t *testing.T) {
+	own := map[string]string{compose.FileVariable(".env"): "DATABASE=of-production"}
+	for name, c := range map[string]struct {
+		service                 string
+		variables               map[string]string
+		mounted, warning, error string
+	}{
+		"file":               {service: "image: web, volumes: ['./.env:/app/.env:ro']", variables: own, mounted: "of-production"},
+		"folder":             {service: "image: web, volumes: ['.:/app:ro']", variables: own, mounted: "of-production"},
+		"file without own":   {service: "image: web, volumes: ['./.env:/app/.env:ro']", error: "no .env of its own"},
+		"folder without own": {service: "image: web, volumes: ['.:/app:ro']", mounted: "services", warning: "no .env of its own"},
+		"build context":      {service: "build: .", variables: own, warning: "an image may contain it"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tree := treeOf(t, map[string]string{"compose.yaml": "services: {web: {" + c.service + "}}", ".env": "DATABASE=of-staging", "Dockerfile": "FROM scratch"})
+			d := uploadOf(t, "", nil)
+			d.Requested = []byte(`{"promoted":true,"compose":{"files":["compose.yaml"]}}`)
+			d.Spec.Compose.Files = []string{"compose.yaml"}
+			found, err := NewSources(t.TempDir(), composeCluster(t).State).Inspect(t.Context(), tree, d)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var mounted bytes.Buffer
+			declared, err := found.Declare(t.Context(), c.variables, plainSecrets{key: "k"}, func(ctx context.Context, r io.Reader) (fsm.Held, error) {
+				return hashBlob(ctx, io.TeeReader(r, &mounted))
+			})
+			if (err != nil) != (c.error != "") || err != nil && !strings.Contains(err.Error(), c.error) {
+				t.Fatalf("error %v, want %q", err, c.error)
+			}
+			if strings.Contains(mounted.String(), "of-staging") || !strings.Contains(mounted.String(), c.mounted) {
+				t.Errorf("mounted %q", strings.ReplaceAll(mounted.String(), "\x00", ""))
+			}
+			if !strings.Contains(strings.Join(declared.Warnings, "\n"), c.warning) {
+				t.Errorf("warnings %q, want %q", declared.Warnings, c.warning)
+			}
+		})
+	}
+}

@@ -110,16 +110,18 @@ func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.S
 		return err
 	}
 	for _, name := range app.Inputs.Secret {
-		if slices.ContainsFunc(files, func(f source.File) bool { return f.Path == name }) {
-			if isText(contents[name]) {
-				c.Warnings = append(c.Warnings, compose.UnencryptedWarning(name))
-			}
+		if !isText(contents[name]) {
 			continue
+		}
+		if slices.ContainsFunc(files, func(f source.File) bool { return f.Path == name }) {
+			c.Warnings = append(c.Warnings, compose.UnencryptedWarning(name))
+		} else {
+			excluded = append(excluded, name)
 		}
 		if spec.Env == nil {
 			spec.Env = map[string]string{}
 		}
-		spec.Env[compose.FileVariable(name)], excluded = contents[name], append(excluded, name)
+		spec.Env[compose.FileVariable(name)] = contents[name] // also if it is in the archive, which a promotion replaces
 	}
 	spec.Compose = &full.Compose // omit auto-detected compose files, so that a later git push does not inherit them
 	slices.Sort(excluded)

@@ -134,4 +134,9 @@ func promoteEnvFile(t *testing.T, c *harness.Cluster) {
 	d.edit(map[string]string{"app.env": "TOKEN=rotated"})
 	d.run("deploy -p filed -y")
 	d.run("rollback filed --dry-run", "earlier content of an env file")
+
+	archive = dockertest.Tree(t, map[string][]byte{"compose.yaml": []byte(compose), "app.env": []byte("TOKEN=in-the-archive")})
+	c.AwaitStatus(t, c.DeployUpload(t, "filed", archive, api.Deploy{}), fsm.StatusActive)
+	d.run("promote filed-staging filed -y")
+	c.AwaitServing(t, harness.Host("filed"), "/env?name=TOKEN", "in-the-archive")
 }

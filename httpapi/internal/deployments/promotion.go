@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -53,6 +54,9 @@ func (s *Handlers) promotion(c *rest.Call, in api.Promotion) (cmd fsm.Deployment
 		Deploy: api.Deploy{Create: true, Inherit: api.InheritLive, Environment: in.Environment, ReplaceEnvironment: in.ReplaceEnvironment}}
 	if live := deploy.Upcoming(state, project); live != nil {
 		r.Environment = cmp.Or(in.Environment, live.Environment)
+		if r.Spec.Env, err = uploadedFiles(c, live); err != nil {
+			return cmd, plan, err
+		}
 	}
 	if err := s.check(c, r, "spec"); err != nil {
 		return cmd, plan, err
@@ -65,6 +69,23 @@ func (s *Handlers) promotion(c *rest.Call, in api.Promotion) (cmd fsm.Deployment
 	plan = api.PromotionPlan{Plan: p.Plan(state, s.Hosts(c.Request.Context())), From: deploy.Planned(from)}
 	plan.Changes = slices.Concat(p.Changes(state), deploy.WithServices(state, plan.Changes, state.ActiveOf(state.Project(project)), ownServices(from)))
 	return r.command(c), plan, nil
+}
+
+// uploadedFiles returns the env files and secrets that were part of the archive of d, as if they had been sent separately. The
+// promotion replaces that archive.
+func uploadedFiles(c *rest.Call, d *fsm.Deployment) (files map[string]string, err error) {
+	if d.Source.Type != fsm.SourceUpload || deploy.HasPromotedSource(d) {
+		return nil, nil
+	}
+	files = map[string]string{}
+	for name, sealed := range d.Spec.Env {
+		if id, ok := strings.CutPrefix(name, fsm.SourceFileVariable("")); ok {
+			if files[fsm.SentFileVariable(id)], err = c.Unseal("env/"+name, sealed); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return files, nil
 }
 
 // promoted returns the deployment to promote, if the caller has the route's role on its project too.

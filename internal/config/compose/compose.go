@@ -124,6 +124,8 @@ type Inputs struct {
 	Secret []string    // env files, configs and secrets
 	Data   []string    // folders that became volumes, and must not be uploaded
 	Builds []fsm.Build // only Context and Dockerfile are set
+	// Foreign are the env files and secrets in a promoted source. They belong to the other project, and must not be mounted.
+	Foreign []string
 }
 
 // Load reads and converts a Compose application. Errors have the code Invalid, name the file and line, and never contain the

@@ -491,13 +491,12 @@ func (l *loader) readSecret(at origin, name string) ([]byte, error) {
 	if !l.Promoted {
 		return l.readSealed(at, name)
 	}
-	content, sent := l.Variables[FileVariable(name)]
-	if !sent {
-		l.fail(at, "use variables instead, or deploy a folder with this project's file once, with the file in .dockerignore",
-			"this project has no %s of its own, and that of the promoted project is not used", name)
+	if !l.hasSecret(name) {
+		message, hint := hintOf(NoOwnFile(name))
+		l.fail(at, hint, "%s", message)
 		return nil, errReported
 	}
-	return []byte(content), nil
+	return []byte(l.Variables[FileVariable(name)]), nil
 }
 
 // readSealed returns the content of an env file, config or secret. The CLI sends such files as sealed variables; see FileVariable.
@@ -518,6 +517,9 @@ func (l *loader) readSealed(at origin, name string) ([]byte, error) {
 
 // hasSecret reports whether readSecret would find the file.
 func (l *loader) hasSecret(name string) bool {
+	if l.Promoted && l.inSource(name) && !slices.Contains(l.app.Inputs.Foreign, name) {
+		l.app.Inputs.Foreign = append(l.app.Inputs.Foreign, name)
+	}
 	_, sent := l.Variables[FileVariable(name)]
 	return sent || !l.Promoted && l.inSource(name)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/secret"
 )
@@ -27,6 +28,12 @@ func SourceFileVariable(name string) string { return fsm.SourceFileVariable(file
 // UnencryptedWarning returns the warning for a file of Inputs.Secret that cannot be sealed.
 func UnencryptedWarning(name string) string {
 	return name + " is stored unencrypted, because it is in a build context or a mounted folder; add it to .dockerignore if the build does not need it"
+}
+
+// NoOwnFile returns the error for an env file or secret that a promoted source requires, and that the project lacks.
+func NoOwnFile(name string) error {
+	return errs.New(errs.Invalid, "this project has no %s of its own, and that of the promoted project is not used", name).
+		WithHint("use variables instead, or deploy a folder with this project's file once, using the CLI")
 }
 
 func fileID(name string) string { return strings.ReplaceAll(uniqueName(name), "-", "_") }
