@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
@@ -187,6 +188,29 @@ func TestPlanListsOnlyChangedVariables(t *testing.T) {
 		}
 		if err != nil || !slices.Equal(got, tt.want) {
 			t.Errorf("%s: the plan changes %q, want %q: %v", name, got, tt.want, err)
+		}
+	}
+}
+
+func TestOnlyDeployersSeePasswordHashes(t *testing.T) {
+	g := newGroup(t, 1, nil)
+	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	g.image(t, g.client(t, adminSecret, 0), api.Deploy{Spec: protectedSpec()}, "n1")
+	for _, role := range []fsm.UserRole{fsm.Deployer, fsm.Viewer} {
+		g.token(t, "of-a-"+string(role), role, "app")
+		c := g.client(t, "of-a-"+string(role), 0)
+		page, err := c.Deployments(t.Context(), client.Filter{Project: "app"})
+		if err != nil || len(page.Items) != 1 {
+			t.Fatalf("%+v, %v", page, err)
+		}
+		one, err := c.Deployment(t.Context(), page.Items[0].ID)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, users := range []map[string]string{page.Items[0].Spec.Edge.Access.Users, one.Spec.Edge.Access.Users} {
+			if hash, listed := users["team"]; !listed || (hash != "") != (role == fsm.Deployer) {
+				t.Errorf("a %s sees %q", role, users)
+			}
 		}
 	}
 }

@@ -73,6 +73,27 @@ func brief(d *fsm.Deployment) fsm.Deployment {
 	return b
 }
 
+// withoutHashes returns d without the password hashes of its access rules, which could be attacked offline.
+func withoutHashes(d *fsm.Deployment) *fsm.Deployment {
+	if len(d.Spec.Edge.Access.Users) == 0 {
+		return d
+	}
+	shown := *d
+	shown.Spec.Edge.Access.Users = map[string]string{}
+	for name := range d.Spec.Edge.Access.Users {
+		shown.Spec.Edge.Access.Users[name] = ""
+	}
+	return &shown
+}
+
+// forCaller returns d as the caller may see it.
+func forCaller(c *rest.Call, d *fsm.Deployment) *fsm.Deployment {
+	if c.Rights.Role(d.Project).Covers(fsm.Deployer) {
+		return d
+	}
+	return withoutHashes(d)
+}
+
 // deploymentsFor iterates over the candidates for a filter, newest first, starting after the deployment whose ID is in
 // before. To avoid a full scan, it uses the status index for queued, running and active deployments, and the project
 // index for a caller who is limited to some projects.

@@ -91,6 +91,9 @@ func (s *Handlers) ListDeployments(c *rest.Call) error {
 			return fsm.NotFound("project", f.project)
 		}
 	}
+	for i := range p.Items {
+		p.Items[i] = *forCaller(c, &p.Items[i])
+	}
 	p.History = history
 	return p.Respond(c)
 }
@@ -251,7 +254,7 @@ func (s *Handlers) GetDeployment(c *rest.Call, state *fsm.State) error {
 	id := c.Param("id")
 	// Do not cache a deployment with services, because its services can change while the deployment itself does not.
 	if d := state.Deployment(id); d != nil {
-		if shown := state.WithServices(d); shown != d {
+		if shown := forCaller(c, state.WithServices(d)); shown != d {
 			if d.Status == fsm.StatusActive {
 				c.BlockedDatabases(state, d.Project).ConfirmServices(shown)
 			}
@@ -264,7 +267,7 @@ func (s *Handlers) GetDeployment(c *rest.Call, state *fsm.State) error {
 		return err
 	}
 	c.MarkHistory(&api.History{Available: true, Items: []string{id}})
-	return c.Reply(http.StatusOK, api.PastDeployment{Deployment: *d, History: api.History{Available: true}})
+	return c.Reply(http.StatusOK, api.PastDeployment{Deployment: *forCaller(c, d), History: api.History{Available: true}})
 }
 
 // PastDeployment asks the mirror for a deployment that the cluster no longer keeps.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
-	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -137,7 +136,7 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 	if err := c.DryRun(b); err != nil {
 		return err
 	}
-	plan := api.RollbackPlan{Plan: deploy.Redeployment(d).Plan(state, s.Hosts(c.Request.Context())), Target: *state.WithServices(target)}
+	plan := api.RollbackPlan{Plan: deploy.Redeployment(d).Plan(state, s.Hosts(c.Request.Context())), Target: *withoutHashes(state.WithServices(target))}
 	if state.Has(feature.PlanDigests) { // a leader of an earlier version would reject it
 		plan.Digest = planDigest(c, state, d)
 	}
@@ -145,11 +144,6 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 	for _, live := range state.StatefulChanges(d) {
 		plan.Stateful = append(plan.Stateful, cmp.Or(live.Service, live.Project))
 	}
-	users := maps.Clone(target.Spec.Edge.Access.Users)
-	for name := range users {
-		users[name] = "" // a plan must not reveal password hashes
-	}
-	plan.Target.Spec.Edge.Access.Users = users
 	return c.Reply(http.StatusOK, plan)
 }
 
