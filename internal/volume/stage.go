@@ -84,14 +84,13 @@ func Stage(dir, version string, open func(staged string) (archive io.Reader, inc
 			return err
 		}
 	}
-	if err := Unpack(root, KeepReserve(archive, dir)); err != nil {
-		return err
-	}
 	temp := filepath.Join(dir, stageVersion+".tmp")
-	if err := os.WriteFile(temp, []byte(version), 0o600); err != nil {
-		return err
-	}
-	if err := disk.SyncFileSystem(dir); err != nil {
+	if err := disk.Durably(dir, func() error {
+		if err := Unpack(root, KeepReserve(archive, dir)); err != nil {
+			return err
+		}
+		return os.WriteFile(temp, []byte(version), 0o600)
+	}); err != nil {
 		return err
 	}
 	return errors.Join(os.Rename(temp, filepath.Join(dir, stageVersion)), lock.Sync())

@@ -49,15 +49,12 @@ func Replace(root string, r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("failed to empty %s: %w", root, err)
 	}
-	if err := Unpack(root, r); err != nil {
-		return err
-	}
+	write := func() error { return Unpack(root, r) }
 	for _, name := range append(volumes, root) {
-		if err := disk.SyncFileSystem(name); err != nil {
-			return err
-		}
+		inner := write
+		write = func() error { return disk.Durably(name, inner) }
 	}
-	return nil
+	return write()
 }
 
 // Check validates an archive as Unpack does, without writing anything.

@@ -219,6 +219,9 @@ func (s *scanner) add(e *dirEntry, name string) error {
 
 var entryTypes = map[uint32]byte{unix.S_IFREG: tar.TypeReg, unix.S_IFDIR: tar.TypeDir, unix.S_IFLNK: tar.TypeSymlink, unix.S_IFIFO: tar.TypeFifo}
 
+// maxAttributes leaves room for two paths in a tar header, which archive/tar limits to 1 MiB. A larger one could not be restored.
+const maxAttributes = 1<<20 - 2*maxString - 4<<10
+
 // addEntry completes a header and records it. Like volume.Pack, it skips sockets and devices.
 func (s *scanner) addEntry(h *tar.Header, path string, st *unix.Stat_t) (err error) {
 	name, content := h.Name, &scannedFile{}
@@ -255,6 +258,13 @@ func (s *scanner) addEntry(h *tar.Header, path string, st *unix.Stat_t) (err err
 	}
 	if err != nil {
 		return err
+	}
+	size := 0
+	for key, value := range h.PAXRecords {
+		size += len(key) + len(value) + 16 // with the record's framing
+	}
+	if size > maxAttributes {
+		return fmt.Errorf("the extended attributes of %.100q exceed the limit of %d KiB; remove some", name, maxAttributes>>10)
 	}
 	s.record = appendNumbers(appendRuns(appendHeader(append(s.record[:0], recordEntry), h), content.blocks), 0)
 	if n := len(s.entries); n == 0 || len(s.entries[n-1])+len(s.record) > cap(s.entries[n-1]) {

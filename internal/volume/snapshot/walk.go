@@ -66,6 +66,7 @@ func (w *treeWalker) list(path string) bool {
 		return w.add(dirEntry{path: path, err: err})
 	}
 	slices.Sort(names)
+	names = slices.Compact(names) // a file that is replaced meanwhile can be listed twice
 	fd := int(dir.Fd())
 	for _, name := range names {
 		e := dirEntry{path: path + "/" + name}
