@@ -97,6 +97,11 @@ type DatabaseAcceptLoss struct {
 	Member string   `cbor:"member"`
 }
 
+// DatabaseDistrust sets DatabaseGroup.Unverified.
+type DatabaseDistrust struct {
+	Group GroupRef `cbor:"group"`
+}
+
 // Kind implements Body.
 func (DatabaseGroupCreate) Kind() Kind { return "database.group_create" }
 
@@ -130,6 +135,9 @@ func (DatabaseSwitchover) Kind() Kind { return "database.switchover" }
 // Kind implements Body.
 func (DatabaseAcceptLoss) Kind() Kind { return "database.accept_loss" }
 
+// Kind implements Body.
+func (DatabaseDistrust) Kind() Kind { return "database.distrust" }
+
 func init() {
 	registerAt(Level9, false, applyDatabaseGroupCreate, func(b DatabaseGroupCreate) string { return b.Project })
 	registerGroup(false, func(b DatabaseAdopt) GroupRef { return b.Group })
@@ -142,6 +150,7 @@ func init() {
 	registerGroup(true, func(b DatabaseJoin) GroupRef { return b.Group })
 	registerGroup(true, func(b DatabaseSwitchover) GroupRef { return b.Group })
 	registerGroup(true, func(b DatabaseAcceptLoss) GroupRef { return b.Group })
+	registerGroup(false, func(b DatabaseDistrust) GroupRef { return b.Group })
 }
 
 // groupCommand is a command that changes one group.
@@ -268,7 +277,7 @@ func (g *DatabaseGroup) CheckPromotion(member string, reports []FenceReport) err
 	if own == nil {
 		return errs.New(errs.Conflict, "member %q has not reported", clip(member))
 	}
-	if member == g.Primary && len(reports) == 1 ||
+	if member == g.Primary && len(reports) == 1 && !g.Unverified ||
 		slices.ContainsFunc(reports, func(r FenceReport) bool { return r.Member != member && r.Position.Compare(own.Position) <= 0 }) {
 		return nil
 	}
@@ -351,6 +360,8 @@ func (g *DatabaseGroup) CheckJoin(replaces, node string) error {
 	}
 	old, there := g.Member(replaces), g.MemberOn(node)
 	switch {
+	case g.Unverified:
+		return errs.New(errs.Conflict, "the primary may lack commits, because the cluster was recovered")
 	case there != nil && there != old:
 		return errs.New(errs.Conflict, "node %s already has member %s", node, there.Name)
 	case replaces == "" && len(g.Members) < DatabaseGroupSize:
@@ -416,5 +427,13 @@ func (b DatabaseAcceptLoss) change(_ *State, g *DatabaseGroup) error {
 	}
 	g.Primary, g.Synchronous, g.Avoid, g.Prefer, g.Attempts, g.Rebuilds = b.Member, false, "", "", 0, 0
 	g.nextEpoch("an operator accepted the loss of commits")
+	if g.Unverified {
+		g.Unverified, g.Branch = false, fmt.Sprintf("-%d", g.ModifyIndex)
+	}
+	return nil
+}
+
+func (DatabaseDistrust) change(_ *State, g *DatabaseGroup) error {
+	g.Unverified = g.Synchronous // otherwise, no standby could have been promoted
 	return nil
 }

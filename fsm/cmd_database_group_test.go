@@ -21,7 +21,7 @@ func (w *world) groupCommand(node string) Body {
 	all := []Body{create, DatabaseAdopt{Group: ref, SystemID: 7, Timeline: 1}, DatabaseProtect{Group: ref}, DatabaseFence{Group: ref, Avoid: m.Name},
 		DatabasePromote{Group: ref, Member: m.Name, Reports: []FenceReport{{m.Name, g.Epoch, WALPosition{1, 100}}}}, DatabaseAdvance{Group: ref, From: g.Phase},
 		DatabaseAdmit{Group: ref, Member: m.Name, Position: at, Barrier: 100}, DatabaseSuspend{Group: ref, Member: m.Name}, DatabaseJoin{Group: ref, Node: node},
-		DatabaseSwitchover{Group: ref, To: m.Name}, DatabaseAcceptLoss{Group: ref, Member: m.Name}}
+		DatabaseSwitchover{Group: ref, To: m.Name}, DatabaseAcceptLoss{Group: ref, Member: m.Name}, DatabaseDistrust{Group: ref}}
 	return oneOf(w, all)
 }
 

@@ -34,6 +34,12 @@ type DatabaseGroup struct {
 	// Named is the number of members that the group has had.
 	Named uint64 `json:"named"`
 
+	// Unverified is set if a recovery of the cluster has left fewer than two eligible members. The lost part of the log may have had later
+	// epochs, so Primary may lack commits. Only DatabaseAcceptLoss clears it.
+	Unverified bool `json:"unverified,omitempty"`
+	// Branch changes when an unverified group continues. It then reuses the lost epochs' timelines, so it needs another WAL archive.
+	Branch string `json:"branch,omitempty"`
+
 	// Alone is the position at which Primary was promoted, if no other member had reported.
 	Alone WALPosition `json:"alone,omitzero"`
 	// Avoid and Prefer name members, as hints for the next promotion.

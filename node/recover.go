@@ -225,6 +225,14 @@ func recoveryCommands(s *fsm.State, id string, kept ...string) (out []fsm.Body) 
 	if c := s.Cluster(); len(leave) > 0 && c != nil && c.Generation != "" {
 		out = append(out, fsm.SnapshotsDisown{})
 	}
+	// Of two eligible members, one would know of any promotion in the lost part of the log.
+	for g := range s.DatabaseGroups() {
+		if len(leave) > 0 && len(slices.DeleteFunc(slices.Clone(g.Members), func(m fsm.DatabaseMember) bool {
+			return m.State != fsm.MemberEligible || m.Node != id && !slices.Contains(kept, m.Node)
+		})) < 2 {
+			out = append(out, fsm.DatabaseDistrust{Group: g.Ref()})
+		}
+	}
 	if len(leave) > 0 && s.HasJobs() {
 		out = append(out, fsm.JobsReset{})
 	}

@@ -78,6 +78,23 @@ func TestRecoverReportsSurvivingDatabases(t *testing.T) {
 	}
 }
 
+func TestARecoveredDatabaseContinuesOnlyOnRequest(t *testing.T) {
+	for _, kept := range [][]string{nil, {"n2"}} {
+		c := fsmtest.NewReplicated(t, 4)
+		c.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+		c.Protect("n2", "n3")
+		c.Must(t, recoveryCommands(c.State(), "n1", kept...)...)
+		g := c.Group()
+		if g.Unverified != (kept == nil) || (g.CheckJoin(g.MemberOn("n3").Name, "n5") != nil) != g.Unverified {
+			t.Fatalf("with %v: %+v", kept, g)
+		}
+		c.Must(t, fsm.DatabaseAcceptLoss{Group: g.Ref(), Member: g.Primary})
+		if after := c.Group(); after.Unverified || (after.Branch != g.Branch) != g.Unverified {
+			t.Errorf("with %v, after the promotion: %+v", kept, after)
+		}
+	}
+}
+
 func TestRecoverCountsLostSnapshots(t *testing.T) {
 	spec := fsm.DefaultSpec()
 	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}

@@ -42,6 +42,8 @@ func (o View) replicationAlerts() (out []api.Alert) {
 		restore := "start the members' nodes and containers; check them with: " + members
 		if copies := o.State.Copies(g); len(copies) == 1 && copies[0].Name == g.Primary && o.State.Node(g.PrimaryNode()).State == fsm.NodeLost {
 			restore = fsm.LastCopyHint(g.Project, g.PrimaryNode())
+		} else if g.Unverified && len(copies) > 0 {
+			restore = "the cluster was recovered; continue with the remaining member: kontiki db promote " + g.Project + " " + g.Service + " --accept-loss"
 		}
 		switch unready := listMembers(r, notReady); {
 		case o.plannedDisruption(g, !r.Writable):

@@ -1,6 +1,7 @@
 package databases
 
 import (
+	"math"
 	"net/http"
 
 	"kontiki/api"
@@ -107,8 +108,11 @@ func (s *Handlers) PromoteDatabase(c *rest.Call, in api.Promote) error {
 		} else {
 			b, position, err = c.Replication.PlanPromotion(c.Request.Context(), g)
 		}
-		if err != nil || s.Archive == nil || in.IgnoreArchive || stopped && b.Member == g.Primary {
+		stoppedPrimary := stopped && b.Member == g.Primary
+		if err != nil || s.Archive == nil || in.IgnoreArchive || stoppedPrimary && !g.Unverified {
 			return b, err
+		} else if stoppedPrimary { // it can lack only the commits of later epochs
+			position = fsm.WALPosition{Timeline: g.Epoch, LSN: math.MaxUint64}
 		}
 		p := state.Project(g.Project)
 		db, err := state.Database(p, g.Service)

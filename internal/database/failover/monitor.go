@@ -311,13 +311,15 @@ func (v view) updateStandbys() fsm.Body {
 	if primary.Role != Primary || v.Phase == fsm.GroupPromoting || v.Phase == fsm.GroupSwitching {
 		return nil
 	}
-	for _, p := range v.standbys {
+	for i, p := range v.standbys {
 		suspend := fsm.DatabaseSuspend{Group: v.Ref(), Member: p.Name, Discard: true}
 		switch r := p.report; {
 		case p.State == fsm.MemberDiscarded:
 		case r.Damaged != "":
 			suspend.Reason = r.Damaged
 			return suspend
+		case p.State == fsm.MemberEligible && r.Diverged && v.Synchronous && primary.Barrier == 0 && v.otherStandby(i).catchingUp():
+			// Until then, this member may have the only other copy of the last commits, and a rewind makes it unusable for a while.
 		case p.State == fsm.MemberEligible && r.Diverged:
 			// A standby is ahead of the last primary only if that has lost data. Keep the standby's volume then.
 			suspend.Discard = v.Alone.Timeline != 0 && r.Position.Compare(v.Alone) > 0
@@ -328,6 +330,14 @@ func (v view) updateStandbys() fsm.Body {
 		}
 	}
 	return nil
+}
+
+// otherStandby returns the standby that is not at index i, or that one if the group has no other.
+func (v view) otherStandby(i int) peer { return v.standbys[len(v.standbys)-1-i] }
+
+// catchingUp reports whether a standby will get the primary's commits without a change to the group.
+func (p peer) catchingUp() bool {
+	return p.usable() && p.report.Role == Standby && !p.report.Diverged && !p.report.DiskFull && p.report.Silence < failAfter
 }
 
 func (p peer) caughtUp() bool { return p.report.Ready && p.report.Lag <= fsm.MaxSwitchoverLag }
@@ -375,13 +385,13 @@ func (v view) join() fsm.Body {
 			continue
 		}
 		if i := slices.IndexFunc(v.standbys, func(p peer) bool { return p.Name == j.Replaces }); i >= 0 {
-			old, other := v.standbys[i], v.standbys[len(v.standbys)-1-i]
+			old, other := v.standbys[i], v.otherStandby(i)
 			// Each rebuild leaves a stale volume behind.
 			if old.State == fsm.MemberDiscarded && (old.report.DiskFull && j.Node == old.Node || v.elapsed < delay(v.Rebuilds-1, 10*time.Second, time.Hour)) {
 				continue
 			}
-			// Never give up the only standby that works.
-			if old.usable() && !(other.usable() && other.report.Ready) {
+			// Never give up the only standby that has the recent commits.
+			if old.usable() && !(other.usable() && other.report.Ready && (other.caughtUp() || other.report.Lag <= old.report.Lag)) {
 				continue
 			}
 		}
@@ -406,7 +416,7 @@ func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseA
 		if p.usable() {
 			usable++
 		}
-		if r := p.report; r.Position.Timeline != 0 && r.Damaged == "" && r.Refused == "" && (r.Role == Primary || r.Role == Standby) {
+		if r := p.report; r.Position.Timeline != 0 && !r.Inconsistent && r.Damaged == "" && r.Refused == "" && (r.Role == Primary || r.Role == Standby) {
 			survivors = append(survivors, p)
 		}
 	}

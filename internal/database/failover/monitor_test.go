@@ -19,6 +19,12 @@ func TestDecisions(t *testing.T) {
 	}
 	refused := &failover.Report{Role: failover.Standby, Ready: true, Silence: time.Minute}
 	diverged := &failover.Report{Role: failover.Standby, Diverged: true, Position: at(8)}
+	unconfirmed := &failover.Report{Role: failover.Primary, Position: primary.Position}
+	lagging := &failover.Report{Role: failover.Standby, Ready: true, Lag: 1 << 30}
+	confirming := func(g *fsm.DatabaseGroup) { g.Phase = fsm.GroupConfirming }
+	recovered := func(phase fsm.GroupPhase) func(*fsm.DatabaseGroup) {
+		return func(g *fsm.DatabaseGroup) { g.Phase, g.Unverified = phase, true }
+	}
 	fencing := func(g *fsm.DatabaseGroup) { g.Phase, g.Avoid = fsm.GroupFencing, "m1" }
 	switching := func(g *fsm.DatabaseGroup) { g.Phase, g.Reason = fsm.GroupSwitching, "a drain" }
 	unprotected := func(g *fsm.DatabaseGroup) {
@@ -49,6 +55,12 @@ func TestDecisions(t *testing.T) {
 		"one standby is not enough":         {edit: fencing, reports: [3]*failover.Report{nil, fenced(5), nil}, elapsed: time.Hour},
 		"a second report is preferred":      {edit: fencing, reports: [3]*failover.Report{fenced(7), nil, nil}},
 		"the last primary alone":            {edit: fencing, reports: [3]*failover.Report{fenced(7), nil, nil}, elapsed: time.Minute, want: "DatabasePromote m1"},
+		"but not after a recovery":          {edit: recovered(fsm.GroupFencing), reports: [3]*failover.Report{fenced(7), nil, nil}, elapsed: time.Minute},
+		"nor does it get new standbys":      {edit: recovered(fsm.GroupServing), reports: [3]*failover.Report{primary, nil, nil}, wishes: replace},
+		"a rewind waits for a second copy":  {edit: confirming, reports: [3]*failover.Report{unconfirmed, diverged, lagging}},
+		"unless none is being made":         {edit: confirming, reports: [3]*failover.Report{unconfirmed, diverged, silent(time.Hour)}, want: "DatabaseSuspend m2"},
+		"a replacement waits for a lag":     {reports: [3]*failover.Report{primary, streaming, lagging}, wishes: replace},
+		"but not if both have it":           {reports: [3]*failover.Report{primary, lagging, lagging}, wishes: replace, want: "DatabaseJoin"},
 		"a diverged standby is rewound":     {reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2"},
 		"but not without its primary":       {reports: [3]*failover.Report{nil, diverged, streaming}},
 		"nor if it may have more commits":   {edit: func(g *fsm.DatabaseGroup) { g.Alone = at(7) }, reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2 discard"},
@@ -151,5 +163,22 @@ func TestASlowPromotionIsNotInterrupted(t *testing.T) {
 		if _, fences := m.Decide(g, failover.Wishes{}, now).(fsm.DatabaseFence); fences != c.fences {
 			t.Errorf("%+v: fences is %t", c, fences)
 		}
+	}
+}
+
+func TestAForcedPromotionSkipsAnIncompleteRewind(t *testing.T) {
+	g := &fsm.DatabaseGroup{ID: "g", Epoch: 5, Phase: fsm.GroupServing, Synchronous: true, Primary: "m2", Members: []fsm.DatabaseMember{
+		{Name: "m1", Node: "n1", State: fsm.MemberRejoining}, {Name: "m2", Node: "n2", State: fsm.MemberEligible}, {Name: "m3", Node: "n3", State: fsm.MemberEligible}}}
+	var m failover.Monitor
+	now := time.Unix(1, 0)
+	report := failover.Report{Group: "g", Member: "m1", Epoch: 5, Role: failover.Standby, Position: fsm.WALPosition{Timeline: 5, LSN: 9}, Inconsistent: true}
+	m.Observe(g, "n1", report, now)
+	if b, err := m.AcceptLoss(g, now); err == nil {
+		t.Errorf("%s would be promoted", b.Member)
+	}
+	report.Member, report.Position.LSN, report.Inconsistent = "m3", 8, false
+	m.Observe(g, "n3", report, now)
+	if b, err := m.AcceptLoss(g, now); err != nil || b.Member != "m3" {
+		t.Errorf("got %q, %v", b.Member, err)
 	}
 }

@@ -25,6 +25,7 @@ type Order struct {
 	Members     []string        `json:"members"`
 	SystemID    uint64          `json:"system_id"`
 	Platform    string          `json:"platform"`
+	Branch      string          `json:"branch,omitempty"`
 
 	// Address is the host and port of the primary's PostgreSQL, or "" if it is unknown. It may change at any time.
 	Address  string `json:"address"`
@@ -37,7 +38,7 @@ type Order struct {
 // g.Primary's PostgreSQL, and password is the plain text of g.Secret.
 func OrderFor(g *fsm.DatabaseGroup, member fsm.DatabaseMember, address, password string) Order {
 	o := Order{Group: g.ID, Member: member.Name, Epoch: g.Epoch, Index: g.ModifyIndex, Phase: g.Phase, State: member.State, Primary: g.Primary,
-		Synchronous: g.Synchronous, SystemID: g.SystemID, Platform: g.Platform, Address: address, Password: password}
+		Synchronous: g.Synchronous, SystemID: g.SystemID, Platform: g.Platform, Branch: g.Branch, Address: address, Password: password}
 	for _, m := range g.Members {
 		o.Members = append(o.Members, m.Name)
 	}
@@ -46,6 +47,9 @@ func OrderFor(g *fsm.DatabaseGroup, member fsm.DatabaseMember, address, password
 
 // Leads reports whether the member is to be the primary of the order's epoch.
 func (o Order) Leads() bool { return o.Phase != fsm.GroupFencing && o.Member == o.Primary }
+
+// Lineage identifies the data within which a WAL position is written only once. It is "" for a server that is not replicated.
+func (o Order) Lineage() string { return o.Group + o.Branch }
 
 // Role is the current role of a supervisor's server.
 type Role string
@@ -87,6 +91,8 @@ type Report struct {
 	Lag uint64 `json:"lag,omitempty"`
 	// Segment grows while a member that is being promoted replays its WAL.
 	Segment uint64 `json:"segment,omitempty"`
+	// Inconsistent is set if a rewound standby cannot start without more WAL from a primary. Its own WAL ends before Position.
+	Inconsistent bool `json:"inconsistent,omitempty"`
 	// Diverged is set if a standby has WAL that the epoch's primary does not.
 	Diverged bool `json:"diverged,omitempty"`
 

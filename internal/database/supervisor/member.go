@@ -184,10 +184,16 @@ func (m *member) step(ctx context.Context) error {
 	return m.follow(ctx)
 }
 
+// maxCrashes is the number of early exits in a row after which a member reports that it cannot run.
+const maxCrashes = 6
+
 // noteExit cleans up after a server that has exited by itself, and delays the next start if it did so soon.
 func (m *member) noteExit() {
 	if m.server != nil && time.Since(m.server.started) > 30*time.Second {
 		m.crashes = 0
+	}
+	if m.r.DiskFull { // the server gets another start once there is room
+		m.crashes = min(m.crashes, maxCrashes-2)
 	}
 	if m.server == nil || !m.server.exited() {
 		return
@@ -252,9 +258,9 @@ func (m *member) startMember(ctx context.Context, l launch) error {
 		return m.dataLost("the volume is empty")
 	case m.State == fsm.MemberJoining && m.state.Following == 0:
 		return damaged("the volume of a new member is not empty")
-	case time.Now().Before(m.nextStart) && m.crashes >= 6 && m.Updating: // the previous container may well start on this data
+	case time.Now().Before(m.nextStart) && m.crashes >= maxCrashes && m.Updating: // the previous container may well start on this data
 		return refuse("PostgreSQL exits repeatedly with the new image or settings: see the container's log")
-	case time.Now().Before(m.nextStart) && m.crashes >= 6 && !m.r.DiskFull:
+	case time.Now().Before(m.nextStart) && m.crashes >= maxCrashes:
 		return damaged("PostgreSQL exits repeatedly: see the container's log")
 	case time.Now().Before(m.nextStart):
 		return errors.New("PostgreSQL has exited and will be restarted")

@@ -35,8 +35,9 @@ type server struct {
 	setUp        bool // the roles are as configured
 	checkpointed bool // a checkpoint has been requested since the promotion
 	// received is set once the server has been told to stream, and fenced is the end of its WAL until it is told again.
-	received bool
-	fenced   fsm.WALPosition
+	received     bool
+	fenced       fsm.WALPosition
+	inconsistent bool // see failover.Report
 
 	confirming atomic.Bool   // a barrier is being committed
 	barrier    atomic.Uint64 // its LSN, once a standby has it
@@ -54,7 +55,7 @@ func (s *supervisor) start(l launch) error {
 	if _, err := s.writeConfig(config{}); err != nil {
 		return err
 	}
-	fixed, err := s.archiver.Settings(s.currentOrder().Group)
+	fixed, err := s.archiver.Settings(s.currentOrder().Lineage())
 	if err != nil {
 		return err
 	}

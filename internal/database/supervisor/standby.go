@@ -25,6 +25,7 @@ func (m *member) fence(ctx context.Context) error {
 		return err
 	}
 	if m.server.fenced.Timeline == 0 {
+		m.server.inconsistent = false
 		position, err := m.drain(ctx)
 		if err != nil {
 			return err
@@ -34,7 +35,7 @@ func (m *member) fence(ctx context.Context) error {
 			return err
 		}
 	}
-	m.r.Fenced, m.r.Position = true, m.server.fenced
+	m.r.Fenced, m.r.Position, m.r.Inconsistent = true, m.server.fenced, m.server.inconsistent
 	return nil
 }
 
@@ -121,6 +122,7 @@ func (m *member) drainWithoutSQL(ctx context.Context, cause error) (fsm.WALPosit
 	case m.State == fsm.MemberEligible:
 		return end, damaged("the WAL ends at %s, before the data is consistent", end)
 	}
+	m.server.inconsistent = true
 	return c.minRecovery, nil // pg_rewind has copied pages up to here
 }
 
@@ -206,11 +208,11 @@ func (m *member) observeStandby(ctx context.Context, p probe) error {
 		limit, now.segment = stallLimitWithoutSQL, max(m.progress.segment, m.server.replayedSegment()) // a restart replays the same segments
 	}
 	replayed := now.replayed
-	if now.at.IsZero() || now != m.progress || min(p.ownSlot, replayed) >= p.flushed || m.upstream.silence() > time.Second {
+	if now.at.IsZero() || now != m.progress || min(p.ownSlot, replayed) >= p.flushed || m.upstream.silence() > time.Second || m.r.DiskFull {
 		now.at = time.Now()
 		m.progress = now
 	}
-	if time.Since(m.progress.at) > limit && (err != nil || v[1] == "") && !m.r.DiskFull {
+	if time.Since(m.progress.at) > limit && (err != nil || v[1] == "") {
 		return damaged("cannot stream from the primary, which may have removed the WAL that it needs")
 	}
 	if err != nil {
