@@ -104,6 +104,11 @@ func testPostgresFormats(t *testing.T, s *dumpServer) {
 			CREATE TABLE loading AS SELECT datdba::regrole::text, datconnlimit FROM pg_database WHERE datname = current_database();`, 2)
 		s.want(t, "SELECT v FROM t ORDER BY v; TABLE loading; SELECT datdba::regrole, datconnlimit FROM pg_database WHERE datname = 'icu'", "a9 a10 kontiki_import|0 app|-1")
 	})
+	t.Run("settings that an extension makes are merged", func(t *testing.T) {
+		s.imports(t, `DO $$ BEGIN EXECUTE format('ALTER DATABASE %1$I SET search_path = topology; ALTER DATABASE %1$I SET work_mem = 64', current_database()); END $$;
+			CREATE TABLE t (); CREATE TABLE u ();`, 2)
+		s.want(t, "SHOW search_path; SHOW work_mem", "public, pg_catalog 64kB")
+	})
 	t.Run("the database postgres, and an open transaction", func(t *testing.T) {
 		s.Database = "postgres"
 		s.imports(t, "BEGIN; CREATE TABLE t AS SELECT 1;", 1)

@@ -148,8 +148,10 @@ func (d *Definition) redis(password string) string {
 	d.storeIn("/data")
 	// Given only a configuration file, the entrypoints of Redis and Valkey each start their own server as an unprivileged user.
 	file := d.mountFile("redis.conf", "requirepass "+password+"\nappendonly yes\ndir /data\n")
-	// The server would ignore and overwrite the dump of imported data. A dump is also a valid append-only file.
-	d.Spec.Container.Command = []string{"sh", "-c", `cd /data && { [ ! -s dump.rdb ] || [ -e appendonlydir ] || [ -e appendonly.aof ] || mv dump.rdb appendonly.aof; } && exec docker-entrypoint.sh ` + file}
+	// The server would ignore and overwrite the dump of imported data. A dump is also a valid append-only file, but with that name, the
+	// entrypoint of Redis 8 does not change the directory's owner.
+	d.Spec.Container.Command = []string{"sh", "-c", `cd /data && { [ ! -s dump.rdb ] || [ -e appendonlydir ] || [ -e appendonly.aof ] || ` +
+		`{ chown redis . dump.rdb 2>/dev/null; mv dump.rdb appendonly.aof; }; } && exec docker-entrypoint.sh ` + file}
 	// redis-cli also exits with 0 while the server is loading its data. After CONFIG SET appendonly no, the next start would load an outdated file.
 	d.Spec.Health.Command = []string{"sh", "-c", `export REDISCLI_AUTH="$REDIS_PASSWORD"; [ "$(redis-cli -h 127.0.0.1 ping)" = PONG ] && { redis-cli -h 127.0.0.1 config set appendonly yes >/dev/null || true; }`}
 	return fmt.Sprintf("redis://default:%s@%s", password, d.address())

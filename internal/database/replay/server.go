@@ -34,14 +34,24 @@ type server struct {
 	checkSpace func(dir string) error
 }
 
-// findData returns the data directory in a volume.
-func findData(dir string) (string, error) {
+// findData returns the data directory in a volume. The volume may also have a copy, or the data from before pg_upgrade. Those are
+// older, because a base backup and a replay each write the control file.
+func findData(dir string) (data string, err error) {
+	var newest time.Time
 	for _, depth := range []string{".", "*", "*/*", "*/*/*"} {
-		if found, _ := filepath.Glob(filepath.Join(dir, depth, "global", "pg_control")); len(found) == 1 {
-			return filepath.Dir(filepath.Dir(found[0])), nil
+		found, _ := filepath.Glob(filepath.Join(dir, depth, "global", "pg_control")) // the pattern is valid
+		for _, control := range found {
+			if info, err := os.Stat(control); err != nil {
+				return "", err
+			} else if info.ModTime().After(newest) {
+				data, newest = filepath.Dir(filepath.Dir(control)), info.ModTime()
+			}
 		}
 	}
-	return "", errors.New("the volume does not contain exactly one PostgreSQL data directory")
+	if data == "" {
+		return "", errors.New("the volume contains no PostgreSQL data directory")
+	}
+	return data, nil
 }
 
 // replicationSetting matches the lines of postgresql.auto.conf that tie data to other servers or to an earlier recovery.

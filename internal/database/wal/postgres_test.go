@@ -550,3 +550,19 @@ func TestIdleDatabaseWritesNoWAL(t *testing.T) {
 	p.insert(1, 1)
 	l.await("the commit is noticed", func() bool { status, err := p.client.Status(ctx); return err == nil && status.Idle == nil })
 }
+
+func TestARecoveryIgnoresOtherDataDirectoriesInTheVolume(t *testing.T) {
+	l := newLab(t)
+	p := l.initialize("")
+	p.insert(1, 10)
+	other := filepath.Join(l.newRoot(), "a-copy")
+	l.run("initdb", "-D", other, "-U", "postgres", "--no-sync", "--locale", "C")
+	p.snapshot(func() {})
+	root := l.unpack(0)
+	l.run("mkdir", filepath.Join(root, "volume"))
+	l.run("mv", other, filepath.Join(root, "data"), filepath.Join(root, "volume"))
+	l.run("mv", filepath.Join(root, "volume"), filepath.Join(root, "data"))
+	if got := l.inspect(root, "postgres", "SELECT count(*) FROM rows"); got != "10" {
+		t.Errorf("found %s rows", got)
+	}
+}

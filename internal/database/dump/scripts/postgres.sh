@@ -88,7 +88,12 @@ SELECT pg_get_userbyid(datdba) AS owner FROM pg_database WHERE datname = :'live'
 SELECT oid AS staged FROM pg_database WHERE datname = current_database() \gset
 REASSIGN OWNED BY kontiki_import TO :"owner";
 DROP OWNED BY kontiki_import;
-INSERT INTO pg_db_role_setting SELECT :staged, setrole, setconfig FROM pg_db_role_setting, pg_database d WHERE setdatabase = d.oid AND datname = :'live';
+-- The live database's settings take precedence over those that an extension has made, such as PostGIS's search path.
+INSERT INTO pg_db_role_setting SELECT :staged, setrole, setconfig FROM pg_db_role_setting, pg_database d WHERE setdatabase = d.oid AND datname = :'live'
+	AND setrole NOT IN (SELECT setrole FROM pg_db_role_setting WHERE setdatabase = :staged);
+UPDATE pg_db_role_setting s SET setconfig = l.setconfig || ARRAY(SELECT c FROM unnest(s.setconfig) c
+		WHERE split_part(c, '=', 1) NOT IN (SELECT split_part(x, '=', 1) FROM unnest(l.setconfig) x))
+	FROM pg_db_role_setting l, pg_database d WHERE s.setdatabase = :staged AND l.setdatabase = d.oid AND datname = :'live' AND l.setrole = s.setrole;
 SELECT 'REVOKE ALL ON DATABASE kontiki_import FROM PUBLIC' FROM pg_database WHERE datname = :'live' AND datacl IS NOT NULL \gexec
 SELECT format('GRANT %s ON DATABASE kontiki_import TO %s', privilege_type, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
 	FROM pg_database, aclexplode(datacl) WHERE datname = :'live' \gexec

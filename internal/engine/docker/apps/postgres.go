@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"net"
 	"path"
 	"slices"
@@ -116,11 +117,33 @@ func variable(pairs []string, name string) (value string) {
 	return value
 }
 
+// checkNotCovered returns an error if a VOLUME of the image would put PGDATA into an anonymous volume, inside the one that should have it.
+func checkNotCovered(d *fsm.Deployment, env map[string]string, img image.InspectResponse) error {
+	if d.Spec.Container.ImageVolumes != fsm.ImageVolumesFresh || img.Config == nil {
+		return nil
+	}
+	_, dir, _ := dataDirectory(d, env, img) // the caller reports this error
+	for _, declared := range slices.Sorted(maps.Keys(img.Config.Volumes)) {
+		if rest, inside := strings.CutPrefix(pgdata(env, img)+"/", path.Clean(declared)+"/"); inside && len(rest) < len(dir) {
+			hint := "mount the named volume at that path"
+			if d.Attached != "" {
+				hint = "the image's tag is taken for its PostgreSQL version, which decides the mount path; use a tag such as 17 or pg17-42"
+			}
+			return errs.New(errs.Invalid, "PostgreSQL's data would be lost with the container, because the image declares its own volume at %s", errs.Clip(declared)).
+				WithField("image").WithHint("%s", hint)
+		}
+	}
+	return nil
+}
+
+func pgdata(env map[string]string, img image.InspectResponse) string {
+	return path.Clean(cmp.Or(env["PGDATA"], imageVariable(img, "PGDATA")))
+}
+
 // dataDirectory returns the volume that holds PGDATA, and that directory's path in it.
 func dataDirectory(d *fsm.Deployment, env map[string]string, img image.InspectResponse) (volume, dir string, err error) {
-	pgdata := path.Clean(cmp.Or(env["PGDATA"], imageVariable(img, "PGDATA")))
 	for _, v := range d.Spec.Container.Volumes { // sorted by path, so the innermost is last
-		if rest, inside := strings.CutPrefix(pgdata+"/", path.Clean(v.Path)+"/"); inside {
+		if rest, inside := strings.CutPrefix(pgdata(env, img)+"/", path.Clean(v.Path)+"/"); inside {
 			volume, dir = v.Name, rest
 		}
 	}
@@ -157,6 +180,9 @@ func (rn *Runner) CheckPostgresImage(ctx context.Context, d, live *fsm.Deploymen
 	}
 	if port := env["PGPORT"]; d.Replicated() && port != "" && port != "5432" {
 		return errs.New(errs.Invalid, "replicated PostgreSQL must listen on port 5432").WithField("env").WithHint("remove PGPORT")
+	}
+	if err := checkNotCovered(d, env, img); err != nil {
+		return err
 	}
 	if _, _, err := dataDirectory(d, env, img); err != nil || live == nil || !d.Replicated() && d.Attached == "" || !live.Spec.SharesVolume(d.Spec) {
 		return err

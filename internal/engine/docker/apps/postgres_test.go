@@ -40,6 +40,28 @@ func TestDataDirectoryIsInTheInnermostVolume(t *testing.T) {
 	}
 }
 
+func TestAVolumeOfTheImageMustNotCoverTheData(t *testing.T) {
+	const parent, data = "/var/lib/postgresql", "/var/lib/postgresql/data"
+	for _, test := range []struct {
+		declared, pgdata, mount string
+		refused                 bool
+	}{
+		{data, data, parent, true}, // version 17 with a tag such as 42
+		{data + "/", data + "/pg", parent, true},
+		{data, data, data, false},
+		{data, parent + "/18/docker", parent, false},
+		{parent, data, data, false}, // version 18 with the tag latest
+		{parent, parent + "/18/docker", parent, false},
+	} {
+		d := &fsm.Deployment{}
+		d.Spec.Container = fsm.Container{ImageVolumes: fsm.ImageVolumesFresh, Volumes: []fsm.Volume{{Name: "db-data", Path: test.mount}}}
+		img := imageWith(t, `{"Config": {"Env": ["PGDATA=`+test.pgdata+`"], "Volumes": {"`+test.declared+`": {}}}}`)
+		if err := checkNotCovered(d, nil, img); (err != nil) != test.refused {
+			t.Errorf("%+v: %v", test, err)
+		}
+	}
+}
+
 func TestTheSupervisorGetsTheCommandThatTheEngineWouldRun(t *testing.T) {
 	img := imageWith(t, `{"Config": {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["postgres"]}}`)
 	for want, c := range map[string]fsm.Container{
