@@ -215,9 +215,9 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	for p := range s.Projects("") {
 		outdated += len(s.Volumes(p)) - len(s.CurrentVolumes(p))
 	}
-	if !s.Has(feature.Recovery) && len(m.Volumes)+len(m.Data)+len(m.StoredImages())+outdated > 0 {
+	if !s.Has(feature.Recovery) && (len(m.Volumes)+len(m.Data)+len(m.StoredImages())+outdated > 0 || s.Settings().SnapshotsTo != "") {
 		// Raise the level before the old nodes are removed, so that their volumes are recorded. From level 9 on, each volume
-		// is restored separately from its newest data.
+		// is restored separately from its newest data. S3 may also have snapshots from after an upgrade.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level9})
 	}
 	for _, b := range m.Blobs {

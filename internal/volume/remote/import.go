@@ -13,6 +13,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/secret"
 	"kontiki/internal/volume/remote/layout"
 )
@@ -28,6 +29,11 @@ func (r *Storage) ImportSnapshots(ctx context.Context, in api.ImportSnapshots, c
 	if out.Missing = withoutCatalog(r.State(), out.URL, imports); len(imports) == 0 && len(out.Missing) > 0 {
 		return out, errs.New(errs.NotFound, "the cluster has snapshots recorded in %s, but no snapshot catalog was found there", out.URL).
 			WithHint("check that no objects are missing from the bucket, and that the snapshots_to and backup_endpoint settings are correct")
+	}
+	for _, b := range imports { // an earlier level would drop these fields permanently
+		if s := r.State(); !s.Has(feature.Lineage) && slices.ContainsFunc(b.Snapshots, func(v fsm.VolumeSnapshot) bool { return len(v.Bases)+len(v.Discarded) > 0 }) {
+			return out, fsm.UpgradePending(fsm.Level(feature.Lineage), s.Level(), nil)
+		}
 	}
 	for _, b := range imports {
 		if b.Recover = in.Restore; compare != nil {

@@ -141,12 +141,12 @@ func (c *cluster) snapshot(project, pack string) {
 	c.snapshotBy(fsm.SnapshotCreate{Project: project}, project, pack)
 }
 
-func (c *cluster) snapshotBy(request fsm.Body, project, pack string) {
+func (c *cluster) snapshotBy(request fsm.Body, project, pack string, bases ...fsm.DatabaseBase) {
 	root, err := json.Marshal(snapshot.Root{Version: snapshot.Version, Manifest: c.file([]byte(rand.Text())), Packs: []snapshot.Pack{{Ref: c.file([]byte(pack))}}})
 	must(c.t, err)
 	c.Must(c.t, fsm.SnapshotKey{Project: project, Key: c.seal(secret.ScopeSnapshots(project), rand.Text())}, request)
 	s := c.State()
-	c.Must(c.t, fsm.SnapshotReport{Ref: s.VolumeSnapshot(project, s.Project(project).LastSnapshot).Ref(), Root: c.file(root).Digest})
+	c.Must(c.t, fsm.SnapshotReport{Ref: s.VolumeSnapshot(project, s.Project(project).LastSnapshot).Ref(), Root: c.file(root).Digest, Bases: bases})
 }
 
 func (c *cluster) progressOf(project string) *progress {
@@ -359,6 +359,22 @@ func TestAnOlderBackupFindsNewerSnapshots(t *testing.T) {
 	other.uploader.Key = layout.ClusterKey("another key")
 	if _, err := other.importSnapshots(""); errs.CodeOf(err) != errs.Digest {
 		t.Errorf("with another cluster's key: %v", err)
+	}
+}
+
+func TestAnImportWaitsForTheLevelOfItsSnapshots(t *testing.T) {
+	c := newCluster(t)
+	backup, upgrade := c.Applied(), fsm.ClusterLevel{Level: fsm.Level9}
+	c.Must(t, upgrade)
+	c.snapshotBy(fsm.SnapshotCreate{Project: "db"}, "db", "first", fsm.DatabaseBase{Volume: "data", Archive: "a", Timeline: 1, Time: 1})
+	must(t, c.sync("db"))
+	next := c.restored(backup)
+	if _, err := next.importSnapshots(""); errs.CodeOf(err) != errs.UpgradePending {
+		t.Errorf("at level 8: %v", err)
+	}
+	next.Must(t, upgrade)
+	if _, err := next.importSnapshots(""); err != nil || len(next.State().VolumeSnapshot("db", 1).Bases) != 1 {
+		t.Errorf("at level 9: %v", err)
 	}
 }
 
