@@ -273,6 +273,7 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 		d.Origin = Origin{Scaled: old.Scaled, Environment: old.Environment, Requested: old.Requested, SetBy: old.SetBy, ClusterWide: old.ClusterWide, VariableUse: old.VariableUse}
 		d.Progress = Progress{Status: StatusActive, Phase: PhaseActive, PhaseProgress: PhaseActive.Progress(), PhaseUpdatedAt: t.now, Attempt: 1}
 		d.Artifact, d.Stopped, d.Connections = old.Artifact, old.Stopped, old.Connections
+		d.Tasks.Imported = t.has(feature.CompletedWork) && !old.OneShot && len(old.Spec.Container.Release) > 0 && old.Tasks.Done >= t.state().TaskCount(&old)
 		if t.has(feature.UnmanagedImport) && old.HasUnmanagedData() { // see UnmanagedDataNodes
 			if d.Targets = old.nodes(); len(d.Targets) == 0 {
 				d.Targets = slices.Clone(old.Targets)
@@ -290,6 +291,8 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 				d.Status = StatusCompleted
 			case d.Stopped:
 				d.Health = d.Health.withStatus(HealthStopped, "", t.now)
+			case old.Health.Finished() && t.has(feature.CompletedWork):
+				d.Health = old.Health
 			default:
 				d.Health = d.Health.withStatus(HealthStarting, "", t.now)
 			}

@@ -359,7 +359,7 @@ func (t *tx) stopForRestore(cmd Command, p *Project, r *Restore) error {
 	for _, w := range t.state().RestoreWorkloads(p, r) {
 		// A service that waits for a recovery is not stopped. Starting it again would take a deployment, which would block
 		// the recovery of the services that it depends on.
-		if r.Preview == 0 && !w.Stopped && !w.OneShot && (len(w.Instances) > 0 || !p.isRecovery(r) && !t.awaitsOtherVolume(p, w, r)) {
+		if r.Preview == 0 && t.state().mustStop(w) && (len(w.Instances) > 0 || !p.isRecovery(r) && !t.awaitsOtherVolume(p, w, r)) {
 			r.Services = with(r.Services, w.Service)
 		}
 	}

@@ -168,7 +168,12 @@ func (s *State) PlanMove(b MoveStart) (r Restore, err error) {
 
 // runningUsers returns the long-running workloads that mount one of the volumes and are not stopped.
 func (s *State) runningUsers(p *Project, volumes []string) []*Deployment {
-	return slices.DeleteFunc(s.volumeUsers(p, volumes), func(w *Deployment) bool { return w.Stopped || w.OneShot })
+	return slices.DeleteFunc(s.volumeUsers(p, volumes), func(w *Deployment) bool { return !s.mustStop(w) })
+}
+
+// mustStop reports whether a live workload must be stopped to release its volumes. Starting a finished one would repeat its work.
+func (s *State) mustStop(w *Deployment) bool {
+	return !w.Stopped && !w.OneShot && !(w.Health.Finished() && s.Has(feature.CompletedWork))
 }
 
 // moveSource returns the node and the volumes that b selects.

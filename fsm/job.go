@@ -251,7 +251,7 @@ func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback 
 		return ""
 	}
 	usual := slices.DeleteFunc(slices.Concat(w.nodes(), w.Targets), func(id string) bool { return !s.staying(id) })
-	data := s.VolumeNodes(w)
+	data := s.OriginalNodes(w, s.VolumeNodes(w))
 	if len(data) == 0 && w.HasVolumes() && !(w.IsJob() && s.Has(feature.JobVolumes)) { // the claim records a Compose job's volumes
 		data = usual
 	}

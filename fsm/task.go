@@ -16,6 +16,8 @@ import (
 type TaskProgress struct {
 	Node string `json:"node,omitempty"` // the node that holds the task lock
 	Done int    `json:"done,omitempty"` // number of tasks that have succeeded
+	// Imported is set for a restored deployment whose original had no tasks left to run.
+	Imported bool `json:"-" cbor:"imported,omitempty" level:"9,optional"`
 }
 
 // PreviewTasks sets how a preview runs a service's tasks. A preview gets the project's variables, which may point to a
@@ -45,7 +47,7 @@ func (s *State) TasksIsolated(d *Deployment) bool {
 // single-container project also skips them, because its variables point to the production database; its tasks run when
 // it is promoted.
 func (s *State) RunsTasks(d *Deployment) bool {
-	return d.Reverts == "" && (!d.Preview || d.IsChild() && d.previewTasks() != PreviewTasksSkip) && (d.RollbackOf == "" || d.TasksPending || s.Promotes(d))
+	return d.Reverts == "" && !d.Tasks.Imported && (!d.Preview || d.IsChild() && d.previewTasks() != PreviewTasksSkip) && (d.RollbackOf == "" || d.TasksPending || s.Promotes(d))
 }
 
 // TaskCount returns the number of tasks that must succeed before the deployment's containers start: its release commands,

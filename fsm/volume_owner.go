@@ -161,7 +161,30 @@ func (t *tx) reassignVolumes(a reassignment) {
 			t.reassignWorkload(w, a)
 		}
 	}
+	t.endRunsUsing(a)
 	t.reassignSnapshots(a)
+}
+
+// endRunsUsing ends the job runs that have the volumes on their old node. That node stops them when it returns, and their
+// results do not count.
+func (t *tx) endRunsUsing(a reassignment) {
+	if !t.has(feature.CompletedWork) {
+		return
+	}
+	for _, old := range collect(t.state().JobsOf(a.Project)) {
+		i := slices.IndexFunc(old.Runs, func(r JobRun) bool {
+			w := t.state().Deployment(r.Deployment)
+			return r.Open() && r.Status != JobPending && r.Node == a.From && w != nil && w.mountsAny(a.Volumes)
+		})
+		if i < 0 {
+			continue
+		}
+		j := old.clone()
+		if t.endRun(&j.Runs[i], JobUnknown, "the volumes were reassigned to node "+a.To); !old.Runs[i].NodeLost {
+			t.retry(j, old.Runs[i])
+		}
+		t.storeJob(j)
+	}
 }
 
 // setAsideFormerReplicas sets aside a reassigned volume's copies on nodes that no longer run it. Until the new owner has started

@@ -25,12 +25,13 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 	}
 	reuses := reusesVolume(s, p, d)
 	newImage := reuses || changesDatabaseImage(s, d)
+	migrates := d.Tasks.Done < s.TaskCount(d) // a start does too, if the service was deployed while it was stopped
 	// Adding a database turns on the default policy in an older project, but only when the deployment goes live.
 	byDefault := p.SnapshotsByDefault(owner.Spec) || reuses && owner.Operation == fsm.OperationAddDatabase && !owner.Spec.Snapshots.Enabled() && !owner.Spec.Snapshots.Off
 	switch {
-	case owner.Operation != "" && !newImage:
+	case owner.Operation != "" && !newImage && !migrates:
 		return nil
-	case byDefault && (d.Tasks.Done < s.TaskCount(d) || newImage) && len(s.VolumesBefore(p, owner)) > 0:
+	case byDefault && (migrates || newImage) && len(s.VolumesBefore(p, owner)) > 0:
 		return a.trySnapshot(ctx, p, owner, log)
 	case !owner.Spec.Snapshots.Enabled() || !d.HasVolumes() && s.TaskCount(d) == 0:
 		return nil

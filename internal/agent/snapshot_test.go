@@ -88,6 +88,31 @@ func TestDefaultSnapshotPrecedesTheMigrationOfAnUnusedVolume(t *testing.T) {
 	})
 }
 
+func TestASnapshotPrecedesTheMigrationOfAStart(t *testing.T) {
+	for migrations := range 2 {
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+		log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+		web, start := fsmtest.Service("web", "1"), fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"}
+		withVolume(&web.Spec)
+		log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), web, fsmtest.Service("other", "1"))
+		log.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web"}})
+		web.Input = "2"
+		withRelease(migrations)(&web.Spec)
+		log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), web, fsmtest.Service("other", "1"))
+		log.Must(t, start, fsm.DeploymentStart{ID: start.ID, Builder: "n1", Targets: []string{"n1"}})
+
+		snapshots := 0
+		a := New(Config{Node: "n1", Replica: log.FSM, Apps: Apps{Snapshot: func(context.Context, *fsm.Deployment) ([]uint64, error) {
+			snapshots++
+			return nil, nil
+		}}})
+		err := a.snapshotFirst(t.Context(), log.State().Workload(log.State().Deployment(start.ID), "web"), &stepLog{})
+		if err != nil || snapshots != migrations {
+			t.Errorf("%d snapshots before %d migrations: %v", snapshots, migrations, err)
+		}
+	}
+}
+
 func TestDefaultSnapshotPrecedesANewDatabaseImage(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		attempts := s.failSnapshots(func(context.Context) error { return nil })

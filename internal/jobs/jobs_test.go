@@ -584,3 +584,27 @@ func TestSchedulerRecoversFromFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestAFailoverEndsTheRunOnTheOldVolume(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{Retries: 1}, fsm.Volume{Name: "data", Path: "/data"})
+	c.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.SnapshotCreate{Project: ref.Project}, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+	snapshot, claim, id := c.State().VolumeSnapshot(ref.Project, 1).Ref(), c.claim(), fsm.NewID()
+	c.Must(t, fsm.SnapshotReport{Ref: snapshot, Root: "sha256:" + strings.Repeat("a", 64)}, fsm.SnapshotCopy{Ref: snapshot, Node: "n2"},
+		fsm.NodeStatus{ID: "n1", State: fsm.NodeAway}, fsm.FailoverStart{ID: id, Project: ref.Project, From: "n1", To: "n2"}, fsm.FailoverReport{Project: ref.Project, ID: id})
+	c.rejects(errs.StaleReport, report(claim, fsm.JobSucceeded))
+	c.lead("0s")
+	c.want("00:00 unknown, 00:00 pending on n2")
+}
+
+func TestAJobStaysWithTheOriginalData(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{})
+	c.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	spec := c.State().ActiveOf(c.State().Project(ref.Project)).Spec
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	c.DeployImage(t, ref.Project, "n2", spec)
+	spec.Replicas, spec.Container.Overlap = 2, true
+	c.DeployReplicas(t, ref.Project, spec, "n1", "n2")
+	c.Must(t, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+	c.lead("0s")
+	c.want("00:00 pending on n2")
+}

@@ -96,6 +96,10 @@ volumes: {data: {}}`, map[string]string{"README": ""})
 			awaitStatus(t, "tasks", `(?s)health +healthy.*importer +#\d +finished`)
 			c.AwaitServing(t, harness.Host("tasks"), "/read?path=/data/runs", runs)
 		}
+		c.CLI(t, n, "volume", "snapshot", "tasks")
+		c.CLI(t, n, "volume", "restore", "tasks", "--snapshot", "1", "--yes")
+		awaitStatus(t, "tasks", `(?s)health +healthy.*importer +#2 +finished`)
+		c.AwaitServing(t, harness.Host("tasks"), "/read?path=/data/runs", "ran\nran\n")
 	})
 
 	t.Run("back end", func(t *testing.T) {

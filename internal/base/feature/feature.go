@@ -82,6 +82,7 @@ const (
 	ReplacedData       Feature = 9 // a deployment is refused if more replicas or a new volume would replace a service's data; a renamed service takes over its host path
 	StoppedJobs        Feature = 9 // stop and start accept the names of jobs
 	JobVolumes         Feature = 9 // a volume that only a job or a one-shot service mounts is in use, and a job's first run creates it on any available node
+	CompletedWork      Feature = 9 // a move, a restore or an import runs no finished service or migration again, and a failover ends the old owner's job runs
 	RepairWording      Feature = 9 // the reasons of repairs refer to deployments by number, and say "was cancelled"
 	JobsAwaitRestore   Feature = 9 // job runs wait while a restore has stopped the project
 	PlanDigests        Feature = 9 // a rollback, a failover or the deletion of a project or snapshot can be bound to what was reviewed
