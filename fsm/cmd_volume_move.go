@@ -125,7 +125,7 @@ func (s *State) PlanMove(b MoveStart) (r Restore, err error) {
 	if p == nil {
 		return r, notFound("project", b.Project)
 	}
-	if err := cmp.Or(s.checkRestoreBlocks(p), p.checkNoFailover()); err != nil {
+	if err := cmp.Or(s.checkRestoreBlocks(p), p.checkNoFailover(), s.checkNoPreviewInProgress(p)); err != nil {
 		return r, err
 	}
 	if s.backupBlocks(p) {

@@ -159,6 +159,18 @@ func (s *State) operable(p *Project) (*Deployment, error) {
 	return live, nil
 }
 
+// checkNoPreviewInProgress returns an error if a preview is in progress. It may yet mount the volumes of a move or restore, and the
+// deployment that starts the services again would wait for it.
+func (s *State) checkNoPreviewInProgress(p *Project) error {
+	for d := range s.DeploymentsOf(p.Name, 0) {
+		if d.Preview && !d.Status.Terminal() && s.Has(feature.AwaitPreviews) {
+			return errs.New(errs.Conflict, "preview #%d of project %q is in progress", d.Number, p.Name).
+				WithHint("wait for it to finish, or cancel it with: kontiki cancel %s", d.ID)
+		}
+	}
+	return nil
+}
+
 // checkNoDeployment returns an error if a deployment other than a preview is in progress.
 func (s *State) checkNoDeployment(p *Project) error {
 	for d := range s.DeploymentsOf(p.Name, 0) {

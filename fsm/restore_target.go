@@ -102,6 +102,9 @@ func (s *State) placeRestore(p *Project, r *Restore, v *VolumeSnapshot, to strin
 	if err := s.checkNoStandby(p.Name, lost); err != nil {
 		return err
 	}
+	if err := s.checkNoPreviewInProgress(p); err != nil && len(lost) == 0 { // the recovery of a service that is down does not wait
+		return err
+	}
 	if r.Node, err = s.restoreTarget(p, v, r.Volumes, to); err != nil {
 		return err
 	}

@@ -117,6 +117,10 @@ func (t *tx) addGenerated(d *Deployment, generated map[string]Sealed) error {
 	if len(generated) == 0 {
 		return nil
 	}
+	if d.Preview && t.has(feature.PreviewPromotion) { // the live deployment may get other values from an env file
+		d.Spec.Env = envOver(d.Spec.Env, generated)
+		return checkEnv(d.Spec.Env, t.level())
+	}
 	p := *t.state().Project(d.Project)
 	for _, name := range slices.Sorted(maps.Keys(generated)) {
 		if _, exists := p.Env[name]; exists {

@@ -14,16 +14,54 @@ const (
 	recoveryDays = 7 // how long the WAL is kept
 )
 
+// quota tracks how many more snapshots of one history retention keeps.
+type quota struct {
+	seen    map[SnapshotTrigger]int
+	periods [3]struct {
+		length Millis
+		left   int
+		last   int64
+	}
+}
+
+func newQuota(policy SnapshotPolicy) *quota {
+	q := &quota{seen: map[SnapshotTrigger]int{}}
+	for i, left := range []int{policy.KeepHourly, policy.KeepDaily, policy.KeepWeekly} {
+		x := &q.periods[i]
+		x.length, x.left, x.last = []Millis{hour, 24 * hour, 7 * 24 * hour}[i], left, -1
+	}
+	return q
+}
+
+// admit reports whether the next older snapshot is within the quota. It uses up the quota only if it counts, which requires that it
+// can be restored.
+func (q *quota) admit(v *VolumeSnapshot, now Time, usable, counts bool) bool {
+	keep := q.seen[v.Trigger] < keepPerTrigger
+	if counts {
+		q.seen[v.Trigger]++
+	}
+	for i, promised := range []int{v.Retention.KeepHourly, v.Retention.KeepDaily, v.Retention.KeepWeekly} {
+		x := &q.periods[i]
+		if at := int64(v.FinishedAt) / int64(x.length); usable && v.Trigger == SnapshotSchedule && at != x.last {
+			if keep = keep || int64(now)/int64(x.length)-at < int64(promised) || v.Restorable() && x.left > 0; counts {
+				x.left, x.last = x.left-1, at
+			}
+		}
+	}
+	return keep
+}
+
 // pruneSnapshots applies retention to the project's snapshots from one node. Manual snapshots are kept until they are deleted,
 // and so are scheduled ones while the schedule is off, because the limits that they were kept under are then unknown.
 func (t *tx) pruneSnapshots(p *Project, node string) {
 	policy := t.state().SnapshotPolicy(p)
-	periods := []struct {
-		length Millis
-		left   int
-		last   int64
-	}{{hour, policy.KeepHourly, -1}, {24 * hour, policy.KeepDaily, -1}, {7 * 24 * hour, policy.KeepWeekly, -1}}
-	seen, failed := map[SnapshotTrigger]int{}, 0
+	// A node can have several histories, because those of moved volumes come with them. all counts for the volumes that are no longer in use.
+	all, byVolume, failed := newQuota(policy), map[string]*quota{}, 0
+	if t.has(feature.VolumeRetention) {
+		for _, name := range t.state().SnapshotVolumes(p, node) {
+			byVolume[name] = newQuota(policy)
+		}
+	}
 	// stored and replicated hold the volumes for which a newer snapshot has any copy, or a copy on another node.
 	// discarded holds those for which a newer snapshot has data that was replaced.
 	stored, replicated, discarded := map[string]bool{}, map[string]bool{}, map[string]bool{}
@@ -44,24 +82,17 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 		}
 		// A copy in a bucket that is no longer configured may still be needed, but displaces no other snapshot.
 		marked, counts := t.state().WithS3Status(v), t.state().HasCopy(v)
-		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
-		if v.Restorable() || t.state().Repairable(v) {
-			now := t.retentionTime(v)
-			keep = keep || t.has(feature.SafetySnapshots) && v.held(now) ||
-				firstBases[v.Number] && now < v.FinishedAt+Time(min(policy.KeepDaily, recoveryDays))*Time(24*hour)
-			for i, promised := range []int{v.Retention.KeepHourly, v.Retention.KeepDaily, v.Retention.KeepWeekly} {
-				x := &periods[i]
-				if at := int64(v.FinishedAt) / int64(x.length); v.Trigger == SnapshotSchedule && at != x.last {
-					keep = keep || int64(now)/int64(x.length)-at < int64(promised)
-					if keep = keep || v.Restorable() && x.left > 0; counts {
-						x.left, x.last = x.left-1, at
-					}
-				}
+		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number)
+		now, usable := t.retentionTime(v), v.Restorable() || t.state().Repairable(v)
+		keep = keep || usable && (t.has(feature.SafetySnapshots) && v.held(now) ||
+			firstBases[v.Number] && now < v.FinishedAt+Time(min(policy.KeepDaily, recoveryDays))*Time(24*hour))
+		inUse := false
+		for _, name := range v.Volumes {
+			if q := byVolume[name]; q != nil {
+				keep, inUse = q.admit(v, now, usable, counts) || keep, true
 			}
 		}
-		if counts { // only snapshots that can be restored count toward the limits
-			seen[v.Trigger]++
-		}
+		keep = all.admit(v, now, usable, counts) && !inUse || keep
 		if v.Restorable() {
 			for _, b := range v.Bases {
 				if !slices.Contains(v.Discarded, b.Volume) {

@@ -124,6 +124,9 @@ func (s *State) DataChange(live, next *Deployment) string {
 	if change := VolumeChange(live, next); change != "" || !s.Has(feature.ReplacedData) || next.Preview || next.OneShot {
 		return change
 	}
+	if change := swappedVolume(live, next); change != "" && s.Promotes(next) { // the preview's volume may hold test data
+		return change
+	}
 	if next.Service != "" && (next.Scale > 1 || next.Spec.Replicas == ReplicasAll) {
 		for _, v := range live.Keeping().Spec.Container.ImageData() {
 			if !next.mounts(v.Name) && !next.Spec.Container.Runtime.hasTmpfs(v.Path) {
@@ -134,20 +137,26 @@ func (s *State) DataChange(live, next *Deployment) string {
 	return cmp.Or(unmanagedChange(live, next), databaseOptionChange(live, next))
 }
 
+// swappedVolume describes a volume of live that next replaces with another at the same path, or returns "".
+func swappedVolume(live, next *Deployment) string {
+	for _, old := range live.Spec.Container.Volumes {
+		for _, v := range next.Spec.Container.Volumes {
+			if v.Path == old.Path && v.Name != old.Name && !old.ReadOnly {
+				return replacedVolume(old, v)
+			}
+		}
+	}
+	return ""
+}
+
 // VolumeChange describes how next would lose access to data that live keeps in a volume, and names the paths. It returns ""
 // if next keeps access to all data. It reports only changes that follow from the VOLUME paths of the two images. It does not
 // report changes that a project requests explicitly: removing or renaming a declared volume, a tmpfs, image_volumes: fresh,
 // several replicas, or a preview. For services, it also reports a different volume at the same path, because a service's
 // volumes may be named after a folder of the source or after the service.
 func VolumeChange(live, next *Deployment) string {
-	if (live.Service != "" || next.Service != "") && !next.Preview && !next.OneShot {
-		for _, old := range live.Spec.Container.Volumes {
-			for _, v := range next.Spec.Container.Volumes {
-				if v.Path == old.Path && v.Name != old.Name && !old.ReadOnly {
-					return replacedVolume(old, v)
-				}
-			}
-		}
+	if change := swappedVolume(live, next); change != "" && (live.Service != "" || next.Service != "") && !next.Preview && !next.OneShot {
+		return change
 	}
 	nextPaths, known := next.declared()
 	if !known || !live.IsImage() || !next.KeepsImageData() {

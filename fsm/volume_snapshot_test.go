@@ -101,6 +101,38 @@ func TestSnapshotRetention(t *testing.T) {
 	}
 }
 
+func TestAMovedVolumeKeepsItsHistoryBesideAnother(t *testing.T) {
+	const hour = 3_600_000
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	spec, db, web := fsm.DefaultSpec(), fsmtest.Service("postgres", "a"), fsmtest.Service("web", "c")
+	spec.Snapshots = fsm.SnapshotPolicy{Every: hour, KeepHourly: 24, KeepDaily: 7, KeepWeekly: 1}
+	db.Spec.Container.Volumes, web.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}, []fsm.Volume{{Name: "files", Path: "/files"}}
+	l.DeployServices(t, "db", "n1", spec, db, web)
+	l.MoveVolume(t, "db", "files", "n2")
+	start := (fsm.Now()/hour + 1) * hour
+	for i := range fsm.Time(12) {
+		for _, node := range []string{"n1", "n2"} {
+			l.Must(t, fsm.SnapshotOrder{Project: "db", Node: node})
+			l.finish(start+i*hour, "")
+		}
+	}
+	l.MoveVolume(t, "db", "data", "n2")
+	l.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n2"})
+	l.finish(start+12*hour, "")
+	kept := map[string]int{}
+	for _, v := range l.State().VolumeSnapshots("db") {
+		for _, name := range v.Volumes {
+			if v.Trigger == fsm.SnapshotSchedule {
+				kept[name]++
+			}
+		}
+	}
+	if kept["data"] != 13 || kept["files"] != 13 {
+		t.Errorf("the numbers of hourly snapshots are %v", kept)
+	}
+}
+
 func TestRestoreKeepsServicesStoppedUntilTheDataIsComplete(t *testing.T) {
 	for _, compose := range []bool{false, true} {
 		l := newSnapshotLog(t, fsm.SnapshotPolicy{}, compose)
@@ -226,6 +258,35 @@ func TestRestoreIsRefusedWhileAPreviewUsesTheVolumes(t *testing.T) {
 	}
 }
 
+func TestAMoveOrRestoreWaitsForAPreviewInProgress(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.SnapshotCreate{Project: "db"})
+	l.finish(0, "")
+	id := fsm.NewID()
+	l.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Source: l.State().ActiveOf(l.project()).Source, Spec: fsm.DefaultSpec(), Preview: true})
+	l.refuse(errs.Conflict, restoreOf(1))
+	l.refuse(errs.Conflict, fsm.MoveStart{ID: fsm.NewID(), Project: "db", To: "n2"})
+	l.Must(t, fsm.DeploymentCancel{ID: id}, restoreOf(1))
+}
+
+func TestAPreviewKeepsItsGeneratedVariables(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
+	id := fsm.NewID()
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9},
+		fsm.DeploymentCreate{ID: id, Project: "db", Source: l.State().ActiveOf(l.project()).Source, Spec: fsm.DefaultSpec(), Preview: true},
+		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	for len(l.State().Deployment(id).Members) == 0 {
+		report := fsmtest.ServiceReports(l.State().Deployment(id), []fsm.Service{fsmtest.Service("web", "b")})[0]
+		if report.Services != nil {
+			report.Generated = map[string]fsm.Sealed{"SERVICE_PASSWORD_DB": {Key: "k1", Box: []byte("box")}}
+		}
+		l.Must(t, report)
+	}
+	if own := l.State().Deployment(id).Spec.Env; len(l.project().Env) != 0 || len(own) != 1 {
+		t.Errorf("the project has %v, and the preview %v", l.project().Env, own)
+	}
+}
+
 func TestInterruptedSnapshotIsAbandoned(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
 	l.Must(t, fsm.SnapshotCreate{Project: "db"})
@@ -301,5 +362,19 @@ func TestRetentionKeepsAHeldSnapshotThatCannotBeRead(t *testing.T) {
 	}
 	if l.State().VolumeSnapshot("db", 1) == nil || l.State().VolumeSnapshot("db", 2) != nil {
 		t.Errorf("the snapshots are %+v, want the daily one and the newest", l.State().VolumeSnapshots("db"))
+	}
+}
+
+func TestAPromotedPreviewDoesNotReplaceTheLiveVolume(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	live, id, promotion := l.State().ActiveOf(l.project()), fsm.NewID(), fsm.NewID()
+	spec := live.Spec
+	spec.Container.Overlap, spec.Container.Volumes = true, []fsm.Volume{{Name: "scratch", Path: "/data"}}
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.DeploymentCreate{ID: id, Project: "db", Source: live.Source, Spec: spec, Preview: true},
+		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	l.FinishImage(t, id, "n1")
+	l.Must(t, fsm.DeploymentRollback{ID: promotion, Project: "db", Target: id})
+	if err := l.State().CheckVolumeChange(l.State().Deployment(promotion)); err == nil || !strings.Contains(err.Error(), "scratch") {
+		t.Errorf("got %v", err)
 	}
 }

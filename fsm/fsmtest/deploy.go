@@ -75,7 +75,13 @@ func (l *Log) StartRun(t testing.TB, project, job string) fsm.JobReport {
 // MoveVolumes moves a project's volumes to a node. It does not complete repairs.
 func (l *Log) MoveVolumes(t testing.TB, project, to string) {
 	t.Helper()
-	l.Must(t, fsm.MoveStart{ID: fsm.NewID(), Project: project, To: to})
+	l.MoveVolume(t, project, "", to)
+}
+
+// MoveVolume is like MoveVolumes for one volume, or for all if volume is "".
+func (l *Log) MoveVolume(t testing.TB, project, volume, to string) {
+	t.Helper()
+	l.Must(t, fsm.MoveStart{ID: fsm.NewID(), Project: project, Volume: volume, To: to})
 	for p := l.State().Project(project); p.Restore.Active(); p = l.State().Project(project) {
 		if r := p.Restore; r.Phase == fsm.RestoreCopying || r.Phase == fsm.RestoreStopping {
 			l.Must(t, fsm.SnapshotReport{Ref: l.State().VolumeSnapshot(project, r.Snapshot).Ref(), Root: digestOf(r.ID)})

@@ -83,6 +83,9 @@ const (
 	StoppedJobs        Feature = 9 // stop and start accept the names of jobs
 	JobVolumes         Feature = 9 // a volume that only a job or a one-shot service mounts is in use, and a job's first run creates it on any available node
 	CompletedWork      Feature = 9 // a move, a restore or an import runs no finished service or migration again, and a failover ends the old owner's job runs
+	VolumeRetention    Feature = 9 // snapshot retention counts each volume's history separately
+	AwaitPreviews      Feature = 9 // a move or restore is refused while a preview is in progress
+	ImportedKey        Feature = 9 // a restored project keeps its snapshot key, even without snapshots
 	RepairWording      Feature = 9 // the reasons of repairs refer to deployments by number, and say "was cancelled"
 	JobsAwaitRestore   Feature = 9 // job runs wait while a restore has stopped the project
 	PlanDigests        Feature = 9 // a rollback, a failover or the deletion of a project or snapshot can be bound to what was reviewed
