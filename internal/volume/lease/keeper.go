@@ -52,15 +52,18 @@ type Keeper struct {
 	grants    atomic.Pointer[grants]               // the content of the file
 	deadlines atomic.Pointer[map[string]time.Time] // the expiries on this process's clock, as of the watchdog's last response
 
+	replacing       chan struct{} // holds a token while the watchdog is started or removed
+	watchdogCurrent atomic.Bool   // whether this process has checked the watchdog's version
+	dirty           atomic.Bool   // whether there may be a watchdog to remove
+
 	// Only the goroutine that renews uses these.
-	watchdogCurrent bool            // whether this process has checked the watchdog's version
-	guarded         map[string]bool // the projects whose existing containers this process has put under their lease
-	dirty           bool            // whether there may be a watchdog to remove
+	guarded   map[string]bool // the projects whose existing containers are under their lease
+	unwritten bool            // whether the last committed renewal could not be written
 }
 
 // NewKeeper returns a Keeper that continues with the leases of the node's previous process.
 func NewKeeper(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, sync: syncAny, guarded: map[string]bool{}}
+	k := &Keeper{cfg: cfg, sync: syncAny, guarded: map[string]bool{}, replacing: make(chan struct{}, 1)}
 	if cfg.Sync != nil {
 		k.sync = cfg.Sync
 	}
@@ -73,7 +76,7 @@ func NewKeeper(cfg Config) *Keeper {
 	k.grants.Store(&all)
 	k.deadlines.Store(new(map[string]time.Time))
 	_, err = os.Stat(cfg.Dir)
-	k.dirty = err == nil
+	k.dirty.Store(err == nil)
 	return k
 }
 
@@ -82,17 +85,23 @@ func (k *Keeper) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { every(ctx, time.Second, func() { k.enforce(ctx) }) })
+	renewed := make(chan struct{}, 1)
+	wg.Go(func() { k.upgradeWatchdog(ctx, renewed) })
 	var next time.Time
 	var logged string
 	for ctx.Err() == nil {
 		changed, s := k.cfg.Replica.Changed(), k.cfg.Replica.State()
 		wanted, held := s.WantedLeases(k.cfg.Node), s.Lease(k.cfg.Node)
 		var due <-chan time.Time
-		if k.dirty || len(wanted)+len(held.Projects)+len(held.Revoked) > 0 {
+		if k.dirty.Load() || len(wanted)+len(held.Projects)+len(held.Revoked) > 0 {
 			if began := time.Now(); !began.Before(next) || !maps.Equal(wanted, held.Projects) || len(held.Revoked) > 0 {
 				switch err := k.renew(ctx); {
 				case err == nil:
 					next, logged = began.Add(interval(wanted)), ""
+					select {
+					case renewed <- struct{}{}:
+					default:
+					}
 				case ctx.Err() == nil && err.Error() != logged:
 					logged = err.Error()
 					k.cfg.Logger.Warn("cannot renew the lease of services with automatic failover", "error", err)
@@ -140,6 +149,11 @@ func (k *Keeper) renew(ctx context.Context) error {
 			return err
 		}
 	}
+	if k.unwritten && len(wanted) > 0 { // a renewal that does not reach the watchdog would only prevent the failover
+		if err := k.rewrite(); err != nil {
+			return err
+		}
+	}
 	if len(wanted)+len(held.Projects)+len(held.Revoked) > 0 {
 		if err := k.commit(ctx, fsm.LeaseRenew{Node: k.cfg.Node, Projects: wanted, Seen: held.ModifyIndex}); err != nil {
 			return err
@@ -151,14 +165,29 @@ func (k *Keeper) renew(ctx context.Context) error {
 				all[project] = grant{began.add(duration.Std()), all[project].Containers}
 			}
 		})
-		if err != nil {
+		if k.unwritten = err != nil; err != nil {
 			return err
 		}
 	}
-	if err := k.release(ctx, wanted); err != nil || len(wanted) == 0 || k.watchdogCurrent {
-		return err
+	return k.release(ctx, wanted)
+}
+
+// upgradeWatchdog replaces the watchdog of another version after a renewal. Renewals do not wait for that, because the engine may hang.
+func (k *Keeper) upgradeWatchdog(ctx context.Context, renewed <-chan struct{}) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-renewed:
+		}
+		if k.watchdogCurrent.Load() || !k.hasGrants() {
+			continue
+		}
+		if err := k.ensureWatchdog(ctx); err != nil && ctx.Err() == nil {
+			k.cfg.Logger.Warn("cannot replace the lease watchdog", "error", err)
+			_ = backoff.For(ctx, time.Minute) // the loop checks ctx
+		}
 	}
-	return k.ensureWatchdog(ctx) // only now, so that a slow upgrade of the watchdog has a whole lease to finish
 }
 
 func withTimeout(ctx context.Context, fn func(context.Context) error) error {
@@ -194,14 +223,17 @@ func (k *Keeper) watchdogClock(ctx context.Context) (Instant, error) {
 
 // ensureWatchdog starts this version's watchdog, and replaces any other.
 func (k *Keeper) ensureWatchdog(ctx context.Context) error {
-	k.watchdogCurrent, k.dirty = false, true
+	k.replacing <- struct{}{}
+	defer func() { <-k.replacing }()
+	k.watchdogCurrent.Store(false)
+	k.dirty.Store(true)
 	if err := os.MkdirAll(k.cfg.Dir, 0o700); err != nil {
 		return fmt.Errorf("failed to create the lease directory: %w", err)
 	}
 	if err := k.cfg.Engine.EnsureWatchdog(ctx, k.cfg.Dir, Check); err != nil {
 		return fmt.Errorf("failed to start the watchdog: %w", err)
 	}
-	k.watchdogCurrent = true
+	k.watchdogCurrent.Store(true)
 	return nil
 }
 
@@ -215,6 +247,10 @@ func (k *Keeper) guard(ctx context.Context, wanted map[string]fsm.Millis, held f
 	err = k.update(ctx, func(all grants) {
 		for project, duration := range wanted {
 			g, known := all[project]
+			// The previous process guarded the containers before it renewed the lease, so a restart does not depend on the engine.
+			if _, checked := k.guarded[project]; !checked {
+				k.guarded[project] = known && held.Expiry(project) != 0 && now.until(g.Expires) > 0
+			}
 			// A new lease is valid before it is committed, because until then the leader cannot fail the project over.
 			if !known && held.Expiry(project) == 0 || now.until(g.Expires) > duration.Std() {
 				g.Expires = now.add(duration.Std())
@@ -297,14 +333,16 @@ func (k *Keeper) release(ctx context.Context, wanted map[string]fsm.Millis) erro
 			}
 		}
 	}
-	if len(wanted) > 0 || !k.dirty {
+	if len(wanted) > 0 || !k.dirty.Load() {
 		return nil
 	}
-	k.watchdogCurrent = false
+	k.replacing <- struct{}{}
+	defer func() { <-k.replacing }()
+	k.watchdogCurrent.Store(false)
 	if err := k.cfg.Engine.RemoveWatchdog(ctx); err != nil {
 		return err
 	}
-	k.dirty = false
+	k.dirty.Store(false)
 	return os.RemoveAll(k.cfg.Dir)
 }
 
@@ -330,6 +368,13 @@ func (k *Keeper) write(edit func(grants)) error {
 	}
 	k.grants.Store(&all)
 	return nil
+}
+
+// rewrite writes the unchanged leases, to check that the file is writable.
+func (k *Keeper) rewrite() error {
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	return writeGrants(k.cfg.Dir, k.snapshot())
 }
 
 // update is like write, and returns once the watchdog enforces the result.

@@ -16,6 +16,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/engine"
 )
 
@@ -156,10 +157,12 @@ func (m *machine) Signal(containers []string, kill bool) (found int, _ error) {
 	return found, nil
 }
 
-func (m *machine) EnsureWatchdog(context.Context, string, func(context.Context, string, string) error) (err error) {
+func (m *machine) EnsureWatchdog(ctx context.Context, _ string, _ func(context.Context, string, string) error) (err error) {
 	var delay time.Duration
 	m.set(func() { delay = m.slow })
-	time.Sleep(delay)
+	if err := backoff.For(ctx, delay); err != nil {
+		return err
+	}
 	m.set(func() {
 		if m.broken {
 			err = errors.New("cannot start")
@@ -176,13 +179,16 @@ func (m *machine) RemoveWatchdog(context.Context) error {
 	return nil
 }
 
-func (m *machine) VolumeUsers(_ context.Context, project string) (users []engine.VolumeUser, _ error) {
+func (m *machine) VolumeUsers(_ context.Context, project string) (users []engine.VolumeUser, err error) {
 	m.set(func() {
+		if m.slow > testLease {
+			err = errors.New("the engine does not respond")
+		}
 		for id := range m.running {
 			users = append(users, engine.VolumeUser{ID: id, Project: project})
 		}
 	})
-	return users, nil
+	return users, err
 }
 
 func (m *machine) SetAutoRestart(_ context.Context, id string, enabled bool) error {
@@ -230,9 +236,27 @@ func TestLeaseOutlastsANodeRestart(t *testing.T) {
 	onMachine(t, func(m *machine) {
 		m.stop()
 		m.after(testLease-10*time.Second, "a")
-		m.set(func() { m.slow = testLease / 2 }) // an upgrade replaces the watchdog
+		m.set(func() { m.slow = 3 * testLease }) // an upgrade replaces the watchdog, on an engine that hangs
 		m.start()
-		m.after(2*testLease, "a")
+		m.after(4*testLease, "a")
+	})
+}
+
+func TestALeaseThatCannotBeWrittenExpires(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		obstacle := filepath.Join(m.dir, fileName+".new", "full")
+		if err := os.MkdirAll(obstacle, 0o700); err != nil {
+			m.t.Fatal(err)
+		}
+		if m.after(2 * testLease); m.untilExpiry() > 0 {
+			m.t.Error("the leader would not fail over the service that the watchdog has killed")
+		}
+		if err := os.RemoveAll(filepath.Dir(obstacle)); err != nil {
+			m.t.Fatal(err)
+		}
+		if err := m.run("a"); err != nil {
+			m.t.Error(err)
+		}
 	})
 }
 

@@ -24,6 +24,9 @@ const maxGap = fsm.Millis(5 * 60_000)
 // retryAbandoned is how long a snapshot that kept killing its node delays the next scheduled one.
 const retryAbandoned = fsm.Time(60 * 60_000)
 
+// maxClockStep is how far a node's clock may be set back without an extra snapshot for automatic failover.
+const maxClockStep = fsm.Time(5_000)
+
 // due reports whether a node should create a scheduled snapshot of a project.
 func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 	policy, n := s.SnapshotPolicy(p), s.Node(node)
@@ -43,8 +46,9 @@ func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 		if v.Node != node || v.Trigger != fsm.SnapshotSchedule && !retry {
 			continue
 		}
-		if v.Status != fsm.SnapshotPending && max(v.CreatedAt, v.FinishedAt).Ahead(now) {
-			return true // otherwise there would be no snapshot until that date
+		// Otherwise there would be no snapshot until that date. With automatic failover, even a short delay would hide a loss from max_loss.
+		if at := max(v.CreatedAt, v.FinishedAt); v.Status != fsm.SnapshotPending && (at.Ahead(now) || v.Origin == "" && v.FinishedAt > now+maxClockStep && s.FailoverPolicy(p).Enabled()) {
+			return true
 		}
 		if v.Abandoned() {
 			return now >= v.FinishedAt+retryAbandoned

@@ -71,6 +71,20 @@ func TestASnapshotWithAFutureDateDoesNotSuspendTheSchedule(t *testing.T) {
 	}
 }
 
+func TestASmallClockStepDoesNotDelayTheSnapshotsForAFailover(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker},
+		fsm.Node{ID: "n2", ClusterAddr: "n2:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n3", ClusterAddr: "n3:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady}, fsm.NodeStatus{ID: "n3", State: fsm.NodeReady})
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes, spec.Snapshots.Every, spec.Failover.MaxLoss = []fsm.Volume{{Name: "data", Path: "/data"}}, 60_000, 120_000
+	log.DeployImage(t, "db", "n1", spec)
+	log.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+	log.Must(t, fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+	if s := log.State(); due(s, s.Project("db"), "n1", s.LogTime) || !due(s, s.Project("db"), "n1", s.LogTime-60_000) {
+		t.Error("a snapshot must be due only if the clock is set back")
+	}
+}
+
 func TestScheduleCoversNewVolumesAtOnce(t *testing.T) {
 	log := withDefaultSchedule(t)
 	spec := log.State().ActiveOf(log.State().Project("db")).Spec
