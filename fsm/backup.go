@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 	"time"
 )
@@ -130,7 +131,9 @@ func (s *State) NextBackup(now Time) Time {
 	if at.Ahead(now) {
 		return now
 	}
-	if settings.BackupAt == "" {
+	// A new destination gets a backup at once, because the snapshots that go there cannot be decrypted without one.
+	moved := last == nil && slices.ContainsFunc(collect(s.Backups()), func(b *Backup) bool { return b.State == BackupWhole && !b.Former })
+	if settings.BackupAt == "" || moved {
 		if last != nil {
 			at += every
 		}

@@ -203,6 +203,10 @@ func TestWhenTheNextBackupIsDue(t *testing.T) {
 		if got := m.state().NextBackup(at("2026-12-24 13:00")); got != at(tt.want) {
 			t.Errorf("every %s at %q after %q it is due at %s, want %s", tt.every.Std(), tt.at, tt.last, got.Std(), tt.want)
 		}
+		s.BackupTo = "/elsewhere"
+		if m.ok(m.settings(s)); tt.last != "" && m.state().NextBackup(m.state().LogTime) > m.state().LogTime {
+			t.Errorf("every %s at %q, a new destination waits for the schedule", tt.every.Std(), tt.at)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -56,6 +57,9 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out changeList) {
 	stateful := s.StatefulChanges(next)
 	for _, old := range s.ActiveWorkloads(s.Project(next.Project)) {
 		w := s.Workload(next, old.Service)
+		if then := cmp.Or(w, s.Workload(s.Deployment(next.Reverts), old.Service)); then != nil && old.Attached == "" && old.Supervised() && !then.Supervised() {
+			out.add(api.PlanUpdate, true, old.Service, "stop archiving the WAL of service %s: point-in-time recovery ends", old.Service)
+		}
 		switch {
 		case old.Service == "" || old.Replica > 0 || old.Attached != "":
 		case !known && old.Replicated():

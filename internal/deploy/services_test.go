@@ -31,6 +31,20 @@ func TestPlansDescribeServiceChanges(t *testing.T) {
 	}
 }
 
+func TestARollbackWarnsThatArchivingEnds(t *testing.T) {
+	for _, keepVariables := range []bool{false, true} {
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+		log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+		log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.PostgresServices("", "1", "1")...)
+		log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.PostgresServices(fsm.PostgresArchived, "2", "2")...)
+		id := fsm.NewID()
+		log.Must(t, fsm.DeploymentRollback{ID: id, Project: "shop", KeepVariables: keepVariables, ConfirmStateful: true})
+		if got := Warnings(Changes(log.State(), log.State().Deployment(id))); !slices.Contains(got, "stop archiving the WAL of service db: point-in-time recovery ends") {
+			t.Errorf("the warnings are %q", got)
+		}
+	}
+}
+
 // The service is scaled while an earlier version has allowed overlap without a request.
 func TestPlansSayWhenAScaledServiceIsReset(t *testing.T) {
 	for _, rollback := range []bool{false, true} {

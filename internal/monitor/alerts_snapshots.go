@@ -3,6 +3,8 @@ package monitor
 import (
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -26,9 +28,13 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 		if p.SnapshotUploadError != "" && o.State.Settings().SnapshotsTo != "" {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_upload_failing", Object: p.Name, Project: p.Name, Hint: hint,
 				Message: fmt.Sprintf("snapshots of project %s cannot be stored in S3: %s", p.Name, p.SnapshotUploadError)})
+		} else if v := o.awaitingUpload(p); v != nil {
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_upload_failing", Object: p.Name, Project: p.Name, Hint: hint,
+				Message: fmt.Sprintf("no snapshot of project %s has reached S3 since %s: the uploads are slow or stalled", p.Name, minute(v.CreatedAt))})
 		}
 		out = append(out, o.shrinkAlerts(p)...)
-		if !o.State.SnapshotPolicy(p).Enabled() || o.State.RestoreBlocksLive(p) {
+		// While a restore verifies its snapshot, the services still write. That phase lasts as long as its node is down.
+		if r := p.Restore; !o.State.SnapshotPolicy(p).Enabled() || o.State.RestoreBlocksLive(p) && !(r.Active() && r.Move == nil && r.Phase == fsm.RestoreVerifying && !r.Recovery) {
 			continue
 		}
 		for n := range o.State.Nodes() {
@@ -43,6 +49,29 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 		}
 	}
 	return out
+}
+
+// uploadGrace is how long a snapshot may take to reach S3.
+const uploadGrace = fsm.Millis(3 * 3_600_000)
+
+// awaitingUpload returns the oldest scheduled snapshot that is newer than all in S3, if it has waited for too long.
+func (o View) awaitingUpload(p *fsm.Project) (oldest *fsm.VolumeSnapshot) {
+	if o.State.Settings().SnapshotsTo == "" {
+		return nil
+	}
+	for _, v := range slices.Backward(o.State.VolumeSnapshots(p.Name)) {
+		if v.S3 != "" {
+			break
+		} else if v.Trigger == fsm.SnapshotSchedule && len(v.Copies) > 0 {
+			oldest = v
+		}
+	}
+	started, _, _ := strings.Cut(o.State.Cluster().Generation, "-")
+	configured, _ := time.Parse(fsm.GenerationTime, started) // the state machine has formatted it
+	if oldest == nil || min(o.State.UptimeSince(oldest.Uptime), fsm.Millis(o.now()-fsm.TimeOf(configured))) < uploadGrace {
+		return nil
+	}
+	return oldest
 }
 
 // snapshotProblem checks the snapshots of a project's volumes on one node. In a cluster with several nodes, a snapshot

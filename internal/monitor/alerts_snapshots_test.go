@@ -52,8 +52,17 @@ func TestSnapshotAlerts(t *testing.T) {
 	want(3*hour, "snapshot_upload_failing")
 	commit(2, fsm.SnapshotS3Status{Project: "db"})
 
+	commit(2, fsm.ClusterLevel{Level: fsm.Level9})
+	for log.State().Uptime() < 4*hour {
+		commit(2, fsm.ClusterUptime{Uptime: log.State().Uptime() + fsm.UptimeStep})
+	}
+	want(2*hour, "snapshot_overdue") // S3 has only just been configured
+	want(6*hour, "snapshot_upload_failingsnapshot_overdue")
+	commit(2, fsm.SnapshotS3Copy{Ref: ref(2), S3: "s3://bucket/db"})
+
 	id := fsm.NewID()
 	commit(2, fsm.RestoreStart{ID: id, Project: "db", Snapshot: 2})
+	want(6*hour, "snapshot_overdue") // the service still runs
 	commit(2, fsm.RestoreReport{Project: "db", ID: id, Phase: fsm.RestoreVerifying})
 	commit(2, fsm.RestoreReport{Project: "db", ID: id, Phase: fsm.RestoreStopping})
 	commit(2, fsm.RestoreReport{Project: "db", ID: id, Phase: fsm.RestoreWriting, Error: "disk full"})

@@ -244,6 +244,9 @@ func (p *pass) uploadAll(ctx context.Context, own *inventory) (failed error) {
 		now := p.Replica.State().VolumeSnapshot(v.Project, v.Number)
 		if err != nil && now != nil && (len(now.Copies) > 0 || !lost(err)) { // a snapshot that is gone or lost everywhere is not a failure
 			failed = cmp.Or(failed, fmt.Errorf("failed to upload snapshot %d: %w", v.Number, err))
+			for _, newer := range p.Replica.State().VolumeSnapshots(v.Project) { // or slow failures would never end the pass
+				tried[newer.Number] = tried[newer.Number] || newer.Number > v.Number
+			}
 		}
 	}
 	return ctx.Err()
