@@ -194,6 +194,9 @@ func applyProjectImport(t *tx, cmd Command, b ProjectImport) (any, error) {
 	p := *t.state().Project(from.Name)
 	p.Env, p.Hook, p.Maintenance, p.HostRights = from.Env, from.Hook, from.Maintenance, from.HostRights
 	p.VolumeWriters = from.VolumeWriters
+	if t.has(feature.ImportedKey) { // the backup identifies the project's later snapshots by it
+		p.SnapshotKey = from.SnapshotKey
+	}
 	p.DefaultSnapshots = p.DefaultSnapshots && from.DefaultSnapshots // an older project's `snapshots: off` was not recorded
 	if v := from.Previews; v != nil {                                // the previews themselves are other projects, and return with their next commits
 		p.Previews = new(v.withoutOpen())

@@ -238,3 +238,11 @@ func TestProjectImportStopsServicesWithUnmanagedData(t *testing.T) {
 		}
 	}
 }
+
+func TestProjectImportKeepsTheSnapshotKey(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.SnapshotKey{Project: "db", Key: fsm.Sealed{Key: "k1", Box: []byte("box")}})
+	if l.Must(t, l.exportAndDelete()); l.project().SnapshotKey == nil {
+		t.Error("the project would get a new key")
+	}
+}

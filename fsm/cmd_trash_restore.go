@@ -15,6 +15,8 @@ type TrashRestore struct {
 	IDs     []string `cbor:"ids"`
 	// KeepVariables keeps the project's variables, and discards deleted ones of the same names. Without it, such a restore is refused.
 	KeepVariables bool `cbor:"keep_variables,omitempty"`
+	// Same has the project's variables that have the values of the deleted ones, although their ciphertexts differ.
+	Same map[string]Sealed `cbor:"same,omitempty"`
 }
 
 // Kind implements Body.
@@ -73,7 +75,7 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 	if p == nil {
 		return entries, nil, nil
 	}
-	if names := conflictingVariables(p, entries); len(names) > 0 && !b.KeepVariables {
+	if names := b.conflictingVariables(p, entries); len(names) > 0 && !b.KeepVariables {
 		return nil, nil, errs.New(errs.Conflict, "project %q has new values for %s, but the restored data may need the deleted ones", p.Name, strings.Join(names, ", ")).
 			WithField("keep_variables").WithHint("to restore the deleted values, first remove the new ones with kontiki env unset. To discard the deleted values permanently, add --keep-variables")
 	}
@@ -110,9 +112,9 @@ func (e *TrashEntry) MissingError() error {
 }
 
 // conflictingVariables returns the sorted names of the entries' variables that have been set again since the deletion.
-func conflictingVariables(p *Project, entries []*TrashEntry) []string {
+func (b TrashRestore) conflictingVariables(p *Project, entries []*TrashEntry) []string {
 	return slices.DeleteFunc(sortedKeys(p.Env), func(name string) bool {
-		return !slices.ContainsFunc(entries, func(e *TrashEntry) bool {
+		return b.Same[name].equal(p.Env[name]) || !slices.ContainsFunc(entries, func(e *TrashEntry) bool {
 			deleted, found := e.Env[name]
 			return found && !deleted.equal(p.Env[name])
 		})

@@ -44,7 +44,7 @@ func (r *replica) SealEnv(ctx context.Context, env map[string]string) (map[strin
 
 func (r *replica) OpenSecret(_ context.Context, scope string, sealed fsm.Sealed) (string, error) {
 	box, ok := bytes.CutPrefix(sealed.Box, []byte("box:"))
-	if !ok || sealed.Key != "key-1" {
+	if !ok || sealed.Key != "key-1" && sealed.Key != "key-0" {
 		return "", errs.New(errs.KeyMissing, "no node has the key %q", sealed.Key)
 	}
 	return string(scramble(scope, box)), nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 
 	"kontiki/api"
@@ -79,5 +80,30 @@ func TestATrashEntryWithoutDataIsNotRestored(t *testing.T) {
 	}
 	if volumes, err := admin.RestoreTrash(ctx, "shop", api.TrashRestore{IDs: ids[:2]}); err != nil || len(volumes.Items) != 2 {
 		t.Errorf("the other entries are restored as %+v: %v", volumes, err)
+	}
+}
+
+func TestATrashRestoreComparesTheValuesOfVariables(t *testing.T) {
+	g, ctx := current(t, 1, nil), t.Context()
+	admin := g.client(t, adminSecret, 0)
+	set := func(password string) {
+		if _, err := admin.ChangeEnv(ctx, "shop", api.EnvChange{Set: map[string]string{"USER": "app", "PASSWORD": password}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	set("first")
+	for name, sealed := range g.State().Project("shop").Env { // as before a rotation
+		g.must(t, fsm.ProjectEnv{Project: "shop", Set: map[string]fsm.Sealed{name: {Key: "key-0", Box: sealed.Box}}})
+	}
+	g.must(t, fsm.TrashAdd{Project: "shop", Name: "data", Node: "n1", Index: 1 << 40, Reason: "test"}, fsm.ProjectDelete{Name: "shop"}, fsm.ProjectCreate{Name: "shop"})
+	restore := api.TrashRestore{IDs: []string{g.State().Trash()[0].ID}}
+	set("second")
+	if _, err := admin.RestoreTrash(ctx, "shop", restore); err == nil || !strings.Contains(err.Error(), "new values for PASSWORD, but") {
+		t.Errorf("with another password: %v", err)
+	}
+	set("first")
+	if _, err := admin.RestoreTrash(ctx, "shop", restore); err != nil {
+		t.Errorf("with the same values: %v", err)
 	}
 }

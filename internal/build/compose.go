@@ -102,6 +102,9 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	} else {
 		app.Warnings = slices.Concat(a.removedFromServices(state, app), a.lostOverlap(state, app), app.Warnings)
 	}
+	if err := a.checkGenerated(state, app); err != nil {
+		return out, err
+	}
 	out = agent.Declaration{Hosts: app.Hosts(), Notes: app.Notes, Warnings: append(compose.UnusedSettings(a.spec), app.Warnings...)}
 	if out.VariableUse = variableUse(app); out.VariableUse != nil {
 		out.Warnings = append(out.Warnings, unusedVariables(state.Project(a.d.Project), app)...)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	"kontiki/internal/config/compose"
@@ -54,6 +55,24 @@ func (a application) sealSource(ctx context.Context, app *compose.App, tree *sou
 	}
 	out.Held = append(out.Held, held)
 	out.SealedSource = &fsm.SealedSource{Digest: held.Digest, Size: held.Size, Format: string(source.Tar), Files: sealed}
+	return nil
+}
+
+// checkGenerated returns an error if a project's first services would get generated passwords and keys for restored or imported data,
+// which requires the values that it was created with.
+func (a application) checkGenerated(state *fsm.State, app *compose.App) error {
+	p := state.Project(a.d.Project)
+	if live := state.ActiveOf(p); len(app.Generated) == 0 || p == nil || a.d.Preview || live != nil && !live.OnlyDatabases() {
+		return nil
+	}
+	for _, s := range app.Services {
+		for _, v := range s.Spec.Container.Volumes {
+			if slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == v.Name }) {
+				return errs.New(errs.Conflict, "volume %s already has data, which would not work with new values for %s", v.Name, strings.Join(slices.Sorted(maps.Keys(app.Generated)), ", ")).
+					WithHint("set the values that the data was created with, using kontiki env set. If they are lost, set any values, and reset the passwords in the database")
+			}
+		}
+	}
 	return nil
 }
 

@@ -131,3 +131,26 @@ func TestAPromotionMountsNoEnvFileOfTheOtherProject(t *testing.T) {
 		})
 	}
 }
+
+func TestNoPasswordIsGeneratedForExistingData(t *testing.T) {
+	log := composeCluster(t)
+	log.Must(t, fsm.TrashAdd{Project: "p", Name: "data", Node: "n1", Reason: "found on the node"})
+	declare := func(variables map[string]string) error {
+		tree := treeOf(t, map[string]string{"compose.yaml": "services: {db: {image: db, environment: ['PASSWORD=$SERVICE_PASSWORD_DB'], volumes: ['data:/data']}}\nvolumes: {data: {}}"})
+		found, err := NewSources(t.TempDir(), log.State).Inspect(t.Context(), tree, uploadOf(t, "", nil))
+		if err == nil {
+			_, err = found.Declare(t.Context(), variables, plainSecrets{key: "k"}, hashBlob)
+		}
+		return err
+	}
+	if err := declare(nil); err != nil {
+		t.Errorf("without data: %v", err)
+	}
+	log.Must(t, fsm.TrashRestore{Project: "p", IDs: []string{log.State().Trash()[0].ID}})
+	if err := declare(nil); err == nil || !strings.Contains(err.Error(), "SERVICE_PASSWORD_DB") {
+		t.Errorf("with data: %v", err)
+	}
+	if err := declare(map[string]string{"SERVICE_PASSWORD_DB": "original"}); err != nil {
+		t.Errorf("with the password: %v", err)
+	}
+}

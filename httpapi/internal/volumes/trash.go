@@ -107,10 +107,34 @@ func (s *Handlers) RestoreTrash(c *rest.Call, in api.TrashRestore) error {
 	if err := s.checkTrashData(c, in.IDs); err != nil {
 		return err
 	}
-	if _, err := c.Propose(fsm.TrashRestore{Project: project, IDs: in.IDs, KeepVariables: in.KeepVariables}, c.Doc); err != nil {
+	if _, err := c.Propose(fsm.TrashRestore{Project: project, IDs: in.IDs, KeepVariables: in.KeepVariables, Same: sameVariables(c, project, in.IDs)}, c.Doc); err != nil {
 		return err
 	}
 	return s.replyVolumes(c, c.Replica.State())
+}
+
+// sameVariables returns the value of fsm.TrashRestore.Same. A restore of the project or a key rotation encrypts the values again.
+func sameVariables(c *rest.Call, project string, ids []string) map[string]fsm.Sealed {
+	state := c.Replica.State()
+	p := state.Project(project)
+	if p == nil {
+		return nil
+	}
+	same := maps.Clone(p.Env)
+	maps.DeleteFunc(same, func(name string, sealed fsm.Sealed) bool {
+		compared := false
+		for _, id := range ids {
+			if e := state.TrashEntry(id); e != nil && e.Project == project && e.Env[name].Key != "" {
+				now, err := c.Unseal("env/"+name, sealed)
+				deleted, other := c.Unseal("env/"+name, e.Env[name])
+				if compared = true; err != nil || other != nil || now != deleted {
+					return true
+				}
+			}
+		}
+		return !compared
+	})
+	return same
 }
 
 func (s *Handlers) PurgeTrash(c *rest.Call) error {
