@@ -13,6 +13,7 @@ const (
 	HeaderHistory    = "X-Kontiki-History"      // response header: HistoryMirror or HistoryUnavailable; absent if the cluster state holds all requested items
 	HeaderLastEvent  = "Last-Event-ID"          // request header: resume an event stream after this log index
 	HeaderLacks      = "X-Kontiki-Lacks"        // backup response header: what the backup does not contain; absent if it is complete
+	HeaderEnd        = "X-Kontiki-End"          // download request header: text to append to a complete file; the response repeats the header if it does
 	HeaderLevel      = "X-Kontiki-Level"        // join request header: the highest level that the node supports; absent means 1
 	ContentTypeJSON  = "application/json"
 	ContentTypeEvent = "text/event-stream"

@@ -53,7 +53,7 @@ func (c *Client) requestBackup(ctx context.Context, in api.Backup) (*response, e
 	if in.Volumes {
 		k.prepare = prepareVolumes
 	}
-	return c.roundTrip(ctx, k)
+	return c.download(ctx, k)
 }
 
 // sink records a write error, so that a local write failure is not reported as a failure of the node.

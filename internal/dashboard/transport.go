@@ -73,6 +73,7 @@ func (a *apiClient) serve(w http.ResponseWriter, r *http.Request) {
 	if index := minIndex(a.incoming); index != "" {
 		r.Header.Set(api.HeaderMinIndex, index)
 	}
+	r.Header.Del(api.HeaderEnd) // a download goes straight to the browser
 	r.Header.Del(api.HeaderKey)
 	if a.idempotencyKey != "" && r.Method != http.MethodGet {
 		a.sent++

@@ -85,7 +85,11 @@ func (c *Call) Uploaded() { c.extend(time.Time{}, time.Now().Add(uploadResponseT
 func (c *Call) Attach(contentType, filename string, write func(io.Writer) error) error {
 	c.ClearDeadlines()
 	defer c.ClearDeadlines()
-	err := write(attachment{c, contentType, filename})
+	file := attachment{c, contentType, filename}
+	err := write(file)
+	if end := c.Request.Header.Get(api.HeaderEnd); err == nil && end != "" {
+		_, err = io.WriteString(file, end)
+	}
 	if err != nil && c.Writer.Written() {
 		c.Logger.Warn("download was interrupted", "file", filename, "error", err, "actor", c.Actor(), "request_id", c.ID)
 		panic(http.ErrAbortHandler)
@@ -107,6 +111,9 @@ func (a attachment) Write(b []byte) (int, error) {
 	if !w.Written() {
 		w.Header().Set("Content-Type", a.contentType)
 		w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", a.filename))
+		if end := a.call.Request.Header.Get(api.HeaderEnd); end != "" {
+			w.Header().Set(api.HeaderEnd, end)
+		}
 	}
 	a.call.extend(time.Time{}, time.Now().Add(downloadStall))
 	return w.Write(b)
