@@ -23,6 +23,12 @@ type PeerRemoval struct {
 	Snapshots []fsm.ProjectSnapshots `json:"snapshots,omitempty"`
 	// UnsentWAL lists the projects whose latest write-ahead log may be only on the node.
 	UnsentWAL []string `json:"unsent_wal,omitempty"`
+	// Current, Stale and Trash list the volumes that the cluster can no longer use, export or restore, each as "project/volume".
+	Current []string `json:"current,omitempty"`
+	Stale   []string `json:"stale,omitempty"`
+	Trash   []string `json:"trash,omitempty"`
+	// Backups is the number of backups that the node has written to a directory, which may be its own.
+	Backups int `json:"backups,omitempty"`
 	// Unknown is set if the node is unreachable, and gives the reason. Its containers and volumes cannot be listed
 	// then, and are not removed until it is reachable again. Cleanup is a command that removes them when run on the
 	// node's machine, or "" if no cleanup is needed.

@@ -123,3 +123,15 @@ func TestRemovalPlanListsSnapshotsWithoutAnotherCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestTheRemovalPlanNamesVolumesAndTheTrash(t *testing.T) {
+	g := current(t, 2, nil)
+	c := g.client(t, adminSecret, 0)
+	g.image(t, c, api.Deploy{Spec: api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}}, "n1")
+	g.must(t, fsm.TrashAdd{Project: "app", Name: "old", Node: "n1", Index: 1 << 40, Reason: "test"})
+	for node, want := range map[string]string{"n1": "[app/data] [app/old]", "n2": "[] []"} {
+		if plan, err := c.PeerRemoval(t.Context(), node); err != nil || fmt.Sprint(plan.Current, plan.Trash) != want {
+			t.Errorf("%s: %+v, %v", node, plan, err)
+		}
+	}
+}

@@ -103,10 +103,11 @@ func node(v *request) (view, error) {
 		p.Level = level
 	}
 	if v.URL.Query().Has("remove") && v.layout.Lacks("GET /api/cluster/peers/:id/removal", "") == "" {
-		p.Removal, p.Warnings = new(api.PeerRemoval), plantext.NodeRemoval(plan)
-		if *p.Removal, err = v.api.PeerRemoval(v.Context(), id); err != nil {
+		removal, err := v.api.PeerRemoval(v.Context(), id)
+		if err != nil {
 			return view{}, err
 		}
+		p.Removal, p.Warnings = &removal, plantext.NodeRemoval(removal, plan)
 	}
 	return view{name: "node", title: id, data: p, events: assetPrefix + "events"}, nil
 }

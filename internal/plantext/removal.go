@@ -1,16 +1,34 @@
 package plantext
 
-import "kontiki/api"
+import (
+	"strings"
+
+	"kontiki/api"
+)
 
 // NodeRemoval returns the warnings about data that does not move with the replicas of a removed node.
-func NodeRemoval(plan api.DrainPlan) []Line {
+func NodeRemoval(has api.PeerRemoval, plan api.DrainPlan) []Line {
 	var b lines
+	warn := func(volumes []string, format string) {
+		if len(volumes) > 0 {
+			b.add(Warning, format, strings.Join(volumes, ", "))
+		}
+	}
+	warn(has.Current, "the current data of these volumes is on this node, and cannot be moved after the removal: %s")
+	warn(has.Stale, "these stale volumes can no longer be restored: %s")
+	warn(has.Trash, "these trash entries, and the variables that were deleted with them, can no longer be restored or exported: %s")
+	if has.Backups > 0 {
+		b.add(Warning, "this node has written backups to the backup directory. If that is not shared, copy them, and run kontiki backup now after the removal")
+	}
 	if plan.Unchecked {
 		b.add(Warning, "node %s has not reported recently, so its containers cannot be checked for data outside volumes, which would be lost", plan.Node)
 	}
 	for _, m := range plan.Moves {
 		if m.Unmanaged && m.StaysWith == "" {
 			b.add(Warning, "project %s restarts on another node, which must have the data of its host path or driver volume", m.Project)
+		}
+		if len(m.Folders) > 0 && !m.Volumes {
+			b.add(Warning, "project %s loses its changes to %s, which do not move to another node", m.Project, strings.Join(m.Folders, ", "))
 		}
 		if m.Databases != "" {
 			b.add(Warning, "project %s loses its data outside volumes: %s. Save it first with kontiki cp", m.Project, m.Databases)

@@ -24,7 +24,7 @@ func (p *planner) planLeaving() {
 // canLeave reports whether a leaving node can be removed. The node must not have the only replica of a deployment or the only
 // copy of a blob, snapshot or WAL file, no database may need it, its traffic must have moved, and it must no longer be a voter.
 // (A cluster of two would otherwise lose the quorum that it needs to demote the node.) An unreachable node can be removed at
-// once or, if a database needs it or only it has a snapshot or WAL, after node_lost. If no other node is ready, a reachable node's
+// once or, if a database needs it or only it has such a copy, after node_lost. If no other node is ready, a reachable node's
 // replicas and copies do not delay the removal.
 func (p *planner) canLeave(n *fsm.Node) bool {
 	if silent, known := p.o.Silent[n.ID]; known && silent >= p.settings.NodeAway.Std() {
@@ -78,9 +78,13 @@ func (p *planner) awaitsBlobCopies(n *fsm.Node) bool {
 	return false
 }
 
-// holdsOnlyData reports whether the node has a snapshot or WAL that is neither in S3 nor on a ready node. The nodes copy it
-// without an order.
+// holdsOnlyData reports whether the node has a needed blob, a snapshot or WAL that is neither in S3 nor on a ready node.
 func (p *planner) holdsOnlyData(n *fsm.Node) bool {
+	for b := range p.s.Blobs() {
+		if slices.Contains(b.Nodes, n.ID) && !slices.ContainsFunc(b.Nodes, p.ready) && p.needed()[b.Digest] {
+			return true
+		}
+	}
 	for project := range p.s.Projects("") {
 		if project.ArchiveProblem(n.ID).Unsent {
 			return true

@@ -62,7 +62,7 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 		return fsm.RefuseKept(id, has.Kept)
 	}
 	p.app.Say("- remove node %s; its ID can never be used again\n  ! projects with volumes on this node stay stopped until you restore the volumes or choose to start with empty volumes%s", id, removalPlan(has))
-	for _, line := range plantext.NodeRemoval(moves) {
+	for _, line := range plantext.NodeRemoval(has, moves) {
 		p.app.Say("  %s %s", line.Mark, line.Text)
 	}
 	if err := p.app.Confirm(p.yes, fmt.Sprintf("Permanently remove node %s?", id)); err != nil {

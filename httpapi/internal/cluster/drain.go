@@ -49,7 +49,8 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 	left := state.IdleWithVolumesOn(id)
 	for _, live := range []func(func(*fsm.Deployment) bool){state.DeploymentsIn(fsm.StatusActive), state.OwnHostOnly()} {
 		for d := range live {
-			if d.Serves(id) && !state.StoppedWithVolumesOn(d, id) {
+			stores := d.Stopped && slices.Contains(state.UnmanagedDataNodes(d), id)
+			if (d.Serves(id) || stores) && !state.StoppedWithVolumesOn(d, id) {
 				left = append(left, d)
 			}
 		}

@@ -99,6 +99,32 @@ func (s *Handlers) PlanRemoval(c *rest.Call, state *fsm.State) error {
 	return c.Reply(http.StatusOK, out)
 }
 
+// addStoredData lists the volumes and backups that leave with a node.
+func addStoredData(state *fsm.State, out *api.PeerRemoval) {
+	for p := range state.Projects("") {
+		for _, v := range state.CurrentVolumes(p) {
+			if v.Node == out.Node && v.Missing == "" && state.GroupOfVolume(p.Name, v.Name) == nil { // a replicated database moves by itself
+				out.Current = append(out.Current, p.Name+"/"+v.Name)
+			}
+		}
+		for _, v := range p.StaleVolumes {
+			if v.Node == out.Node && !v.Deleting {
+				out.Stale = append(out.Stale, p.Name+"/"+v.Name)
+			}
+		}
+	}
+	for _, e := range state.Trash() {
+		if e.Node == out.Node && !e.Purging {
+			out.Trash = append(out.Trash, e.Project+"/"+e.Name)
+		}
+	}
+	for b := range state.Backups() {
+		if b.Node == out.Node && b.State == fsm.BackupWhole && fsm.BucketOf(b.To) == "" {
+			out.Backups++
+		}
+	}
+}
+
 func (s *Handlers) removalOf(ctx context.Context, state *fsm.State, id string) (api.PeerRemoval, error) {
 	out := api.PeerRemoval{Node: id, State: api.StateRemoved, Containers: []inventory.Belonging{}, Volumes: []inventory.Belonging{}, Kept: state.KeptOn(id),
 		Snapshots: state.SnapshotsOnlyOn(id), UnsentWAL: state.UnsentWALOn(id)}
@@ -109,6 +135,7 @@ func (s *Handlers) removalOf(ctx context.Context, state *fsm.State, id string) (
 	if n != nil {
 		out.State = n.State
 	}
+	addStoredData(state, &out)
 	var err error
 	switch {
 	case n == nil || s.OwnedResources == nil:
