@@ -61,6 +61,13 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 		if a.finished(d) { // while this start was waiting
 			return nil
 		}
+		for _, owner := range keptCopies(d) { // an outdated start must not write to a copy between its saving and its removal
+			release, err := a.starts.Shared(ctx, filesLock(owner), nil)
+			if err != nil {
+				return err
+			}
+			defer release()
+		}
 		if inst, err = a.cfg.Apps.Containers.EnsureContainer(ctx, made, env); err != nil {
 			return fmt.Errorf("failed to start the container of deployment %s: %w", d.ID, err)
 		}

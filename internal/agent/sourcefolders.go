@@ -86,8 +86,10 @@ func (a *Agent) releaseFiles(ctx context.Context, project string, d *fsm.Deploym
 	return err
 }
 
+func filesLock(owner string) string { return "files " + owner }
+
 func (a *Agent) releaseCopy(ctx context.Context, c engine.FilesCopy) error {
-	release, err := a.starts.Exclusive(ctx, "files "+c.Owner, nil)
+	release, err := a.starts.Exclusive(ctx, filesLock(c.Owner), nil)
 	if err != nil {
 		return err
 	}
