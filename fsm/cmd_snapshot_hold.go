@@ -34,7 +34,10 @@ func applySnapshotHold(t *tx, _ Command, b SnapshotHold) (any, error) {
 
 // RestoredSince reports whether a volume has been restored after the snapshot v.
 func (s *State) RestoredSince(v *VolumeSnapshot, volume string) bool {
-	return slices.ContainsFunc(s.VolumeSnapshots(v.Project), func(later *VolumeSnapshot) bool {
+	// The snapshot after a restore also has the node's other volumes.
+	replaced := slices.Contains(v.Discarded, volume) ||
+		slices.ContainsFunc(s.Project(v.Project).Volumes, func(r VolumeRecord) bool { return r.Name == volume && r.Base >= v.Number })
+	return replaced && slices.ContainsFunc(s.VolumeSnapshots(v.Project), func(later *VolumeSnapshot) bool {
 		return later.Number > v.Number && later.Trigger == SnapshotPostRestore && slices.Contains(later.Volumes, volume)
 	})
 }

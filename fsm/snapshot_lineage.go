@@ -59,7 +59,7 @@ func (s *State) ChooseSnapshot(q SnapshotQuery) (c SnapshotChoice) {
 		sortByInstant(snapshots, q.Now)
 	}
 	for _, v := range slices.Backward(snapshots) {
-		if v.Status != SnapshotComplete || q.Node != "" && v.Node != q.Node && !p.restoredFrom(v, q.Node, q.Volumes...) || !containsAny(v.Volumes, q.Volumes) {
+		if v.Status != SnapshotComplete || q.Node != "" && v.Node != q.Node && !p.descendsFrom(v, q.Node, q.Volumes...) || !containsAny(v.Volumes, q.Volumes) {
 			continue
 		}
 		reason := q.unusable(v)
@@ -86,11 +86,11 @@ func sortByInstant(snapshots []*VolumeSnapshot, now Time) {
 	slices.SortStableFunc(snapshots, func(a, b *VolumeSnapshot) int { return cmp.Compare(instants[a.Number], instants[b.Number]) })
 }
 
-// restoredFrom reports whether a node's data of all the volumes was last restored from v.
-func (p *Project) restoredFrom(v *VolumeSnapshot, node string, volumes ...string) bool {
+// descendsFrom reports whether a node's data of all the volumes descends from v, which is another node's snapshot.
+func (p *Project) descendsFrom(v *VolumeSnapshot, node string, volumes ...string) bool {
 	return !slices.ContainsFunc(volumes, func(name string) bool {
 		i := p.volume(name, node)
-		return i < 0 || p.Volumes[i].Base != v.Number
+		return i < 0 || p.Volumes[i].Base != v.Number && p.Volumes[i].Shared != v.Number
 	})
 }
 
@@ -160,7 +160,7 @@ func (t *tx) forkLineage(project string, volumes []string, node string, base uin
 		replicas := without(nodesOf(p.Volumes, name), node) // they have their own lineages
 		for _, old := range s.VolumeSnapshots(project) {
 			v := *old
-			ofReplica := slices.ContainsFunc(replicas, func(n string) bool { return v.Node == n || p.restoredFrom(old, n, name) })
+			ofReplica := slices.ContainsFunc(replicas, func(n string) bool { return v.Node == n || p.descendsFrom(old, n, name) })
 			switch {
 			case !slices.Contains(v.Volumes, name) || ofReplica && v.Number != base:
 				continue

@@ -16,8 +16,9 @@ const (
 
 // quota tracks how many more snapshots of one history retention keeps.
 type quota struct {
-	seen    map[SnapshotTrigger]int
-	periods [3]struct {
+	perTrigger int
+	seen       map[SnapshotTrigger]int
+	periods    [3]struct {
 		length Millis
 		left   int
 		last   int64
@@ -25,7 +26,7 @@ type quota struct {
 }
 
 func newQuota(policy SnapshotPolicy) *quota {
-	q := &quota{seen: map[SnapshotTrigger]int{}}
+	q := &quota{perTrigger: keepPerTrigger, seen: map[SnapshotTrigger]int{}}
 	for i, left := range []int{policy.KeepHourly, policy.KeepDaily, policy.KeepWeekly} {
 		x := &q.periods[i]
 		x.length, x.left, x.last = []Millis{hour, 24 * hour, 7 * 24 * hour}[i], left, -1
@@ -36,7 +37,7 @@ func newQuota(policy SnapshotPolicy) *quota {
 // admit reports whether the next older snapshot is within the quota. It uses up the quota only if it counts, which requires that it
 // can be restored.
 func (q *quota) admit(v *VolumeSnapshot, now Time, usable, counts bool) bool {
-	keep := q.seen[v.Trigger] < keepPerTrigger
+	keep := q.seen[v.Trigger] < q.perTrigger
 	if counts {
 		q.seen[v.Trigger]++
 	}
@@ -55,13 +56,8 @@ func (q *quota) admit(v *VolumeSnapshot, now Time, usable, counts bool) bool {
 // and so are scheduled ones while the schedule is off, because the limits that they were kept under are then unknown.
 func (t *tx) pruneSnapshots(p *Project, node string) {
 	policy := t.state().SnapshotPolicy(p)
-	// A node can have several histories, because those of moved volumes come with them. all counts for the volumes that are no longer in use.
-	all, byVolume, failed := newQuota(policy), map[string]*quota{}, 0
-	if t.has(feature.VolumeRetention) {
-		for _, name := range t.state().SnapshotVolumes(p, node) {
-			byVolume[name] = newQuota(policy)
-		}
-	}
+	// A node can have several histories, because those of moved volumes come with them.
+	all, byVolume, inUse, failed := newQuota(policy), map[string]*quota{}, t.state().SnapshotVolumes(p, node), 0
 	// stored and replicated hold the volumes for which a newer snapshot has any copy, or a copy on another node.
 	// discarded holds those for which a newer snapshot has data that was replaced.
 	stored, replicated, discarded := map[string]bool{}, map[string]bool{}, map[string]bool{}
@@ -86,13 +82,16 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 		now, usable := t.retentionTime(v), v.Restorable() || t.state().Repairable(v)
 		keep = keep || usable && (t.has(feature.SafetySnapshots) && v.held(now) ||
 			firstBases[v.Number] && now < v.FinishedAt+Time(min(policy.KeepDaily, recoveryDays))*Time(24*hour))
-		inUse := false
+		keep = all.admit(v, now, usable, counts) || keep
 		for _, name := range v.Volumes {
-			if q := byVolume[name]; q != nil {
-				keep, inUse = q.admit(v, now, usable, counts) || keep, true
+			if byVolume[name] == nil && slices.Contains(inUse, name) {
+				byVolume[name] = newQuota(policy)
+			} else if byVolume[name] == nil { // no newer snapshots displace these, so they expire only by age
+				byVolume[name] = newQuota(SnapshotPolicy{})
+				byVolume[name].perTrigger = 0
 			}
+			keep = t.has(feature.VolumeRetention) && byVolume[name].admit(v, now, usable, counts) || keep
 		}
-		keep = all.admit(v, now, usable, counts) && !inUse || keep
 		if v.Restorable() {
 			for _, b := range v.Bases {
 				if !slices.Contains(v.Discarded, b.Volume) {

@@ -102,6 +102,11 @@ func TestSnapshotRetention(t *testing.T) {
 }
 
 func TestAMovedVolumeKeepsItsHistoryBesideAnother(t *testing.T) {
+	t.Run("in use", func(t *testing.T) { testMergedHistories(t, false) })
+	t.Run("unmounted", func(t *testing.T) { testMergedHistories(t, true) })
+}
+
+func testMergedHistories(t *testing.T, unmount bool) {
 	const hour = 3_600_000
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
 	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
@@ -118,6 +123,11 @@ func TestAMovedVolumeKeepsItsHistoryBesideAnother(t *testing.T) {
 		}
 	}
 	l.MoveVolume(t, "db", "data", "n2")
+	want := 13
+	if unmount {
+		want--
+		l.DeployServices(t, "db", "n2", spec, web)
+	}
 	l.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n2"})
 	l.finish(start+12*hour, "")
 	kept := map[string]int{}
@@ -128,8 +138,43 @@ func TestAMovedVolumeKeepsItsHistoryBesideAnother(t *testing.T) {
 			}
 		}
 	}
-	if kept["data"] != 13 || kept["files"] != 13 {
+	if kept["data"] != want || kept["files"] != 13 {
 		t.Errorf("the numbers of hourly snapshots are %v", kept)
+	}
+}
+
+func TestARestoreCountsOnlyForItsOwnVolume(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
+	db := fsmtest.Service("postgres", "b")
+	db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "files", Path: "/files"}}
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), db)
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	restore := restoreOf(l.finish(0, "").Number)
+	restore.Volume = "data"
+	l.Must(t, restore)
+	l.report("", fsm.RestoreStopping)
+	l.report("", fsm.RestoreWriting)
+	l.report("", fsm.RestoreComplete)
+	if s, v := l.State(), l.State().VolumeSnapshot("db", 1); !s.RestoredSince(v, "data") || s.RestoredSince(v, "files") {
+		t.Errorf("data: %t, files: %t", s.RestoredSince(v, "data"), s.RestoredSince(v, "files"))
+	}
+}
+
+func TestAMovedVolumeFindsTheSnapshotThatItShares(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
+	spec, db, web := fsm.DefaultSpec(), fsmtest.Service("postgres", "a"), fsmtest.Service("web", "c")
+	db.Spec.Container.Volumes, web.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}, []fsm.Volume{{Name: "files", Path: "/files"}}
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	l.DeployServices(t, "db", "n1", spec, db, web)
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	l.finish(0, "")
+	for _, node := range []string{"n2", "n3"} {
+		l.MoveVolume(t, "db", "data", node)
+		l.Must(t, fsm.SnapshotDelete{Project: "db", Number: l.project().LastSnapshot})
+		if v := l.State().LatestSnapshot("db", "data", node); v == nil || v.Number != 1 {
+			t.Errorf("on %s, the newest snapshot is %+v", node, v)
+		}
 	}
 }
 

@@ -33,12 +33,11 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 				Message: fmt.Sprintf("no snapshot of project %s has reached S3 since %s: the uploads are slow or stalled", p.Name, minute(v.CreatedAt))})
 		}
 		out = append(out, o.shrinkAlerts(p)...)
-		// While a restore verifies its snapshot, the services still write. That phase lasts as long as its node is down.
-		if r := p.Restore; !o.State.SnapshotPolicy(p).Enabled() || o.State.RestoreBlocksLive(p) && !(r.Active() && r.Move == nil && r.Phase == fsm.RestoreVerifying && !r.Recovery) {
+		if !o.State.SnapshotPolicy(p).Enabled() {
 			continue
 		}
 		for n := range o.State.Nodes() {
-			if len(o.State.SnapshotVolumes(p, n.ID)) == 0 {
+			if len(o.State.SnapshotVolumes(p, n.ID)) == 0 || o.restoring(p, n.ID) {
 				continue
 			}
 			if a, found := o.snapshotProblem(p, n.ID); found {
@@ -49,6 +48,13 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 		}
 	}
 	return out
+}
+
+// restoring reports whether a move or restore explains why a node creates no scheduled snapshots. It also blocks those of services that
+// keep writing: on other nodes, and while a restore verifies its snapshot. That lasts as long as its node is down.
+func (o View) restoring(p *fsm.Project, node string) bool {
+	r := p.Restore
+	return o.State.RestoreBlocksLive(p) && (node == r.Node || node == r.Owner) && (r.Move != nil || r.Recovery || r.Phase != fsm.RestoreVerifying)
 }
 
 // uploadGrace is how long a snapshot may take to reach S3.

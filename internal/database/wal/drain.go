@@ -153,7 +153,7 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	if err != nil {
 		return err
 	}
-	if displaced || !slices.ContainsFunc(reaches(bases, files), func(r reach) bool { return r.Archive == archive && !r.broken && !own.overHalf(r.segments) }) {
+	if displaced || !slices.ContainsFunc(reaches(bases, files), func(r reach) bool { return r.Archive == archive && !r.broken && !own.overReserve(r.segments) }) {
 		if a.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: a.Node}) != nil {
 			return nil // the cluster has no leader, or a restore has just begun; the next pass retries
 		}

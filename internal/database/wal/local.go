@@ -85,11 +85,12 @@ func (l *local) list() (files []spool.File, evicted *spool.File, err error) {
 	return slices.SortedFunc(maps.Keys(l.sizes), spool.Compare), l.evicted, err
 }
 
-// overHalf reports whether the files take more than half of the limit.
-func (l *local) overHalf(files []spool.File) bool {
+// overReserve reports whether a database's files take more than its share of the space that evict reserves.
+func (l *local) overReserve(files []spool.File) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.within(files, max(l.limit, minLimit)/2)) < len(files)
+	databases := max(len(l.chains(slices.SortedFunc(maps.Keys(l.sizes), spool.Compare))), 1)
+	return len(l.within(files, max(l.limit, minLimit)/2/int64(databases))) < len(files)
 }
 
 // within returns the longest prefix of the files that takes at most size.
