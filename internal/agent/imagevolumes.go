@@ -72,7 +72,11 @@ func describeVolumes(d *fsm.Deployment) []string {
 	if !d.Spec.Container.Overlap {
 		stays += fmt.Sprintf("; the old container is stopped before the new one starts, and is given %s to exit (stop_grace)", d.Spec.Container.StopGrace.Std())
 	}
-	return []string{stays, "the volumes hide any files that newer images add at these paths; to discard their data and use the image's files, set image_volumes: fresh"}
+	discard := "to discard their data and use the image's files, set image_volumes: fresh"
+	if d.Service != "" {
+		discard = "they also tie the service to its node. If it stores nothing there, list the paths under tmpfs"
+	}
+	return []string{stays, "the volumes hide any files that newer images add at these paths; " + discard}
 }
 
 // sweepImages reports the VOLUME paths of images that were deployed below Level4, when those paths were not recorded.

@@ -57,6 +57,9 @@ func (v *cloneCmd) run(ctx context.Context, c *client.Client, args []string) err
 	if v.preview != 0 {
 		question = fmt.Sprintf("Permanently replace the database in preview #%d of %s with a copy of %s?", v.preview, args[1], source)
 	}
+	if status, err := c.DatabaseStatus(ctx, into.Project, into.Service); err == nil { // the recovery reports the error
+		warnOfSharing(ctx, v.app, c, into.Project, status.Database.Service, status.Database.Volumes...)
+	}
 	if err := v.app.Confirm(v.yes, question); err != nil {
 		return err
 	}

@@ -86,6 +86,7 @@ func (r *restoreCmd) run(ctx context.Context, args []string) (err error) {
 		return errs.New(errs.Conflict, "snapshot %d has the volume %s, which the database no longer uses", v.Number, v.Volumes[0]).
 			WithHint("export the data that you need: kontiki db inspect %s", name)
 	}
+	warnOfSharing(ctx, r.app, c, project, status.Database.Service, v.Volumes[0])
 	question := fmt.Sprintf("Stop the database of %s, and replace its data with that of %s? Later commits are only kept in a snapshot of the current data, if its volume exists.", project, zonedTime(v.Recovered.Time))
 	if err := r.app.Confirm(r.yes, question); err != nil {
 		return err
@@ -96,6 +97,18 @@ func (r *restoreCmd) run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	return volume.FollowRestore(ctx, r.app, c, project, started.Restore)
+}
+
+// warnOfSharing names the other services that mount a database's volume, because a recovery replaces all of its files.
+func warnOfSharing(ctx context.Context, a *cli.App, c *client.Client, project, service string, names ...string) {
+	volumes, _ := c.Volumes(ctx, project) // the restore reports such errors
+	for _, v := range volumes.Items {
+		if others := slices.DeleteFunc(v.Services, func(s string) bool { return s == service }); slices.Contains(names, v.Name) && len(others) > 0 {
+			a.Notice("warning: volume %s is also mounted by %s. Files beside the data directory are replaced with those of the snapshot that the recovery starts from, "+
+				"which is older than the database", v.Name, strings.Join(others, ", "))
+			return
+		}
+	}
 }
 
 // findRecovered returns a database's recovery in the numbered snapshot, or for 0 the most recent one.

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -120,7 +121,7 @@ func (l *logsCmd) project(ctx context.Context, c *client.Client, name string, fi
 	}
 	err := c.FollowProjectLogs(ctx, name, filter, client.LogSink{Line: l.printLine, Silent: l.silent})
 	if err != nil && ctx.Err() != nil {
-		return &cli.ExitError{Code: cli.ExitInterrupted, Err: errs.New(errs.Timeout, "stopped following the logs").WithHint("to resume: kontiki logs %s --follow --since 1m", name)}
+		return &cli.ExitError{Code: cli.ExitInterrupted, Err: errs.New(errs.Timeout, "stopped following the logs").WithHint("to resume: kontiki logs %s --follow --since 1m", strings.TrimSpace(name+" "+filter.Service))}
 	}
 	return err
 }

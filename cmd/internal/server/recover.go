@@ -143,6 +143,9 @@ func (r *recoverCmd) show(found node.Recovery) error {
 	for _, u := range found.Unmanaged {
 		r.app.Say("! %s will be stopped, because its data is in a host path or driver volume on node %s. Any deployment or move in progress in its project will be cancelled", u.Name(), u.Node)
 	}
+	for _, project := range found.Databases {
+		r.app.Say("! the replicated database of project %s loses members. If only one remains, commits that it lacks are lost unless they were archived", project)
+	}
 	for _, other := range found.Running {
 		if other.Index > found.Index && !r.keep {
 			r.app.Say("! node %s has more recent data. To keep that data, stop that node and run kontiki recover there instead", other.Node)

@@ -147,6 +147,13 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Restore these volumes of %s?", project)); err != nil {
 		return err
 	}
+	volumes, err := c.Volumes(ctx, project) // an upload applies to all volumes that are missing on its node
+	if err != nil {
+		return err
+	}
+	if now, _ := missingVolumes(project, volumes, v.selector); len(now) > len(missing) { // an error means that no volume is missing
+		return errs.New(errs.Conflict, "another volume of project %q has gone missing meanwhile", project).WithHint("run the command again, or select a volume with --volume")
+	}
 	uploaded := map[api.VolumeSelector]bool{}
 	for i, data := range sources {
 		which := api.VolumeSelector{Name: v.selector.Name, Node: missing[i].Node}
@@ -187,7 +194,11 @@ func (v *volumeRestoreCmd) await(ctx context.Context, c *client.Client, project 
 		}
 		left, _ := missingVolumes(project, volumes, which) // an error means that no volume is missing
 		left = slices.DeleteFunc(left, func(m api.Volume) bool { return !m.Needed })
-		blocked := slices.ContainsFunc(volumes.Items, func(m api.Volume) bool { return m.Needed && m.Status == api.VolumeMissing })
+		awaited := left // a backup's volumes are restored separately, but adopted ones only with all that the service needs
+		if v.manual {
+			awaited = volumes.Items
+		}
+		blocked := slices.ContainsFunc(awaited, func(m api.Volume) bool { return m.Needed && m.Status == api.VolumeMissing })
 		if len(left) > 0 && !blocked && time.Now().Before(deadline) {
 			if err := backoff.For(ctx, 200*time.Millisecond); err != nil {
 				return err

@@ -112,20 +112,18 @@ func FollowRestore(ctx context.Context, a *cli.App, c *client.Client, project st
 	if err != nil {
 		return err
 	}
-	if !a.JSON {
-		if r.Snapshot == 0 {
-			a.Say("Imported volume %s on node %s", r.Volumes[0], r.Node)
-		} else {
-			a.Say("Restored %s on node %s", r.Origin(), r.Node)
-		}
-		if r.Previous != 0 && r.Substitute {
-			a.Say("  snapshot %d has the files that were in the place of the missing data, if any", r.Previous)
-		} else if r.Previous != 0 {
-			a.Say("  to undo: kontiki volume restore %s --snapshot %d", project, r.Previous)
-		}
-		if r.SetAside != "" {
-			a.Warn(fmt.Sprintf("the replaced data could not be snapshotted (%s). It was kept as a stale volume; see kontiki volume list %s", r.SetAside, project))
-		}
+	if r.Snapshot == 0 {
+		a.Say("Imported volume %s on node %s", r.Volumes[0], r.Node)
+	} else {
+		a.Say("Restored %s on node %s", r.Origin(), r.Node)
+	}
+	if r.Previous != 0 && r.Substitute {
+		a.Notice("  snapshot %d has the files that were in the place of the missing data, if any", r.Previous)
+	} else if r.Previous != 0 {
+		a.Notice("  to undo: kontiki volume restore %s --snapshot %d", project, r.Previous)
+	}
+	if r.SetAside != "" {
+		a.Notice("warning: the replaced data could not be snapshotted (%s). It was kept as a stale volume; see kontiki volume list %s", r.SetAside, project)
 	}
 	return followRestart(ctx, a, c, project, r)
 }

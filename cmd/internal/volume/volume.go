@@ -81,7 +81,7 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 // warnOfArchive warns before a missing volume gets other data than its database's WAL archive would give it.
 func warnOfArchive(a *cli.App, v api.Volume) {
 	if v.RollForward != "" {
-		a.Warn("the WAL archive of volume " + v.Name + " may have later commits. If it does, recover them instead with: " + v.RollForward)
+		a.Notice("warning: the WAL archive of volume %s may have later commits. If it does, recover them instead with: %s", v.Name, v.RollForward)
 	}
 }
 

@@ -125,7 +125,8 @@ func (a *Archive) CheckPromotion(ctx context.Context, s *fsm.State, p *fsm.Proje
 	if db.Workload.Stopped {
 		lacks, start = "may lack", " start the database,"
 	}
-	return errs.New(errs.Conflict, "the WAL archive has commits that the remaining member %s, and they cannot be recovered after the promotion", lacks).
+	return errs.New(errs.Conflict, "the WAL archive has commits that the remaining member %s, and the promotion would give them up. "+
+		"The archive ends at %s; any later commits of the lost members cannot be recovered", lacks, r.until.Std().UTC().Format(exactTime)).
 		WithHint("stop the services that write to the database, run `kontiki db restore %[1]s %[2]s --at %[3]s`, repeat the promotion,%[4]s run `kontiki db restore %[1]s %[2]s --switch`, "+
 			"and start those services again. To give up the commits instead, add --ignore-archive", p.Name, db.Service, r.until.Std().UTC().Format(exactTime), start)
 }
