@@ -165,7 +165,7 @@ var arrows = map[string][]string{
 	"internal/source/treemount":           {"errs"},
 	"internal/static":                     {"errs", "internal/base/disk", "internal/base/fault", "internal/base/lock", "internal/source", "inventory"},
 	"internal/upgrade":                    {"api", "client", "errs", "fsm", "internal/base/backoff", "internal/base/buildinfo", "internal/base/disk", "internal/base/fault", "internal/config"},
-	"internal/upload":                     {"api", "client", "errs", "fsm", "internal/blob/chunk", "internal/config", "internal/config/compose", "internal/detect", "internal/engine", "internal/ingress/rules", "internal/source"},
+	"internal/upload":                     {"api", "client", "errs", "fsm", "internal/blob/chunk", "internal/config", "internal/config/compose", "internal/deploy", "internal/detect", "internal/engine", "internal/ingress/rules", "internal/source"},
 	"internal/volume":                     {"internal/base/disk"},
 	"internal/volume/lease":               {"errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/engine"},
 	"internal/volume/lease/leasetest":     {"internal/volume/lease"},

@@ -331,6 +331,7 @@ func (b DatabaseAdmit) change(_ *State, g *DatabaseGroup) error {
 		return errs.New(errs.Conflict, "member %s has not replayed a synchronous commit of epoch %d", m.Name, g.Epoch)
 	}
 	m.State, m.Position, m.Reason, g.Rebuilds = MemberEligible, b.Position, "", 0
+	g.Unverified = g.Unverified && g.Eligible() < 2
 	if g.Phase == GroupUnprotected {
 		g.Phase = GroupServing
 	}

@@ -35,7 +35,7 @@ type DatabaseGroup struct {
 	Named uint64 `json:"named"`
 
 	// Unverified is set if a recovery of the cluster has left fewer than two eligible members. The lost part of the log may have had later
-	// epochs, so Primary may lack commits. Only DatabaseAcceptLoss clears it.
+	// epochs, so Primary may lack commits. DatabaseAcceptLoss clears it, and so does a second eligible member.
 	Unverified bool `json:"unverified,omitempty"`
 	// Branch changes when an unverified group continues. It then reuses the lost epochs' timelines, so it needs another WAL archive.
 	Branch string `json:"branch,omitempty"`

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -15,6 +16,19 @@ const (
 	maxEnvValue = 32 << 10
 	maxEnv      = 128 << 10 // all names and values together; keeps a log entry below 512 KiB
 )
+
+// AddFilesThatFit adds optional copies of files to a request's variables. It omits any that would make the request invalid, or take more
+// than half of the room for variables.
+func AddFilesThatFit(env, files map[string]string) {
+	size := 0
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		env[name] = files[name]
+		if CheckEnv("env", env) != nil || size+len(files[name]) > maxEnv/2 {
+			delete(env, name)
+		}
+		size += len(env[name])
+	}
+}
 
 // CheckEnv rejects variables that cannot be passed to a container. field is their path in the request.
 func CheckEnv(field string, env map[string]string) error {

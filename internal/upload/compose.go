@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/config/compose"
+	"kontiki/internal/deploy"
 	"kontiki/internal/detect"
 	"kontiki/internal/source"
 )
@@ -109,21 +110,22 @@ func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.S
 	if err != nil {
 		return err
 	}
+	archived := map[string]string{}
 	for _, name := range app.Inputs.Secret {
 		if !isText(contents[name]) {
 			continue
 		}
-		if slices.ContainsFunc(files, func(f source.File) bool { return f.Path == name }) {
-			c.Warnings = append(c.Warnings, compose.UnencryptedWarning(name))
-		} else {
-			excluded = append(excluded, name)
-		}
 		if spec.Env == nil {
 			spec.Env = map[string]string{}
 		}
-		spec.Env[compose.FileVariable(name)] = contents[name] // also if it is in the archive, which a promotion replaces
+		if slices.ContainsFunc(files, func(f source.File) bool { return f.Path == name }) {
+			c.Warnings, archived[compose.FileVariable(name)] = append(c.Warnings, compose.UnencryptedWarning(name)), contents[name]
+		} else {
+			spec.Env[compose.FileVariable(name)], excluded = contents[name], append(excluded, name)
+		}
 	}
-	spec.Compose = &full.Compose // omit auto-detected compose files, so that a later git push does not inherit them
+	deploy.AddFilesThatFit(spec.Env, archived) // a promotion replaces the archive, and keeps these
+	spec.Compose = &full.Compose               // omit auto-detected compose files, so that a later git push does not inherit them
 	slices.Sort(excluded)
 	c.Kind, c.Files, c.Excluded, c.LFSPointers = fsm.ArtifactImage, len(files), slices.Compact(excluded), source.Pointers(c.Path, files)
 	for _, f := range files {

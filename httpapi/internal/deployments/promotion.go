@@ -73,11 +73,11 @@ func (s *Handlers) promotion(c *rest.Call, in api.Promotion) (cmd fsm.Deployment
 
 // uploadedFiles returns the env files and secrets that were part of the archive of d, as if they had been sent separately. The
 // promotion replaces that archive.
-func uploadedFiles(c *rest.Call, d *fsm.Deployment) (files map[string]string, err error) {
+func uploadedFiles(c *rest.Call, d *fsm.Deployment) (env map[string]string, err error) {
 	if d.Source.Type != fsm.SourceUpload || deploy.HasPromotedSource(d) {
 		return nil, nil
 	}
-	files = map[string]string{}
+	env, files := map[string]string{}, map[string]string{}
 	for name, sealed := range d.Spec.Env {
 		if id, ok := strings.CutPrefix(name, fsm.SourceFileVariable("")); ok {
 			if files[fsm.SentFileVariable(id)], err = c.Unseal("env/"+name, sealed); err != nil {
@@ -85,7 +85,8 @@ func uploadedFiles(c *rest.Call, d *fsm.Deployment) (files map[string]string, er
 			}
 		}
 	}
-	return files, nil
+	deploy.AddFilesThatFit(env, files)
+	return env, nil
 }
 
 // promoted returns the deployment to promote, if the caller has the route's role on its project too.

@@ -318,7 +318,7 @@ func (v view) updateStandbys() fsm.Body {
 		case r.Damaged != "":
 			suspend.Reason = r.Damaged
 			return suspend
-		case p.State == fsm.MemberEligible && r.Diverged && v.Synchronous && primary.Barrier == 0 && v.otherStandby(i).catchingUp():
+		case p.State == fsm.MemberEligible && r.Diverged && v.Synchronous && primary.Barrier == 0 && v.otherStandby(i).catchingUp() && v.elapsed < promotionLimit:
 			// Until then, this member may have the only other copy of the last commits, and a rewind makes it unusable for a while.
 		case p.State == fsm.MemberEligible && r.Diverged:
 			// A standby is ahead of the last primary only if that has lost data. Keep the standby's volume then.

@@ -58,6 +58,7 @@ func TestDecisions(t *testing.T) {
 		"but not after a recovery":          {edit: recovered(fsm.GroupFencing), reports: [3]*failover.Report{fenced(7), nil, nil}, elapsed: time.Minute},
 		"nor does it get new standbys":      {edit: recovered(fsm.GroupServing), reports: [3]*failover.Report{primary, nil, nil}, wishes: replace},
 		"a rewind waits for a second copy":  {edit: confirming, reports: [3]*failover.Report{unconfirmed, diverged, lagging}},
+		"for a limited time":                {edit: confirming, reports: [3]*failover.Report{unconfirmed, diverged, lagging}, elapsed: time.Hour, want: "DatabaseSuspend m2"},
 		"unless none is being made":         {edit: confirming, reports: [3]*failover.Report{unconfirmed, diverged, silent(time.Hour)}, want: "DatabaseSuspend m2"},
 		"a replacement waits for a lag":     {reports: [3]*failover.Report{primary, streaming, lagging}, wishes: replace},
 		"but not if both have it":           {reports: [3]*failover.Report{primary, lagging, lagging}, wishes: replace, want: "DatabaseJoin"},
