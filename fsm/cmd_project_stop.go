@@ -134,6 +134,23 @@ func (t *tx) skipStart(c *Deployment) {
 	t.event(c, "", eventNotStarted)
 }
 
+// LastStarted returns the workload that last ran the service of live, which differs from live if that was deployed while the service
+// was stopped. It returns live if there is no record of one.
+func (s *State) LastStarted(live *Deployment) *Deployment {
+	skipped := func(w *Deployment) bool {
+		return slices.ContainsFunc(w.Events, func(e Event) bool { return e.Coded == eventNotStarted.with() })
+	}
+	if !skipped(live) {
+		return live
+	}
+	for w := range s.WorkloadsOf(live.Project) {
+		if w.Service == live.Service && w.Status == StatusSuperseded && !w.Preview && w.IsImage() && !skipped(w) {
+			return w
+		}
+	}
+	return live
+}
+
 // checkStoppedDependencies returns an error if a child of d has tasks to run, and depends on a service that stays stopped.
 func (s *State) checkStoppedDependencies(d *Deployment) *errs.Error {
 	for _, c := range s.children(d) {

@@ -60,6 +60,39 @@ func TestAServiceDoesNotStartOnAnotherVolumeUnlessAccepted(t *testing.T) {
 	}
 }
 
+func TestEveryRenamedServiceIsCheckedAndNamed(t *testing.T) {
+	mounts := func(volumes ...string) func(*Service) {
+		return func(s *Service) {
+			for _, v := range volumes {
+				name, path, _ := strings.Cut(v, ":")
+				s.Spec.Container.Volumes = append(s.Spec.Container.Volumes, Volume{Name: name, Path: path})
+			}
+		}
+	}
+	m := forServices(t)
+	m.ok(ClusterLevel{Level: Level9})
+	m.deployServices(1, []Service{service("app", 1, mounts("of-app:/data", "media:/media")), service("db", 1, mounts("pg:/pg")), service("worker", 1, mounts("media:/media"))})
+	id := m.declare(creation(2, "shop"), []Service{service("db", 2, mounts("moved:/pg")), service("jobs", 1, mounts("media:/media")), service("web", 1, mounts("of-web:/data", "media:/media"))})
+	m.runServices(id, "db", "jobs", "web")
+	if got := m.state().DescribeVolumeChanges(m.member(id, "db")); !strings.Contains(got, "moved") || !strings.Contains(got, "of-web") || strings.Contains(got, "jobs") {
+		t.Errorf("the changes are %q", got)
+	}
+}
+
+func TestAServiceThatWasDeployedWhileStoppedHasNotStarted(t *testing.T) {
+	m := forServices(t)
+	m.ok(ClusterLevel{Level: Level9})
+	first := m.deployServices(1, []Service{service("db", 1), service("web", 1)})
+	m.ok(ProjectStop{Project: "shop", Services: []string{"db"}})
+	if live := m.member(first, "db"); m.state().LastStarted(live) != live {
+		t.Error("a stopped service has started before")
+	}
+	second := m.deployServices(2, []Service{service("db", 2), service("web", 1)})
+	if got := m.state().LastStarted(m.member(second, "db")); got.Number != 1 {
+		t.Errorf("#%d started last", got.Number)
+	}
+}
+
 // Otherwise the removal limit takes them for a sign of lost state, and waits for an operator.
 func TestTheMountedFilesOfCollectedServicesAreAccountedFor(t *testing.T) {
 	m := forServices(t)

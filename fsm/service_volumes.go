@@ -84,6 +84,17 @@ func (d *Deployment) Immovable() bool {
 	return d.awaitsStart() || started && (d.OneShot || d.isGrouped())
 }
 
+// resemblesMore reports whether a, unlike b, is likely to be the service that w renames, because it also shares a volume with w and differs
+// in fewer mount paths.
+func resemblesMore(a, b, w *Deployment) bool {
+	differences := func(old *Deployment) int {
+		before, after := pathsOf(old.Spec.Container.Volumes), pathsOf(w.Spec.Container.Volumes)
+		common := len(slices.DeleteFunc(slices.Clone(before), func(path string) bool { return !slices.Contains(after, path) }))
+		return len(before) + len(after) - 2*common
+	}
+	return a.Spec.SharesVolume(w.Spec) && differences(a) < differences(b)
+}
+
 // Predecessor returns the active workload whose volume data w should take over, or nil. Normally that is the workload
 // of the same service. A new service may instead replace a service that the same deployment removes. In that case the
 // predecessor is a removed service that mounts a volume at one of w's mount paths, preferably the same volume as w.
@@ -95,7 +106,7 @@ func (s *State) Predecessor(w *Deployment) (found *Deployment) {
 	for _, old := range s.ActiveWorkloads(s.Project(w.Project)) {
 		samePath := func(v Volume) bool { return slices.Contains(pathsOf(w.Spec.Container.Volumes), v.Path) }
 		if s.Workload(owner, old.Service) == nil && slices.ContainsFunc(old.Spec.Container.Volumes, samePath) &&
-			(found == nil || old.Spec.SharesVolume(w.Spec)) {
+			(found == nil || old.Spec.SharesVolume(w.Spec) && !(s.Has(feature.ReplacedData) && resemblesMore(found, old, w))) {
 			found = old
 		}
 		if found == nil && s.Workload(owner, old.Service) == nil && s.Has(feature.ReplacedData) && old.HasUnmanagedData() && unmanagedChange(old, w) != "" {

@@ -54,6 +54,20 @@ func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 	return nil
 }
 
+// DescribeVolumeChanges is like DescribeVolumeChange for all services of w's deployment, because accepting one change accepts them all.
+func (s *State) DescribeVolumeChanges(w *Deployment) string {
+	var changes []string
+	for _, other := range s.Workloads(s.Owner(w)) {
+		if change := s.DescribeVolumeChange(other); change != "" && other.Service != w.Service && other.Replica == 0 {
+			changes = append(changes, other.Qualify(change))
+		}
+	}
+	if changes == nil {
+		return s.DescribeVolumeChange(w)
+	}
+	return w.Qualify(s.DescribeVolumeChange(w)) + "; " + strings.Join(changes, "; ")
+}
+
 // DescribeVolumeChange returns why the workload would not be able to use the live data, or "".
 func (s *State) DescribeVolumeChange(w *Deployment) string {
 	if live := s.Predecessor(w); live != nil && s.DataChange(live, w.asRun()) != "" {
@@ -107,7 +121,8 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 	if change == "" {
 		return nil
 	}
-	if ok := s.acceptedChange(d); ok != nil && ok.Number > active.Number && slices.Equal(ok.asRun().Spec.Container.Volumes, d.Spec.Container.Volumes) {
+	if ok := s.acceptedChange(d); ok != nil && ok.Number > active.Number && slices.Equal(ok.asRun().Spec.Container.Volumes, d.Spec.Container.Volumes) &&
+		(!s.Has(feature.ReplacedData) || s.DataChange(live, ok.asRun()) == change) {
 		return nil
 	}
 	err := errs.New(errs.Conflict, "the deployment would start without the existing data: %s", change).WithField("volumes")

@@ -11,8 +11,10 @@ import (
 )
 
 // holdsData reports whether the mount is a writable host path or driver volume. Kontiki neither copies nor moves its content.
-func (m Mount) holdsData() bool {
-	return !m.ReadOnly && (m.Type == MountDriver || m.Type == MountHost && m.hostRight() != rightDockerSocket)
+func (m Mount) holdsData() bool { return !m.ReadOnly && m.isUnmanaged() }
+
+func (m Mount) isUnmanaged() bool {
+	return m.Type == MountDriver || m.Type == MountHost && m.hostRight() != rightDockerSocket
 }
 
 // HasUnmanagedData reports whether the workload's only replica keeps a database, or a VOLUME path of its image, in a host path or
@@ -95,23 +97,23 @@ func (s *State) checkUnmanagedData(node string) error {
 func unmanagedChange(live, next *Deployment) string {
 	after := next.Spec.Container.Options().Mounts
 	for _, v := range live.Spec.Container.Volumes {
-		if i := slices.IndexFunc(after, func(m Mount) bool { return m.holdsData() && m.Target == v.Path }); i >= 0 && !v.ReadOnly {
+		if i := slices.IndexFunc(after, func(m Mount) bool { return m.isUnmanaged() && m.Target == v.Path }); i >= 0 && !v.ReadOnly {
 			return fmt.Sprintf("the data at %s is in a volume, but the new deployment mounts the host path or driver volume %q there", v.Path, after[i].Source)
 		}
 	}
 	for _, old := range live.Spec.Container.Options().Mounts {
-		if !old.holdsData() {
+		if !old.isUnmanaged() {
 			continue
 		}
 		if i := slices.IndexFunc(after, func(m Mount) bool { return m.Target == old.Target }); i >= 0 {
 			m := after[i] // the options of the local driver name its data, but a plugin may go by the volume's name
-			if m.Type == MountDriver && m.Driver != "" && m.Driver != "local" && (m.Source != old.Source || m.Driver != old.Driver || !maps.Equal(m.Options, old.Options)) {
+			if !old.ReadOnly && m.Type == MountDriver && m.Driver != "" && m.Driver != "local" && (m.Source != old.Source || m.Driver != old.Driver || !maps.Equal(m.Options, old.Options)) {
 				return fmt.Sprintf("the data at %s is in %q, but another name, driver or option creates a new volume", old.Target, old.Source)
 			}
 			continue
 		}
 		for _, v := range next.Spec.Container.Volumes {
-			if strings.HasPrefix(v.Path+"/", old.Target+"/") && !live.mounts(v.Name) {
+			if (v.Path == old.Target || !old.ReadOnly && strings.HasPrefix(v.Path, old.Target+"/")) && !live.mounts(v.Name) {
 				return fmt.Sprintf("the data at %s is in the host path or driver volume %q, but the new deployment mounts a new volume at %s", old.Target, old.Source, v.Path)
 			}
 		}

@@ -16,6 +16,7 @@ func TestDataChange(t *testing.T) {
 	driver := func(name, size string) Mount {
 		return Mount{Type: MountDriver, Source: "data", Target: at, Driver: name, Options: map[string]string{"size": size}}
 	}
+	readOnly := Mount{Type: MountHost, Source: "/srv/a", Target: at, ReadOnly: true}
 	fresh, declared := workload(1), workload(1)
 	declared.Spec.Container.Volumes = []Volume{{Name: "data", Path: at}}
 	fresh.Spec.Container.ImageVolumes = ImageVolumesFresh
@@ -27,6 +28,8 @@ func TestDataChange(t *testing.T) {
 		"a host path is kept":              {workload(1, host("/srv/a")), workload(1, host("/srv/a")), false},
 		"another host path":                {workload(1, host("/srv/a")), workload(1, host("/srv/b")), false},
 		"a host path becomes a volume":     {workload(1, host("/srv/a")), workload(1), true},
+		"a read-only one does":             {workload(1, readOnly), workload(1), true},
+		"a volume becomes a read-only one": {declared, workload(1, readOnly), true},
 		"a volume becomes a host path":     {declared, workload(1, host("/srv/a")), true},
 		"a driver volume becomes a volume": {workload(1, driver("", "1")), workload(1), true},
 		"options of the local driver":      {workload(1, driver("", "1")), workload(1, driver("", "2")), false},

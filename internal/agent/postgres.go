@@ -128,6 +128,7 @@ func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, l
 	if d.Status != fsm.StatusRunning || live == nil || a.cfg.Apps.Postgres == nil || d.OneShot || !d.Spec.SharesVolume(live.Spec) {
 		return nil
 	}
+	live = s.LastStarted(live) // a deployment of a stopped service does not get this check
 	_, had := live.Spec.Env["PGDATA"]
 	_, has := d.Spec.Env["PGDATA"]
 	unsupervised := d.DatabaseEngine() == fsm.EnginePostgres && !d.Supervised()

@@ -76,8 +76,8 @@ func (s *Handlers) replyVolumes(c *rest.Call, state *fsm.State) error {
 		out.Stale = append(out.Stale, stale)
 	}
 	if d := state.RefusedVolumeChange(p); d != nil {
-		out.Change = &api.VolumeChange{Deployment: d.ID, Number: d.Number, Description: state.DescribeVolumeChange(d), Accepted: state.CheckVolumeChange(d) == nil}
-		if out.Change.Description == state.MajorVersionChange(d) {
+		out.Change = &api.VolumeChange{Deployment: d.ID, Number: d.Number, Description: state.DescribeVolumeChanges(d), Accepted: state.CheckVolumeChange(d) == nil}
+		if state.DescribeVolumeChange(d) == state.MajorVersionChange(d) {
 			out.Change.MajorVersion, out.Change.Accepted = true, p.VolumeChange == d.ID
 		}
 	}

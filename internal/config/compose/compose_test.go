@@ -452,6 +452,8 @@ volumes: {nfs: {driver_opts: {type: nfs}}, named: {name: Other_Name}}`, mount)
 	}
 	_, err := Load(files{"compose.yaml": "services: {a: {image: a, volumes: ['x_y:/a', 'x-y:/b']}}\nvolumes: {x_y: , x-y: }"}.tree(), Options{})
 	contains(t, fmt.Sprint(err), "would map to the same volume, x-y")
+	_, err = Load(files{"compose.yaml": "services: {a: {image: a, volumes: ['old:/a', 'pg:/b']}}\nvolumes: {old: {name: pg}, pg: }"}.tree(), Options{})
+	contains(t, fmt.Sprint(err), "would map to the same volume, pg")
 }
 
 func TestServicesOverlapOnlyIfTheFileAsksForIt(t *testing.T) {

@@ -142,7 +142,7 @@ func (s *service) mountVolume(v types.ServiceVolumeConfig, at origin) {
 	if bool(declared.External) && !slices.Contains(s.Volumes, name) && !s.Partial {
 		s.warn(at, "the external volume %s is treated as a project volume, and is created empty if it does not exist", name)
 	}
-	s.addVolume(name, source, v, at)
+	s.addVolume(name, declared.Name, v, at) // with an explicit name, two volumes can have the same source
 }
 
 // mountBind converts a bind mount to a file with inline content, a host mount, a part of the tree, or a managed volume.

@@ -235,7 +235,7 @@ func (rn *Runner) CheckDataDirectory(ctx context.Context, d, live *fsm.Deploymen
 	}
 	return errs.New(errs.Conflict, "the deployment would start without the existing data: its PGDATA, %s, has no database",
 		errs.Clip(cmp.Or(env["PGDATA"], imageVariable(img, "PGDATA")))).WithField("volumes").
-		WithHint("#%d is still live. Keep its mounts and its PGDATA (%s), or dump the database and import it into a volume with another name",
+		WithHint("keep the mounts and the PGDATA of #%d (%s), or dump the database and import it into a volume with another name",
 			live.Number, errs.Clip(cmp.Or(liveEnv["PGDATA"], imageVariable(liveImage, "PGDATA"))))
 }
 
