@@ -246,3 +246,15 @@ func TestProjectImportKeepsTheSnapshotKey(t *testing.T) {
 		t.Error("the project would get a new key")
 	}
 }
+
+func TestAnImportedSnapshotIsFoundAfterAnUnknownMove(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	b, catalog := l.exportAndDelete(), catalogOf(1000, 2000)
+	catalog.Snapshots[1].Node, catalog.Recover = "n2", false
+	l.SetSnapshotsTo(t, "s3://bucket")
+	l.Must(t, b, catalog)
+	if v := l.State().LatestSnapshot("db", "data", l.project().Volumes[0].Node); v == nil || v.Number != 2 {
+		t.Errorf("the newest snapshot is %+v", v)
+	}
+}

@@ -150,7 +150,8 @@ func (t *tx) reassignVolumes(a reassignment) {
 		next := VolumeRecord{Name: name, Node: a.To, Epoch: 1}
 		if p := t.state().Project(a.Project); p.volume(name, a.From) >= 0 {
 			old := p.Volumes[p.volume(name, a.From)]
-			next.Path, next.Epoch, next.Added, next.Shared, next.IncompleteReplay = old.Path, old.Epoch+1, old.Added, old.Shared, old.IncompleteReplay
+			next.Path, next.Epoch, next.Added, next.IncompleteReplay = old.Path, old.Epoch+1, old.Added, old.IncompleteReplay
+			next.Base, next.Shared = old.Base, old.Shared
 		}
 		t.setAside(a.Project, name, a.From, a.Reason)
 		t.setAsideFormerReplicas(a, name)
@@ -261,7 +262,7 @@ func (t *tx) reassignSnapshots(a reassignment) {
 	// Snapshots that also have other volumes stay with the old owner. A recovery must still find the newest of them.
 	for _, v := range t.state().VolumeSnapshots(a.Project) {
 		for _, name := range v.Volumes {
-			if v.Node == a.From && v.Number <= a.Snapshot && moved(name) && v.inLineage(name) {
+			if v.Node == a.From && v.Number <= a.Snapshot && v.Status == SnapshotComplete && moved(name) && v.inLineage(name) {
 				t.editVolumes(a.Project, func(p *Project) {
 					if i := p.volume(name, a.To); i >= 0 {
 						p.Volumes[i].Shared = max(p.Volumes[i].Shared, v.Number)

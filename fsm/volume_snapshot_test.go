@@ -169,6 +169,8 @@ func TestAMovedVolumeFindsTheSnapshotThatItShares(t *testing.T) {
 	l.DeployServices(t, "db", "n1", spec, db, web)
 	l.Must(t, fsm.SnapshotCreate{Project: "db"})
 	l.finish(0, "")
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	l.finish(0, "disk full")
 	for _, node := range []string{"n2", "n3"} {
 		l.MoveVolume(t, "db", "data", node)
 		l.Must(t, fsm.SnapshotDelete{Project: "db", Number: l.project().LastSnapshot})

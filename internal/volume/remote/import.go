@@ -67,7 +67,7 @@ func unusedSnapshots(s *fsm.State, p *fsm.Project, b fsm.SnapshotsImport) (warni
 			// Without the backup's time, the import cannot replace backup data that is waiting to be restored.
 			unused := r.Missing == "" && slices.Contains(v.Discarded, r.Name) || b.BackupAt == 0 && p.Restoring(r)
 			if unused && v.Root == newest.Root && v.CreatedAt == newest.CreatedAt {
-				warnings = append(warnings, fmt.Sprintf("volume %s: not restored from its newest snapshot in S3, which was created at %s. To use that snapshot, run kontiki volume restore %s --snapshot %d",
+				warnings = append(warnings, fmt.Sprintf("volume %s: not restored from its newest snapshot in S3, which was created at %s. To use that snapshot, run kontiki volume restore %s --snapshot %d --volume %[1]s",
 					r.Name, v.Instant().Std().UTC().Format(time.RFC3339), p.Name, v.Number))
 				if db, err := s.DatabaseIn(v, r.Name); err == nil {
 					warnings[len(warnings)-1] += ". The WAL may have later commits; see kontiki db status " + strings.TrimSpace(p.Name+" "+db.Service)

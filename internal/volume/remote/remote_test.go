@@ -394,7 +394,7 @@ func TestAnImportNamesTheSnapshotThatAVolumeDoesNotUse(t *testing.T) {
 	for range 2 {
 		imported, err := existing.importSnapshots("")
 		must(t, err)
-		if w := imported.Projects[0].Warnings; len(w) != 1 || !strings.HasSuffix(w[0], "kontiki volume restore db --snapshot 5") { // 2 and 3 are renumbered
+		if w := imported.Projects[0].Warnings; len(w) != 1 || !strings.HasSuffix(w[0], "kontiki volume restore db --snapshot 5 --volume data") { // 2 and 3 are renumbered
 			t.Errorf("with an existing volume, the warnings are %q", w)
 		}
 	}

@@ -3,6 +3,7 @@ package snapshotter
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -88,6 +89,7 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names
 		}
 	}
 	var result snapshot.Result
+	primaries := primariesOf(s, project, names)
 	err = retryScan(func() error {
 		builder, online := m.Store.NewBuilder(key, previous), m.startBackups(ctx, project, names)
 		defer online.close()
@@ -104,5 +106,18 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names
 	if err != nil {
 		return errs.CodeOf(err) == errs.DiskFull, err
 	}
+	if primariesOf(m.Replica.State(), project, names) != primaries { // the copy may be that of a former primary
+		return false, errs.New(errs.Unavailable, "a replicated database of project %s changed its primary while it was being read", project).WithHint("try again")
+	}
 	return false, m.Store.Export(ctx, key, result.Root, names, w)
+}
+
+// primariesOf identifies the current primaries of those volumes that are replicated.
+func primariesOf(s *fsm.State, project string, volumes []string) (text string) {
+	for _, name := range volumes {
+		if g := s.GroupOfVolume(project, name); g != nil {
+			text += fmt.Sprintln(g.Ref(), g.Primary)
+		}
+	}
+	return text
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/engine"
@@ -87,6 +88,23 @@ func TestBackupIsWrittenAfterThePauseAndLeavesNoData(t *testing.T) {
 	}
 	if b, err := os.ReadFile(filepath.Join(restored, "data", "file")); string(b) != "resumed" {
 		t.Errorf("with a full disk, the backup contains %q: %v", b, err)
+	}
+}
+
+func TestABackupDuringAFailoverIsRepeated(t *testing.T) {
+	root, c := t.TempDir(), fsmtest.NewReplicated(t, 3)
+	c.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	c.Protect("n2", "n3")
+	store, err := snapshot.Open(t.TempDir())
+	if err := errors.Join(err, os.Mkdir(filepath.Join(root, "data"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	store.Space = func() (int64, int64, error) { return 1 << 40, 1 << 40, nil }
+	m := &Snapshotter{Node: "n1", Replica: c.FSM, Store: store, Logger: slog.New(slog.DiscardHandler), CatchUp: func(context.Context) error { return nil },
+		Engine: directoryEngine{root: root, resumed: func() { c.Must(t, fsm.DatabaseFence{Group: c.Group().Ref()}) }}}
+	var archive bytes.Buffer
+	if _, err := m.ReadVolumes(t.Context(), "shop", &archive, func() {}); errs.CodeOf(err) != errs.Unavailable || archive.Len() > 0 {
+		t.Errorf("%d bytes were written: %v", archive.Len(), err)
 	}
 }
 
