@@ -27,6 +27,8 @@ type PeerRemoval struct {
 	Current []string `json:"current,omitempty"`
 	Stale   []string `json:"stale,omitempty"`
 	Trash   []string `json:"trash,omitempty"`
+	// Unmanaged lists the stopped services whose data is in a host path or driver volume on the node, each as "project/service".
+	Unmanaged []string `json:"unmanaged,omitempty"`
 	// Backups is the number of backups that the node has written to a directory, which may be its own.
 	Backups int `json:"backups,omitempty"`
 	// Unknown is set if the node is unreachable, and gives the reason. Its containers and volumes cannot be listed

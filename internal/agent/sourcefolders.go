@@ -98,6 +98,11 @@ func (a *Agent) releaseCopy(ctx context.Context, c engine.FilesCopy) error {
 	if a.filesInUse(s, c.Project, c.Owner) {
 		return nil
 	}
+	// An outdated start may have held the lock. Retiring its container releases the copy.
+	unused, err := a.cfg.Apps.Containers.UnusedFilesCopies(ctx, c.Project)
+	if err != nil || !slices.ContainsFunc(unused, func(o engine.FilesCopy) bool { return o.ID == c.ID }) {
+		return err
+	}
 	for w := range s.WorkloadsOf(c.Project) {
 		if c.Folders == nil && w.FilesOwner() == c.Owner { // an earlier version created the copy
 			c.Folders, c.Index = w.SavedFolders(), w.CreateIndex

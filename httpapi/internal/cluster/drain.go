@@ -49,8 +49,7 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 	left := state.IdleWithVolumesOn(id)
 	for _, live := range []func(func(*fsm.Deployment) bool){state.DeploymentsIn(fsm.StatusActive), state.OwnHostOnly()} {
 		for d := range live {
-			stores := d.Stopped && slices.Contains(state.UnmanagedDataNodes(d), id)
-			if (d.Serves(id) || stores) && !state.StoppedWithVolumesOn(d, id) {
+			if d.Serves(id) && !state.StoppedWithVolumesOn(d, id) {
 				left = append(left, d)
 			}
 		}

@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"net/http"
+	"path"
+	"slices"
 	"time"
 
 	"kontiki/api"
@@ -116,6 +118,11 @@ func addStoredData(state *fsm.State, out *api.PeerRemoval) {
 	for _, e := range state.Trash() {
 		if e.Node == out.Node && !e.Purging {
 			out.Trash = append(out.Trash, e.Project+"/"+e.Name)
+		}
+	}
+	for d := range state.DeploymentsIn(fsm.StatusActive) {
+		if d.Stopped && slices.Contains(state.UnmanagedDataNodes(d), out.Node) {
+			out.Unmanaged = append(out.Unmanaged, path.Join(d.Project, d.Service))
 		}
 	}
 	for b := range state.Backups() {
