@@ -89,7 +89,7 @@ var arrows = map[string][]string{
 	"internal/certs/acmetest":             {"internal/base/loopback", "internal/base/testtier", "internal/certs/testca"},
 	"internal/certs/certfile":             {"api", "errs", "fsm"},
 	"internal/certs/testca":               {"internal/base/loopback"},
-	"internal/config":                     {"api", "errs", "fsm", "internal/base/input", "internal/base/textfile", "internal/ingress/rules", "internal/jobs/cron", "internal/source"},
+	"internal/config":                     {"api", "errs", "fsm", "internal/base/input", "internal/base/textfile", "internal/ingress/rules", "internal/jobs/cron", "internal/secret", "internal/source"},
 	"internal/config/compose":             {"errs", "fsm", "internal/base/feature", "internal/base/textfile", "internal/config", "internal/detect", "internal/engine", "internal/jobs/cron", "internal/secret", "internal/source", "internal/source/treemount"},
 	"internal/config/contexts":            {"api", "client", "errs", "internal/base/disk", "internal/base/input", "internal/base/textfile", "internal/config", "pki"},
 	"internal/config/nodeconf":            {"cluster", "errs", "fsm", "internal/base/disk", "internal/base/input", "internal/base/textfile", "internal/config"},

@@ -2,6 +2,8 @@ package config
 
 import (
 	"errors"
+	"fmt"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/input"
+	"kontiki/internal/secret"
 )
 
 // decoder reads the merged keys into a Project.
@@ -152,10 +155,26 @@ func domains(d *decoder, it *item) error {
 	return nil
 }
 
+// warnOfSecrets warns of each secret that is interpolated into a command, which is stored unencrypted.
+func (d *decoder) warnOfSecrets(command *item) {
+	for _, it := range append([]*item{command}, command.items...) {
+		_, _ = interpolate(it.text, func(name string) (string, bool) { // the caller has interpolated the same text
+			value, set := d.Lookup(name)
+			if u, err := url.Parse(value); value != "" && (secret.SensitiveName(name) || err == nil && u.User != nil) {
+				d.warn(fmt.Sprintf("the value of ${%s} is stored unencrypted in a command, where viewers can read it; set it with kontiki env set, and use [sh, -c, '… $%[1]s']", name))
+			}
+			return value, set
+		})
+	}
+}
+
 // words reads a command.
 func words(put func(*Project, []string)) func(*decoder, *item) error {
 	return func(d *decoder, it *item) error {
 		all, err := d.all(it)
+		if err == nil && !d.flag && d.Lookup != nil {
+			d.warnOfSecrets(it)
+		}
 		if err == nil && it.form == scalar {
 			all, err = parseWords(all[0])
 		}

@@ -21,3 +21,18 @@ func TestErrorsShowNoValuesOfVariables(t *testing.T) {
 		}
 	}
 }
+
+func TestASecretInACommandIsAWarning(t *testing.T) {
+	values := map[string]string{"DB": "postgres://app:canary@db", "REDIS_PASSWORD": "canary", "MODE": "fast"}
+	for content, want := range map[string]int{
+		"release: psql ${DB}": 1, "command: [redis-server, --requirepass, '${REDIS_PASSWORD}']": 1, "command: run ${MODE}": 0,
+		"release: [sh, -c, 'psql $DB']": 0, "env: {DB: '${DB}'}": 0,
+	} {
+		var warnings []string
+		_, err := ReadProject([]byte(content), Reading{File: "kontiki.yaml", Warn: func(w string) { warnings = append(warnings, w) },
+			Lookup: func(name string) (string, bool) { return values[name], true }})
+		if err != nil || len(warnings) != want || strings.Contains(strings.Join(warnings, ""), "canary") {
+			t.Errorf("%s: %q, %v", content, warnings, err)
+		}
+	}
+}

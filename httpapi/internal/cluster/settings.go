@@ -19,7 +19,7 @@ func settingsFor(c *rest.Call, s fsm.Settings) fsm.Settings {
 		return s
 	}
 	s.HTTPSSettings = fsm.HTTPSSettings{APIDomain: s.APIDomain, PublicAddresses: s.PublicAddresses, HTTPSPort: s.HTTPSPort}
-	s.Alerts, s.MailSettings = fsm.AlertRules{}, fsm.MailSettings{}
+	s.Alerts, s.MailSettings, s.BackupSettings = fsm.AlertRules{}, fsm.MailSettings{}, fsm.BackupSettings{}
 	return s
 }
 
