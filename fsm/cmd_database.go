@@ -353,7 +353,7 @@ func (b DatabaseRemove) Derive(s *State) (*Deployment, error) {
 		return nil, errs.New(errs.Conflict, "a failover of project %q is in progress", p.Name).WithHint("try again when it has finished")
 	case s.hasOneService(p.Name):
 		return nil, errs.New(errs.Conflict, "database %s is the only service of project %q", w.Service, p.Name).
-			WithHint("delete the project, which also moves the data to the trash: kontiki projects delete %s", p.Name)
+			WithHint("delete the project, which moves the data to the trash and permanently deletes its snapshots: kontiki projects delete %s", p.Name)
 	default:
 		return s.databaseOperation(s.ActiveOf(p), b.ID, OperationRemoveDatabase, w.Service), nil
 	}

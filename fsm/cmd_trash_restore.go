@@ -88,11 +88,11 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 	}
 	for _, e := range entries {
 		if db, err := s.checkWriter(p.Name, e.Name, e.WrittenBy); err != nil && db.Attached != "" { // any other is running, which is refused below
-			remove := "kontiki db remove " + p.Name + " " + db.Service
+			remove := "`kontiki db remove " + p.Name + " " + db.Service + "`"
 			if s.hasOneService(p.Name) {
-				remove = "kontiki projects delete " + p.Name
+				remove = "`kontiki projects delete " + p.Name + "` (which permanently deletes the project's snapshots)"
 			}
-			return nil, nil, err.WithHint("move the current data to the trash with `%s`, restore the entry, and run `%s --reuse-volume`", remove, db.addCommand(p.Name, e.WrittenBy.Engine))
+			return nil, nil, err.WithHint("move the current data to the trash with %s, restore the entry, and run `%s --reuse-volume`", remove, db.addCommand(p.Name, e.WrittenBy.Engine))
 		}
 		if err := s.checkVolumeIdle(p, e.Name, ""); err != nil {
 			return nil, nil, err

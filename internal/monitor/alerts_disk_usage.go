@@ -30,7 +30,7 @@ func freeSpaceHint(s *fsm.State, node string) string {
 	}
 	for p := range s.Projects("") {
 		if slices.ContainsFunc(p.StaleVolumes, func(v fsm.StaleVolume) bool { return v.Node == node && !v.Deleting }) {
-			stale = append(stale, reclaimable{"stale volumes of " + p.Name, 0, fmt.Sprintf("kontiki volume delete-stale %s --node %s", p.Name, node)})
+			stale = append(stale, reclaimable{"stale volumes of " + p.Name + ", which may have writes that exist nowhere else", 0, fmt.Sprintf("kontiki volume delete-stale %s --node %s", p.Name, node)})
 		}
 		var stored int64
 		for _, v := range s.VolumeSnapshots(p.Name) {

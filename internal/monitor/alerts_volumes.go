@@ -15,6 +15,7 @@ import (
 func (o View) volumeAlerts() (out []api.Alert) {
 	for p := range o.State.Projects("") {
 		var missing, commands []string
+		var discard string
 		for _, r := range p.Volumes {
 			if r.Missing == "" || !o.State.VolumeInUse(p.Name, r.Name) {
 				continue
@@ -38,12 +39,16 @@ func (o View) volumeAlerts() (out []api.Alert) {
 				reason = "a restore is in progress"
 			}
 			missing = append(missing, fmt.Sprintf("volume %s is missing on node %s (%s)", r.Name, r.Node, reason))
-			commands = append(commands, cmp.Or(o.State.RollForwardCommand(p, r), "kontiki volume restore "+p.Name))
+			commands = append(commands, cmp.Or(o.State.RollForwardCommand(p, r), "a command from kontiki volume list "+p.Name))
+			discard = fmt.Sprintf("kontiki volume accept-empty %s --volume %s --node %s", p.Name, r.Name, r.Node)
+		}
+		if len(missing) > 1 {
+			discard = "kontiki volume accept-empty " + p.Name + " --volume NAME"
 		}
 		if slices.Sort(commands); len(missing) > 0 {
 			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "volume_missing", Object: p.Name, Project: p.Name,
 				Message: fmt.Sprintf("project %s: %s", p.Name, strings.Join(missing, "; ")),
-				Hint:    fmt.Sprintf("restore the data with %s, or start without the data with kontiki volume accept-empty %s", strings.Join(slices.Compact(commands), " and "), p.Name)})
+				Hint:    fmt.Sprintf("restore the data with %s, or start without the data with %s", strings.Join(slices.Compact(commands), " and "), discard)})
 		}
 	}
 	return out

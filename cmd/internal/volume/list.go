@@ -78,7 +78,10 @@ func volumeTable(a *cli.App, volumes []api.Volume) error {
 		if v.RestoreError != "" {
 			a.Say("  %s (will retry)", v.RestoreError)
 		}
-		if v.SkippedSnapshot != 0 {
+		if v.SkippedSnapshot != 0 && !v.Lost() {
+			a.Say("\nThe only copy of snapshot %d, the newest of volume %s, is in an S3 bucket that is no longer configured.\n"+
+				"  To create another: kontiki volume snapshot %s", v.SkippedSnapshot, v.Name, v.Project)
+		} else if v.SkippedSnapshot != 0 {
 			a.Say("\nVolume %s of project %s has a newer snapshot, %d, but its only copy is in an S3 bucket that is no longer configured.\n"+
 				"  If the bucket still exists: kontiki volume restore %[2]s --snapshot %[3]d --volume %[1]s", v.Name, v.Project, v.SkippedSnapshot)
 		}

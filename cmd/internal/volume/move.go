@@ -84,7 +84,12 @@ func (v *volumeMoveCmd) run(ctx context.Context, project string) error {
 	case v.detach:
 		v.app.Say("Moving %s to node %s\n  next: kontiki volume list %s", strings.Join(move.Volumes, ", "), move.To, project)
 	default:
-		v.app.Say("%s\n  next: to free the space on %s, run kontiki volume delete-stale %s --node %[2]s", movedSummary(project, move), move.From, project)
+		next := fmt.Sprintf("run kontiki volume delete-stale %s --node %s", project, move.From)
+		volumes, err := c.Volumes(ctx, project)
+		if err != nil || len(slices.DeleteFunc(volumes.Stale, func(s api.StaleVolume) bool { return s.Node != move.From })) > len(move.Volumes) {
+			next = "review its stale volumes with kontiki volume list " + project // an earlier one may be the only copy of its data
+		}
+		v.app.Say("%s\n  next: to free the space on %s, %s", movedSummary(project, move), move.From, next)
 	}
 	return nil
 }
