@@ -138,7 +138,9 @@ func (t *tx) skipStart(c *Deployment) {
 // was stopped. It returns live if there is no record of one.
 func (s *State) LastStarted(live *Deployment) *Deployment {
 	skipped := func(w *Deployment) bool {
-		return slices.ContainsFunc(w.Events, func(e Event) bool { return e.Coded == eventNotStarted.with() })
+		return slices.ContainsFunc(w.Events, func(e Event) bool {
+			return e.Coded == eventNotStarted.with() || e.Message == frozenEventFormats[eventNotStarted]
+		})
 	}
 	if !skipped(live) {
 		return live

@@ -80,16 +80,20 @@ func TestEveryRenamedServiceIsCheckedAndNamed(t *testing.T) {
 }
 
 func TestAServiceThatWasDeployedWhileStoppedHasNotStarted(t *testing.T) {
-	m := forServices(t)
-	m.ok(ClusterLevel{Level: Level9})
-	first := m.deployServices(1, []Service{service("db", 1), service("web", 1)})
-	m.ok(ProjectStop{Project: "shop", Services: []string{"db"}})
-	if live := m.member(first, "db"); m.state().LastStarted(live) != live {
-		t.Error("a stopped service has started before")
-	}
-	second := m.deployServices(2, []Service{service("db", 2), service("web", 1)})
-	if got := m.state().LastStarted(m.member(second, "db")); got.Number != 1 {
-		t.Errorf("#%d started last", got.Number)
+	for _, level := range []Level{Level8, Level9} {
+		m := forServices(t)
+		if level > Level8 {
+			m.ok(ClusterLevel{Level: level})
+		}
+		first := m.deployServices(1, []Service{service("db", 1), service("web", 1)})
+		m.ok(ProjectStop{Project: "shop", Services: []string{"db"}})
+		if live := m.member(first, "db"); m.state().LastStarted(live) != live {
+			t.Error("a stopped service has started before")
+		}
+		second := m.deployServices(2, []Service{service("db", 2), service("web", 1)})
+		if got := m.state().LastStarted(m.member(second, "db")); got.Number != 1 {
+			t.Errorf("level %d: #%d started last", level, got.Number)
+		}
 	}
 }
 

@@ -186,7 +186,7 @@ func (s *State) RecordedNodes(d *Deployment) (nodes []string) {
 // VolumeMissing returns the error for a container that is not started because a volume is missing.
 func VolumeMissing(project string, r VolumeRecord) *errs.Error {
 	return errs.New(errs.Conflict, "volume %q of project %q is missing on node %s: %s", r.Name, project, r.Node, r.Missing).WithField("volumes").
-		WithHint("see how to restore it with `kontiki volume list %s`, or start with an empty volume by running `kontiki volume accept-empty %s --volume NAME`", project, project)
+		WithHint("see how to restore it with `kontiki volume list %s`, or start with an empty volume by running `kontiki volume accept-empty %[1]s --volume %s --node %s`", project, r.Name, r.Node)
 }
 
 // staying reports whether the node is a member that is not being removed.

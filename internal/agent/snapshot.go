@@ -44,7 +44,11 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 // changesDatabaseImage reports whether d opens a database's files with another image, after which the old one may not open them.
 func changesDatabaseImage(s *fsm.State, d *fsm.Deployment) bool {
 	live := s.Predecessor(d)
-	return live != nil && live.RunsDatabase() && live.Spec.SharesVolume(d.Spec) && live.IsImage() && d.IsImage() && live.Artifact.Image.ID != d.Artifact.Image.ID
+	if live == nil {
+		return false
+	}
+	live = s.LastStarted(live)
+	return live.RunsDatabase() && live.Spec.SharesVolume(d.Spec) && live.IsImage() && d.IsImage() && live.Artifact.Image.ID != d.Artifact.Image.ID
 }
 
 // reusesVolume reports whether d is a database that starts on existing data that is not a live database's, for example after

@@ -1,9 +1,9 @@
 package snapshotter
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
-	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -26,14 +26,15 @@ const (
 // prolong the pause. progress is called while that snapshot is created. If the snapshot does not fit on the disk, the containers are
 // paused while the volumes are written directly.
 func (m *Snapshotter) ReadVolumes(ctx context.Context, project string, w io.Writer, progress func()) ([]string, error) {
+	before := m.Replica.State()
 	names, err := m.backupVolumes(ctx, project)
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
-	noSpace, err := m.exportTemporary(ctx, project, names, w, progress)
+	noSpace, err := m.exportTemporary(ctx, before, project, names, w, progress)
 	if noSpace {
 		m.Logger.Warn("no space for a temporary snapshot; pausing the containers until their volumes are backed up", "project", project, "error", err)
-		err = m.Engine.PackVolumes(ctx, project, names, w)
+		err = cmp.Or(m.Engine.PackVolumes(ctx, project, names, w), m.checkPrimaries(before, project, names))
 	}
 	return names, err
 }
@@ -60,7 +61,7 @@ func (m *Snapshotter) backupVolumes(ctx context.Context, project string) (names 
 }
 
 // exportTemporary creates a temporary snapshot, writes it to w, and removes it. If noSpace is true, nothing was written.
-func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names []string, w io.Writer, progress func()) (noSpace bool, err error) {
+func (m *Snapshotter) exportTemporary(ctx context.Context, before *fsm.State, project string, names []string, w io.Writer, progress func()) (noSpace bool, err error) {
 	defer snapshot.LimitHeapGrowth()()
 	defer func() { // free the space now, because the next project's volumes may need it
 		m.imports.Add(1)
@@ -89,7 +90,6 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names
 		}
 	}
 	var result snapshot.Result
-	primaries := primariesOf(s, project, names)
 	err = retryScan(func() error {
 		builder, online := m.Store.NewBuilder(key, previous), m.startBackups(ctx, project, names)
 		defer online.close()
@@ -106,18 +106,20 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names
 	if err != nil {
 		return errs.CodeOf(err) == errs.DiskFull, err
 	}
-	if primariesOf(m.Replica.State(), project, names) != primaries { // the copy may be that of a former primary
-		return false, errs.New(errs.Unavailable, "a replicated database of project %s changed its primary while it was being read", project).WithHint("try again")
+	if err := m.checkPrimaries(before, project, names); err != nil {
+		return false, err
 	}
 	return false, m.Store.Export(ctx, key, result.Root, names, w)
 }
 
-// primariesOf identifies the current primaries of those volumes that are replicated.
-func primariesOf(s *fsm.State, project string, volumes []string) (text string) {
+// checkPrimaries returns an error if a replicated volume may have changed its primary since the state before. Its copy may then be
+// that of a former primary.
+func (m *Snapshotter) checkPrimaries(before *fsm.State, project string, volumes []string) error {
 	for _, name := range volumes {
-		if g := s.GroupOfVolume(project, name); g != nil {
-			text += fmt.Sprintln(g.Ref(), g.Primary)
+		old, now := before.GroupOfVolume(project, name), m.Replica.State().GroupOfVolume(project, name)
+		if old != nil && now != nil && old.Phase != fsm.GroupAdopting && (old.Ref() != now.Ref() || old.Primary != now.Primary) {
+			return errs.New(errs.Unavailable, "database %s of project %s changed its primary while it was being read", old.Service, project).WithHint("try again")
 		}
 	}
-	return text
+	return nil
 }

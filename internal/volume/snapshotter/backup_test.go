@@ -91,7 +91,7 @@ func TestBackupIsWrittenAfterThePauseAndLeavesNoData(t *testing.T) {
 	}
 }
 
-func TestABackupDuringAFailoverIsRepeated(t *testing.T) {
+func TestABackupDoesNotCopyAFormerPrimary(t *testing.T) {
 	root, c := t.TempDir(), fsmtest.NewReplicated(t, 3)
 	c.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
 	c.Protect("n2", "n3")
