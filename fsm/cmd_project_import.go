@@ -99,7 +99,8 @@ func (s *State) CheckProjectImport(b ProjectImport) error {
 	}
 	if s.Project(p.Name) != nil {
 		return errs.New(errs.Exists, "project %q already exists", p.Name).
-			WithHint("delete the existing project first, or restore only its missing volumes: kontiki volume restore %s FILE", p.Name)
+			WithHint(s.restoreHint("delete the existing project first, or restore only its missing volumes: kontiki volume restore %s FILE",
+				"delete the existing project first, or restore only its volumes: kontiki volume restore %s"), p.Name)
 	}
 	if node := s.RemovingProject(p.Name); node != "" {
 		return errs.New(errs.Conflict, "node %s is still removing the data of the deleted project %q", node, p.Name).

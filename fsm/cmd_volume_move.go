@@ -143,7 +143,7 @@ func (s *State) PlanMove(b MoveStart) (r Restore, err error) {
 	}
 	for _, record := range p.Volumes {
 		if record.Node == r.From && record.Missing != "" && slices.Contains(r.Volumes, record.Name) {
-			return r, VolumeMissing(p.Name, record)
+			return r, s.missingVolume(p.Name, record)
 		}
 	}
 	for w := range s.WorkloadsOf(p.Name) {

@@ -89,3 +89,19 @@ func (t *tx) worded(err error) *errs.Error {
 	}
 	return errs.From(err).Reworded(legacyFormats())
 }
+
+// restoreHint returns the format of a hint at the current level. A command's result includes its hint, so that of Level8 cannot change.
+func (s *State) restoreHint(format, atLevel8 string) string {
+	if s.Has(feature.RestoreHints) {
+		return format
+	}
+	return atLevel8
+}
+
+// missingVolume is VolumeMissing for a command's result.
+func (s *State) missingVolume(project string, r VolumeRecord) *errs.Error {
+	if s.Has(feature.RestoreHints) {
+		return VolumeMissing(project, r)
+	}
+	return VolumeMissing(project, r).WithHint("restore the volume with `kontiki volume restore %s`, or start with an empty volume by running `kontiki volume accept-empty %[1]s`", project)
+}

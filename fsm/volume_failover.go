@@ -266,7 +266,8 @@ func (s *State) failoverSnapshot(f FailoverPlan, number uint64) (SnapshotChoice,
 			WithField("snapshot").WithHint("choose another snapshot from: kontiki volume snapshots %s", f.Project)
 	}
 	return c, errs.New(errs.Conflict, "no other node has a snapshot that includes all volumes on node %s", f.From).
-		WithHint("start the node again, or remove it and see how to restore the volumes: kontiki volume list %s", f.Project)
+		WithHint(s.restoreHint("start the node again, or remove it and see how to restore the volumes: kontiki volume list %s",
+			"start the node again, or remove it and restore the volumes: kontiki volume restore %s"), f.Project)
 }
 
 // checkFailoverConflicts returns an error if another operation is writing the project's volumes. Operations on an unreachable node
