@@ -37,7 +37,7 @@ This command does not move volumes. Move them first with kontiki volume move or,
 Otherwise, projects with volumes on this node stay stopped until you run kontiki node failover, kontiki volume restore or kontiki volume accept-empty.
 The old volumes stay on the node's Docker engine, and this command lists them.
 
-The plan lists the snapshots that only this node has. A ready node stays until they are copied, or until it has been unreachable for
+The plan lists the node's volumes and trash entries, and the snapshots that only it has. A ready node stays until those snapshots are copied, or until it has been unreachable for
 node_lost. A node that is away or lost is removed at once, and those snapshots are lost.
 
 After kontiki restore, the first node holds the backup's volume data until the volumes are restored. To remove that node before then and discard the data, pass
