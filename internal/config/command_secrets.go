@@ -54,17 +54,44 @@ func command(put func(*Project, []string)) func(*decoder, *item) error {
 	}
 }
 
-// script reads a shell command that becomes part of a generated Dockerfile, where it cannot be encrypted.
+// scriptVariable is the prefix of the variables that pass secrets to a script.
+const scriptVariable = "KONTIKI_SECRET_"
+
+// script reads a shell command that becomes part of a generated Dockerfile, where it cannot be encrypted. Its secrets become variables
+// of the deployment, provided that the shell expands them to what it would have read.
 func script(put func(*Project, string)) func(*decoder, *item) error {
 	return func(d *decoder, it *item) error {
 		text, err := d.scalar(it)
-		if err == nil {
-			_, found := d.references(func(d *decoder) ([]string, error) { return d.all(it) })
-			d.warnOfSecrets(found, "set it with kontiki env set, and write $NAME instead of ${NAME}")
-			put(d.p, strings.TrimSpace(text))
+		if err != nil {
+			return err
 		}
-		return err
+		hidden, found := d.references(func(d *decoder) ([]string, error) { return d.all(it) })
+		values := strings.Join(slices.Collect(maps.Values(found)), "")
+		if len(hidden) != 1 || fsm.ExpandPrivate(hidden[0], found) != text || strings.ContainsAny(hidden[0], `'\`) || strings.ContainsAny(values, "$`'\"\\;|<>() \t\n") {
+			d.warnOfSecrets(found, "set it with kontiki env set, and write $NAME instead of ${NAME}")
+		} else {
+			text = hidden[0]
+			for key, value := range found {
+				name, _ := fsm.CutCommandVariable(key)
+				text, d.secrets[scriptVariable+name] = strings.ReplaceAll(text, "${"+key+"}", "${"+scriptVariable+name+"}"), value
+			}
+		}
+		put(d.p, strings.TrimSpace(text))
+		return nil
 	}
+}
+
+// visible is for a key whose value is never encrypted. It warns if a secret is interpolated into it.
+func visible(set func(*decoder, *item) error) func(*decoder, *item) error {
+	return func(d *decoder, it *item) error {
+		d.warnIfSecret(it)
+		return set(d, it)
+	}
+}
+
+func (d *decoder) warnIfSecret(it *item) {
+	_, found := d.references(func(d *decoder) ([]string, error) { return d.all(it) })
+	d.warnOfSecrets(found, "only env, commands and build arguments are encrypted")
 }
 
 // withoutSecrets returns plain, the result of read, with references to private variables in place of the secrets that were interpolated.

@@ -109,6 +109,7 @@ func (d *decoder) pairs(it *item) (all map[string]string, err error) {
 			if all[e.key], err = d.scalar(e.value); err != nil {
 				return nil, err
 			}
+			d.warnIfSecret(e.value)
 		}
 	}
 	return all, nil

@@ -195,7 +195,7 @@ func healthKeys() []key {
 			set:  value(oneOf(fsm.HealthHTTP, fsm.HealthTCP, fsm.HealthCommand, fsm.HealthDocker), func(p *Project, v fsm.HealthType) { health(p).Type = &v })},
 		{name: "path", form: "string", doc: `Path that must return a status below 400. Default: "/".`,
 			flag: Flag{Name: "health-path", Help: "`path` that must return a status below 400 (default /)"},
-			set:  value(text, func(p *Project, v string) { health(p).Path = &v })},
+			set:  visible(value(text, func(p *Project, v string) { health(p).Path = &v }))},
 		{name: "host", form: "string", doc: "Host header of the HTTP check. Default: the project's first custom domain, or its default hostname.",
 			set: value(text, func(p *Project, v string) { health(p).Host = &v })},
 		{name: "command", form: "list or string", doc: "Command that runs in the container and must exit with code 0.",

@@ -45,7 +45,11 @@ func TestSecretsInCommandsBecomeVariables(t *testing.T) {
 		{content: "build: {args: {NPM: '${PASSWORD}'}}"},
 		{content: "build: {args: [PASSWORD]}"},
 		{content: "command: run ${AUTH_FLAGS}", warned: true},
-		{content: "build: {command: 'make ${PASSWORD}'}", warned: true},
+		{content: `build: {command: "make '${PASSWORD}'"}`, warned: true},
+		{content: "build: {start: 'run ${ODD_KEY}'}", warned: true},
+		{content: "health: {path: '/up?token=${PASSWORD}'}", warned: true},
+		{content: "labels: {a: '${PASSWORD}'}", warned: true},
+		{content: "mounts: [{type: driver, source: a, target: /a, options: {o: 'password=${PASSWORD}'}}]", warned: true},
 		{content: "release: psql ${DB}", old: true, warned: true},
 	} {
 		read := func(canEncrypt bool) (spec string, env map[string]string, warnings []string) {
@@ -77,5 +81,18 @@ func TestARejectedCommandShowsNoSecret(t *testing.T) {
 	_, err := ReadProject([]byte("release: a ${PASSWORD} | b"), Reading{File: "kontiki.yaml", Lookup: func(string) (string, bool) { return "canary", true }})
 	if err == nil || !strings.Contains(err.Error(), `"a ${PASSWORD} | b" contains shell syntax`) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestASecretInABuildCommandBecomesAVariable(t *testing.T) {
+	p, err := ReadProject([]byte(`build: {command: 'make TOKEN="${TOKEN}" ${MODE}', start: 'run ${TOKEN}'}`), Reading{File: "kontiki.yaml", Warn: func(w string) { t.Error(w) },
+		Lookup: func(name string) (string, bool) {
+			return map[string]string{"TOKEN": "canary&1", "MODE": "fast"}[name], true
+		}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if b := p.Spec.Build; b.Command != `make TOKEN="${KONTIKI_SECRET_TOKEN}" fast` || b.Start != "run ${KONTIKI_SECRET_TOKEN}" || !maps.Equal(p.Spec.Env, map[string]string{"KONTIKI_SECRET_TOKEN": "canary&1"}) {
+		t.Errorf("the build is %+v, with the variables %v", b, p.Spec.Env)
 	}
 }

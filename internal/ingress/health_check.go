@@ -140,7 +140,7 @@ func sendCheck(client *http.Client, req *http.Request, meant func(*http.Response
 		start, _ := io.ReadAll(io.LimitReader(res.Body, 200)) // a partial body is enough for the message
 		own := bytes.Contains(start, []byte(`"message":"`+unavailableMessage))
 		if len(start) == 200 { // neither a part of a secret nor an escaped one would be masked
-			start = start[:bytes.LastIndexAny(start, " \t\n\"<>")+1]
+			start = append(start[:bytes.LastIndexAny(start, " \t\n\"<>")+1], "…"...)
 		}
 		switch start = bytes.TrimSpace(start); {
 		case own: // the ingress's own error page

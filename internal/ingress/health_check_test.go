@@ -220,7 +220,7 @@ func TestProbeErrorsAreShort(t *testing.T) {
 		"timed out after 100ms":                             func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
 		`returned 500 Internal Server Error: "no database"`: func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no database", 500) },
 		"returned 404 Not Found":                            func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(404) },
-		`returned 500 Internal Server Error: "{"a": "b\"c", "key": ""`: func(w http.ResponseWriter, _ *http.Request) {
+		`returned 500 Internal Server Error: "{"a": "b\"c", "key": "…"`: func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, `{"a": "b\"c", "key": "`+strings.Repeat("s", 200), 500)
 		},
 		"connection refused": nil,

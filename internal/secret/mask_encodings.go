@@ -4,9 +4,14 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
+	"html"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
 )
 
 // addNeedles adds the strings to search for in order to mask value.
@@ -15,11 +20,14 @@ func addNeedles(needles map[string]bool, value string) {
 	for line := range strings.Lines(value) {
 		parts = append(parts, strings.TrimSpace(line))
 	}
+	if words := strings.Join(strings.Fields(value), " "); !slices.Contains(parts, words) { // as in a message of one line
+		parts = append(parts, words)
+	}
 	for _, part := range parts {
 		if len(part) < minSecretLength || strings.TrimSpace(part) == "" {
 			continue
 		}
-		for _, form := range forms(part) {
+		for _, form := range append(forms(part), truncated(part)...) {
 			if len(form) >= minSecretLength {
 				needles[form] = true
 			}
@@ -34,9 +42,12 @@ func forms(value string) []string {
 	for _, escaped := range out[2:5] {
 		out = append(out, lowerEscapes(escaped))
 	}
-	for _, html := range []bool{true, false} {
-		out = append(out, inJSON(value, html))
+	plain, entities := inJSON(value, false), html.EscapeString(value)
+	out = append(out, inJSON(value, true), plain, onlyASCII(plain), strings.ReplaceAll(onlyASCII(plain), "/", `\/`), strings.ReplaceAll(plain, "/", `\/`))
+	for _, apostrophe := range []string{"&#39;", "&#039;", "&#x27;"} {
+		out = append(out, strings.NewReplacer("&#34;", "&quot;", "&#39;", apostrophe).Replace(entities))
 	}
+	out = append(out, entities)
 	for _, enc := range []*base64.Encoding{base64.StdEncoding, base64.URLEncoding} {
 		out = append(out, enc.EncodeToString([]byte(value)))
 		for shift := range 3 {
@@ -49,6 +60,38 @@ func forms(value string) []string {
 		}
 	}
 	return out
+}
+
+// maxTruncated is the length of the longest start or end of a value that truncated returns.
+const maxTruncated = 200
+
+// truncated returns what is left of a value in a message that Kontiki has shortened. It does so at a separator, and writes an ellipsis there.
+func truncated(value string) (out []string) {
+	for i := range len(value) {
+		if !strings.ContainsRune(" \t,\"<>", rune(value[i])) {
+			continue
+		}
+		if start := value[:i+1]; i >= minSecretLength && len(start) <= maxTruncated {
+			out = append(out, start+"…")
+		}
+		if end := value[i+1:]; len(end) >= minSecretLength && len(end) <= maxTruncated {
+			out = append(out, "…"+end)
+		}
+	}
+	return out
+}
+
+// onlyASCII escapes the other characters of a JSON string, as Python and PHP do.
+func onlyASCII(text string) string {
+	var b strings.Builder
+	for _, unit := range utf16.Encode([]rune(text)) {
+		if unit < utf8.RuneSelf {
+			b.WriteByte(byte(unit))
+		} else {
+			fmt.Fprintf(&b, `\u%04x`, unit)
+		}
+	}
+	return b.String()
 }
 
 // broken splits a value into chunks of size bytes, one for each line of wrapped base64 output. If the last chunk is too

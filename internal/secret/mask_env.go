@@ -34,14 +34,26 @@ func SensitiveValues(project string, env map[string]string) []string {
 				}
 			}
 		}
-		if u, err := url.Parse(value); err == nil && u.Host != "" { // applications print the parts of a connection URL
-			if password, _ := u.User.Password(); password != "" && !settingValue.MatchString(password) {
-				out = append(out, password)
-			}
+		// Applications print the parts of a connection string. Masking a word such as "postgres" would only reveal it.
+		if password := passwordIn(value); password != "" && !plainValue.MatchString(password) && !simpleWord.MatchString(password) && !strings.EqualFold(password, project) {
+			out = append(out, password)
 		}
 	}
 	slices.Sort(out)
 	return out
+}
+
+// passwordIn returns the password in a URL or another connection string, or "".
+func passwordIn(value string) string {
+	if u, err := url.Parse(value); err == nil && u.Host != "" {
+		if password, _ := u.User.Password(); password != "" {
+			return password
+		}
+	}
+	if m := dsnPassword.FindStringSubmatch(value); m != nil {
+		return strings.Join(m[1:], "")
+	}
+	return ""
 }
 
 // secretName matches variable names that suggest a secret. plainValue matches small numbers and common setting values,
@@ -51,6 +63,8 @@ var (
 	plainValue = regexp.MustCompile(`(?i)^(?:[0-9]{1,5}|true|false|yes|no|on|off|none|null|auto|enabled|disabled|default|production|staging|` +
 		`development|preview|test|testing|local|localhost|debug|trace|info|notice|warn|warning|error|json|text|utf-8|utc|http|https)$`)
 	credentials = regexp.MustCompile(`(?i)://[^/@\s]+@|://[^/:\s]*:\S+@|:\S+@(?:tcp|unix)\(|(?:^|[?&; ])(?:password|pwd)=`)
+	dsnPassword = regexp.MustCompile(`(?i)^[^:\s]*:(\S+)@(?:tcp|unix)\(|(?:^|[?&; ])(?:password|pwd)=(?:'([^']+)'|([^&;\s]+))`)
+	simpleWord  = regexp.MustCompile(`^[a-z]{1,12}$`)
 	// assignment matches the name and the value in a line of an env file. Short values are more likely settings than secrets.
 	assignment = regexp.MustCompile(`(?m)^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*=[ \t]*(?:"([^"\n]{8,})"|'([^'\n]{8,})'|([^\s"']\S{7,}))`)
 	// settingName matches the names of settings that identify something. settingValue matches up to four short words, such as

@@ -43,3 +43,18 @@ func TestTheSecretsInAnEnvFileAreMasked(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestThePasswordInAConnectionStringIsMasked(t *testing.T) {
+	for value, password := range map[string]string{
+		"postgres://app:Summer24@db/app":                        "Summer24",
+		"postgres://app:correct-horse-battery-staple@db/app":    "correct-horse-battery-staple",
+		"jdbc:postgresql://db/app?password=x7f3k9&ssl=true":     "x7f3k9",
+		"app:x7f@3k9@tcp(db)/app":                               "x7f@3k9",
+		"host=db password='x7f 3k9' dbname=app":                 "x7f 3k9",
+		"Server=db;User Id=app;Password=x7f3k9;Encrypt=enabled": "x7f3k9",
+	} {
+		if got := SensitiveValues("shop", map[string]string{"DATABASE": value}); !slices.Contains(got, password) {
+			t.Errorf("%s: masked values are %q", value, got)
+		}
+	}
+}

@@ -205,3 +205,19 @@ func BenchmarkNewMasker(b *testing.B) {
 		NewMasker([]string{value})
 	}
 }
+
+func TestMaskFindsEscapedAndTruncatedValues(t *testing.T) {
+	for _, c := range []struct{ value, text, want string }{
+		{"wJal/K7MD/bPx", `"wJal\/K7MD\/bPx"`, `"***"`},
+		{"pä/ss😀", `p\u00e4/ss\ud83d\ude00 p\u00e4\/ss\ud83d\ude00`, "*** ***"},
+		{`a&b'c"d`, "a&amp;b&#039;c&quot;d a&amp;b&#39;c&#34;d", "*** ***"},
+		{"abcd\tefgh  ijkl", "is abcd efgh ijkl.", "is ***."},
+		{"abcd efgh ijkl mnop", "is abcd efgh …", "is ***"},
+		{"abcd efgh,ijkl mnop", "…ijkl mnop is", "*** is"},
+		{"abcd efgh ijkl mnop", "abcd is ijkl", "abcd is ijkl"},
+	} {
+		if got := NewMasker([]string{c.value}).Mask(c.text); got != c.want {
+			t.Errorf("%q in %q gives %q, want %q", c.value, c.text, got, c.want)
+		}
+	}
+}
