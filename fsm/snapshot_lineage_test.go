@@ -571,3 +571,16 @@ func TestABackupThatIsDatedAheadYieldsOnlyToLaterSnapshots(t *testing.T) {
 		}
 	}
 }
+
+func TestALeaseThatIsDatedAheadEndsWithTheUptime(t *testing.T) {
+	l := newFailoverLog(t, false, true)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.ClusterUptime{Uptime: 5 * fsm.UptimeStep})
+	renewal := fsm.NewCommand(fsm.LeaseRenew{Node: "n1", Projects: l.State().WantedLeases("n1"), Seen: l.State().Lease("n1").ModifyIndex}, "test")
+	renewal.Time += 365 * 24 * 3_600_000
+	if r := l.Append(renewal)[0]; r.Err != nil {
+		t.Fatal(r.Err)
+	}
+	l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.ClusterUptime{Uptime: 6 * fsm.UptimeStep}) // may follow the renewal at once
+	l.refuse(errs.Conflict, manualFailover())
+	l.Must(t, fsm.ClusterUptime{Uptime: 7 * fsm.UptimeStep}, manualFailover())
+}

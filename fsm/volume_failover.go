@@ -47,6 +47,7 @@ type FailoverPlan struct {
 	Refused *errs.Error `json:"refused,omitempty"`
 
 	misdated bool // whether Snapshot is dated after the last renewal, although it was created before
+	expired  bool // the lease has run out, whatever the clocks say
 	// unleased is the number of a deployment whose container may write to the volumes on From after the lease has expired, or 0.
 	unleased uint64
 }
@@ -66,6 +67,7 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 	lease := s.Lease(from)
 	f := FailoverPlan{Project: p.Name, From: from, Volumes: s.failoverVolumes(p, from), MaxLoss: s.FailoverPolicy(p).MaxLoss,
 		Lease: lease.Projects[p.Name], LeaseExpiry: lease.Expiry(p.Name)}
+	f.expired = s.Has(feature.Uptime) && s.UptimeSince(lease.Uptime) >= f.Lease+LeaseMargin
 	for g := range s.DatabaseGroupsOf(p.Name) {
 		if g.PrimaryNode() == from && s.Node(from) != nil && !s.hasStandby(g) {
 			f.Unprotected = append(f.Unprotected, g.Service)
@@ -192,7 +194,7 @@ func (f FailoverPlan) Loss(lastRenewal Time) Millis {
 
 // Wait returns how long a manual failover must still wait, because the node's lease may be valid.
 func (f FailoverPlan) Wait(now Time) Millis {
-	if f.Lease == 0 {
+	if f.Lease == 0 || f.expired {
 		return 0
 	}
 	return max(0, Millis(f.LeaseExpiry-now)+LeaseMargin)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // FailoverPolicy enables automatic failover of a project's services that have volumes. The zero value disables it.
@@ -92,6 +93,10 @@ type Lease struct {
 	Revoked    []string `json:"revoked,omitempty"`
 	RenewedAt  Time     `json:"renewed_at,omitzero"`
 	RenewIndex uint64   `json:"renew_index,omitempty"` // log index of the last renewal
+	// Uptime is the cluster's uptime at the last renewal. It bounds the lease if a wrong clock has dated that.
+	Uptime Millis `json:"-" cbor:"uptime,omitempty" level:"9,optional"`
+	// LapsedAt is the time of the last renewal that may have come too late to keep the services running.
+	LapsedAt Time `json:"-" cbor:"lapsed_at,omitempty" level:"9,optional"`
 	Indexes
 }
 
@@ -109,6 +114,21 @@ func (l Lease) Expiry(project string) Time {
 		return l.RenewedAt + Time(duration)
 	}
 	return 0
+}
+
+// lapsed reports whether the node may have stopped the project's services. It counts the lease from before it proposes a renewal.
+func (l Lease) lapsed(project string, now Time) bool {
+	return l.Expiry(project) != 0 && now >= l.Expiry(project)-Time(minLease/3)
+}
+
+// LeaseLapsed reports whether an expired lease may have stopped any of the project's services between the two times.
+func (s *State) LeaseLapsed(project string, since, now Time) bool {
+	for n := range s.Nodes() {
+		if l := s.Lease(n.ID); l.lapsed(project, now) || l.Expiry(project) != 0 && l.LapsedAt > since {
+			return true
+		}
+	}
+	return false
 }
 
 // WantedLeases returns the leases that a node should hold, with their durations.
@@ -153,6 +173,14 @@ func applyLeaseRenew(t *tx, _ Command, b LeaseRenew) (any, error) {
 	l := t.state().Lease(b.Node)
 	if l.ModifyIndex != b.Seen {
 		return nil, errs.New(errs.StaleReport, "outdated request: the failover lease of node %q has changed", b.Node)
+	}
+	if t.has(feature.Uptime) {
+		l.Uptime = t.state().Uptime()
+		for project := range l.Projects {
+			if l.lapsed(project, t.now) {
+				l.LapsedAt = t.now
+			}
+		}
 	}
 	l.Projects, l.Revoked, l.RenewedAt, l.RenewIndex = nil, nil, t.now, t.index
 	if len(b.Projects) > 0 {

@@ -95,6 +95,7 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 			continue
 		}
 		x.over = x.over || now.Sub(x.since) > rollbackWindow(s, d).Std()+x.extension(d.Spec.Health)
+		x.over = x.over || s.LeaseLapsed(d.Project, d.FinishedAt, fsm.TimeOf(now)) // the failures that follow are not the deployment's
 		if stoppedOnPurpose(s, d) {
 			clear(x.unhealthy)
 			clear(x.retrying)

@@ -254,3 +254,26 @@ func TestCollectable(t *testing.T) {
 		t.Errorf("%v are unneeded, %v would be dropped", all, want)
 	}
 }
+
+func TestAnExpiredLeaseDoesNotRollBack(t *testing.T) {
+	for _, expires := range []bool{false, true} {
+		inWindow(t, func(s *stage) {
+			renew := func() {
+				s.set(func() {
+					s.must(fsm.LeaseRenew{Node: "n2", Projects: map[string]fsm.Millis{"blog": 60_000}, Seen: s.f.State().Lease("n2").ModifyIndex})
+				})
+			}
+			s.set(func() { s.must(fsm.ClusterLevel{Level: fsm.LevelNewest}) })
+			renew()
+			if pass(30 * time.Second); expires {
+				pass(time.Minute)
+			}
+			renew()
+			s.unhealthy("d2", true)
+			pass(20 * time.Second)
+			if back := s.automatic(); (len(back) == 0) != expires {
+				t.Errorf("with expires = %t, there are %d rollbacks", expires, len(back))
+			}
+		})
+	}
+}
