@@ -248,6 +248,14 @@ func (s *State) restoreLeftStopped(p *Project) bool {
 	return start != nil && live != nil && start.Status.InVain() && live.CreateIndex < start.CreateIndex
 }
 
+// StoppedByRestore returns the live workloads that stay stopped, because the deployment that follows the last restore has failed or was canceled.
+func (s *State) StoppedByRestore(p *Project) []*Deployment {
+	if !s.restoreLeftStopped(p) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(s.ActiveWorkloads(p)), func(w *Deployment) bool { return !w.Stopped || !slices.Contains(p.Restore.Services, w.Service) })
+}
+
 func applyRestoreCancel(t *tx, cmd Command, b RestoreCancel) (any, error) {
 	p := t.state().Project(b.Project)
 	switch {

@@ -252,10 +252,16 @@ func TestUndoingARestoreStartsTheServicesThatItLeftStopped(t *testing.T) {
 			if !r.Started {
 				t.Fatalf("with compose = %t, the restore %+v starts nothing", compose, r)
 			}
+			if stopped := l.State().StoppedByRestore(l.project()); stopped != nil {
+				t.Errorf("%d services count as left stopped while they start", len(stopped))
+			}
 			if round == 0 {
 				l.Must(t, fsm.DeploymentCancel{ID: r.ID})
 			} else {
 				l.Must(t, fsm.DeploymentFail{ID: r.ID, Phase: fsm.PhaseQueued, Failure: fsm.Failure{Code: errs.Internal, Message: "the container exited"}})
+			}
+			if len(l.State().StoppedByRestore(l.project())) == 0 {
+				t.Errorf("with compose = %t, no service counts as left stopped", compose)
 			}
 		}
 	}

@@ -25,6 +25,11 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: hint,
 				Message: fmt.Sprintf("%s is stopped because %s cannot be restored: %s", what, r.Origin(), r.Error)})
 		}
+		if stopped := o.State.StoppedByRestore(p); len(stopped) > 0 {
+			start := o.State.Deployment(p.Restore.ID)
+			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: "start the services: kontiki start " + p.Name,
+				Message: fmt.Sprintf("project %s: %s is still stopped after a restore, because deployment #%d did not go live", p.Name, stopped[0].DisplayName(), start.Number)})
+		}
 		if p.SnapshotUploadError != "" && o.State.Settings().SnapshotsTo != "" {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_upload_failing", Object: p.Name, Project: p.Name, Hint: hint,
 				Message: fmt.Sprintf("snapshots of project %s cannot be stored in S3: %s", p.Name, p.SnapshotUploadError)})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -81,6 +82,9 @@ func (v *cloneCmd) run(ctx context.Context, c *client.Client, args []string) err
 		if err = volume.FollowRestore(ctx, v.app, c, into.Project, started.Restore); err != nil {
 			return err // the restore may still need the snapshot, which expires by itself
 		}
+	} else if ctx.Err() != nil || errs.Status(errs.CodeOf(err)) >= http.StatusInternalServerError {
+		v.app.Notice("The restore may have started. To find out, run: kontiki volume snapshots %s", into.Project)
+		return err
 	}
 	volume.DeleteTemporary(ctx, v.app, c, copied)
 	return err

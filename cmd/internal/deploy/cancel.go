@@ -54,6 +54,12 @@ func (k *cancelCmd) run(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+	if snapshot := d.PhaseMetadata[fsm.MetadataSnapshot]; snapshot != "" {
+		k.app.Notice("%s", snapshot)
+	}
+	if d.Operation == fsm.OperationStart {
+		k.app.Notice("The services that it was starting stay stopped. To start them: kontiki start %s", d.Project)
+	}
 	return k.app.Result(d, "deployment %s of project %s is %s", d.ID, d.Project, d.Status)
 }
 

@@ -105,6 +105,9 @@ func failed(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploymen
 	} else if end.Failure != nil {
 		WriteFailure(a.Err, end.ID, end.Failure, ContainerTail(ctx, c, end))
 	}
+	if snapshot := end.PhaseMetadata[fsm.MetadataSnapshot]; snapshot != "" { // the next attempt's snapshot may have half of a migration
+		a.Say("%s", snapshot)
+	}
 	for _, r := range end.Reverting {
 		a.Say("%s\n  next: kontiki status %s", r, end.Project)
 	}

@@ -19,8 +19,8 @@ import (
 	"kontiki/internal/base/backoff"
 )
 
-// moveOutage is how long the command keeps following a move while the API is unavailable.
-const moveOutage = 2 * time.Minute
+// maxOutage is how long a command keeps following a move or restore while the API is unavailable.
+const maxOutage = 2 * time.Minute
 
 type volumeMoveCmd struct {
 	app                 *cli.App
@@ -168,7 +168,7 @@ func followMove(ctx context.Context, a *cli.App, c *client.Client, project strin
 			return m, errs.New(errs.Conflict, "cannot report the result of the volume move: it has already ended, and another operation has started on the volumes").WithHint("see where the volumes are: kontiki volume list %s", project)
 		case err == nil:
 			m, answered = *volumes.Move, time.Now()
-		case errs.CodeOf(err) == errs.NotFound, time.Since(answered) > moveOutage:
+		case errs.CodeOf(err) == errs.NotFound, time.Since(answered) > maxOutage:
 			return m, err
 		}
 	}

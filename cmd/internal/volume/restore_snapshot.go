@@ -148,7 +148,7 @@ func followRestart(ctx context.Context, a *cli.App, c *client.Client, project st
 // awaitRestore prints the phases of a restore until its data is written, and returns an error if it fails.
 func awaitRestore(ctx context.Context, a *cli.App, c *client.Client, project string, r *fsm.Restore) (*fsm.Restore, error) {
 	var shown fsm.RestorePhase
-	for first := r; r != nil && r.ID == first.ID; {
+	for first, answered := r, time.Now(); r != nil && r.ID == first.ID; {
 		switch {
 		case r.Phase == fsm.RestoreComplete:
 			return r, nil
@@ -163,14 +163,20 @@ func awaitRestore(ctx context.Context, a *cli.App, c *client.Client, project str
 			shown = r.Phase
 			a.Notice("%s", restorePhases[shown])
 		}
-		if err := backoff.For(ctx, SnapshotPoll); err != nil {
+		continues := fmt.Sprintf("Stopped waiting. The restore continues in the background.\n  to follow it: kontiki volume snapshots %s\n  to cancel it: kontiki volume restore %[1]s --cancel", project)
+		if backoff.For(ctx, SnapshotPoll) != nil {
+			a.Notice("%s", continues)
+			return nil, &cli.ExitError{Code: cli.ExitInterrupted, Err: errors.New("interrupted")}
+		}
+		switch all, err := c.Snapshots(ctx, project); {
+		case err == nil:
+			r, answered = all.Restore, time.Now()
+		case errs.CodeOf(err) == errs.NotFound:
+			return nil, err
+		case time.Since(answered) > maxOutage:
+			a.Notice("%s", continues)
 			return nil, err
 		}
-		all, err := c.Snapshots(ctx, project)
-		if err != nil {
-			return nil, err
-		}
-		r = all.Restore
 	}
 	return nil, errs.New(errs.Conflict, "this restore was superseded by a newer restore").WithHint("check the status of the newer restore with kontiki volume snapshots %s", project)
 }

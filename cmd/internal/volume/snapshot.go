@@ -166,6 +166,11 @@ func showSnapshots(a *cli.App, project string, all api.Snapshots) error {
 	}
 	if r := all.Restore; r.Active() || r != nil && r.Error != "" {
 		a.Say("\nRestore of %s", DescribeRestore(r))
+	} else if r != nil && r.Phase == fsm.RestoreComplete {
+		a.Say("\nLast restore: %s into %s, started %s", r.Origin(), strings.Join(r.Volumes, ", "), cli.Age(r.CreatedAt))
+		if r.Previous != 0 && !r.Substitute && slices.ContainsFunc(all.Items, func(s fsm.VolumeSnapshot) bool { return s.Number == r.Previous }) {
+			a.Say("Snapshot %d has the data that it replaced.", r.Previous)
+		}
 	}
 	return nil
 }
