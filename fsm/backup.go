@@ -139,6 +139,9 @@ func (s *State) NextBackup(now Time) Time {
 	if last != nil && s.Has(feature.Recovery) && settings.SnapshotsTo != "" && last.SnapshotsTo != settings.SnapshotsTo {
 		return at // a restore of the last backup would not find the newer snapshots
 	}
+	if last != nil && last.Made() && BucketOf(last.To) == "" && s.Node(last.Node) == nil {
+		return at // unless the directory is a share, the backup has left with its node
+	}
 	// A new destination gets a backup at once, because the snapshots that go there cannot be decrypted without one.
 	moved := last == nil && slices.ContainsFunc(collect(s.Backups()), func(b *Backup) bool { return b.State == BackupWhole && !b.Former })
 	if settings.BackupAt == "" || moved {

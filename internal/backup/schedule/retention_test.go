@@ -106,3 +106,20 @@ func TestALostNodesBackupsDoNotBlockRetention(t *testing.T) {
 		t.Errorf("the order is %+v, but the newest two must stay", o)
 	}
 }
+
+func TestABackupOnARemovedNodeIsReplacedAtOnce(t *testing.T) {
+	r, now := newRig(t, nil), fsm.Now()
+	r.backUp(t, "n3", now)
+	r.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeLost})
+	if o := schedule.Plan(r.State(), now, never); o != nil {
+		t.Fatalf("the order is %+v, but the node may return", o)
+	}
+	r.Must(t, fsm.NodeRemove{ID: "n3"})
+	if o := schedule.Plan(r.State(), now, never); o == nil || o.Remove {
+		t.Fatalf("the order is %+v, want a new backup", o)
+	}
+	r.backUp(t, "n1", now)
+	if o := schedule.Plan(r.State(), now, never); o != nil {
+		t.Errorf("the order is %+v, after the new backup", o)
+	}
+}
