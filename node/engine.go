@@ -21,6 +21,7 @@ import (
 	"kontiki/internal/ingress/local"
 	"kontiki/internal/ingress/proxy"
 	"kontiki/internal/network"
+	"kontiki/internal/volume/hostpath"
 	volumetransfer "kontiki/internal/volume/transfer"
 	"kontiki/internal/volume/trash"
 )
@@ -156,6 +157,7 @@ func (n *Node) agentApps() agent.Apps {
 		apps.Importing = func(workload string) bool { return n.exec.Importing(workload) }
 		apps.ArchiveWAL = func(ctx context.Context, w *fsm.Deployment) { n.archive.BeforeStop(ctx, w) }
 		apps.Postgres, apps.SealSecret = n.containers, n.secrets.SealSecret
+		apps.CheckHostPaths = hostpath.NewGuard(n.ID(), n.cfg.path(mountsDir)).Check
 		apps.Snapshot = n.snapshots.BeforeDeployment
 	}
 	return apps

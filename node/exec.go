@@ -15,7 +15,7 @@ import (
 // openExec creates the service for exec sessions. It is closed before the engine, so that it can end their commands.
 func (n *Node) openExec() {
 	n.exec = exec.New(exec.Config{Engine: n.containers, Node: n.ID(), State: n.fsm.State, Env: n.secrets.Env, Snapshot: n.snapshotWorkload, Inspect: n.snapshots.Inspect,
-		SpoolDir: n.cfg.DataDir, Peers: n.peers(), Logger: n.cfg.Logger,
+		SpoolDir: n.cfg.DataDir, Peers: n.peers(), Switches: &n.snapshots.Switches, Logger: n.cfg.Logger,
 		OrderSnapshot: func(ctx context.Context, project string) error {
 			_, err := n.cluster.Propose(ctx, fsm.NewCommand(fsm.SnapshotOrder{Project: project, Node: n.ID()}, fsm.NodeActor(n.ID())))
 			return err

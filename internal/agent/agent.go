@@ -63,6 +63,8 @@ type Apps struct {
 	// FindVolumes looks up a project's volumes in the engine and returns one result per name, in order. It is nil if
 	// the node has no container engine.
 	FindVolumes func(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error)
+	// CheckHostPaths returns errs.Conflict if the disk with one of a deployment's host paths is not mounted. It may be nil.
+	CheckHostPaths func(*fsm.Deployment) error
 	// PausedSince reports whether a pause on any node can explain a failed health check of the project that began at the given
 	// time. It may be nil.
 	PausedSince func(ctx context.Context, project string, since time.Time) bool

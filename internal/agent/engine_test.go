@@ -93,7 +93,12 @@ func plain(values []string) func(string) string {
 }
 
 func (d *disk) apps() Apps {
-	return Apps{Sources: apps{d}, Images: d, Containers: apps{d}, Traffic: apps{d}, Output: d, Secrets: d, Peers: d, Mask: plain, Builds: 1, FindVolumes: d.findVolumes}
+	return Apps{Sources: apps{d}, Images: d, Containers: apps{d}, Traffic: apps{d}, Output: d, Secrets: d, Peers: d, Mask: plain, Builds: 1, FindVolumes: d.findVolumes,
+		CheckHostPaths: func(*fsm.Deployment) error {
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			return d.hostPaths
+		}}
 }
 
 func (d *disk) tell(progress engine.ProgressFunc) {

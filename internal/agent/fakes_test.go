@@ -28,20 +28,21 @@ import (
 type disk struct {
 	dir string
 
-	mu       sync.Mutex
-	hook     func(ctx context.Context, call string) error
-	calls    []string
-	blobs    map[string]bool
-	remote   map[string]bool // blobs other nodes have
-	releases map[string]bool // project/deployment
-	current  map[string]string
-	webroots map[string]bool
-	servers  map[string]bool
-	logs     map[string]*bytes.Buffer
-	held     fsm.Held          // if not zero, the result of Put
-	roots    []string          // roots passed to Manifest
-	altered  map[string]string // deployment → the check (quick or deep) that detects the change
-	damaged  map[string]bool   // blobs
+	mu        sync.Mutex
+	hook      func(ctx context.Context, call string) error
+	calls     []string
+	hostPaths error // the result of Apps.CheckHostPaths
+	blobs     map[string]bool
+	remote    map[string]bool // blobs other nodes have
+	releases  map[string]bool // project/deployment
+	current   map[string]string
+	webroots  map[string]bool
+	servers   map[string]bool
+	logs      map[string]*bytes.Buffer
+	held      fsm.Held          // if not zero, the result of Put
+	roots     []string          // roots passed to Manifest
+	altered   map[string]string // deployment → the check (quick or deep) that detects the change
+	damaged   map[string]bool   // blobs
 	fakeEngine
 }
 

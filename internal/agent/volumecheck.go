@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -76,6 +77,11 @@ func (a *Agent) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
 	if err := s.CheckVolumePlacement(d, a.cfg.Node); err != nil {
 		return err
 	}
+	if err := a.checkHostPaths(d); errs.CodeOf(err) == errs.Conflict { // the engine may have restarted the container on an empty directory
+		return cmp.Or(a.stopApp(ctx, d.Project, d.ID, d, a.graceOf(d)), err)
+	} else if err != nil {
+		return err
+	}
 	all := a.recordsOf(s, d)
 	records := slices.DeleteFunc(slices.Clone(all), func(r fsm.VolumeRecord) bool { return s.RestoresTo(s.Project(d.Project), r.Node, r.Name) })
 	c, err := a.checkVolumes(ctx, d.Project, records)
@@ -100,6 +106,13 @@ func (a *Agent) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
 		return err
 	}
 	return c.missing
+}
+
+func (a *Agent) checkHostPaths(d *fsm.Deployment) error {
+	if a.cfg.Apps.CheckHostPaths == nil {
+		return nil
+	}
+	return a.cfg.Apps.CheckHostPaths(d)
 }
 
 // restoreVolumes restores pending backup data into the deployment's volumes. It returns an error if a volume that the
@@ -130,9 +143,14 @@ func (a *Agent) restoreVolumes(ctx context.Context, d *fsm.Deployment) error {
 	return a.requireVolumes(ctx, d) // check again, because another node may have claimed the backup data first
 }
 
-// withoutVolume returns the status of a deployment's container if one of its volumes is missing, and nil otherwise.
+// withoutVolume returns the status of a deployment's container if one of its volumes or host paths is missing, and nil otherwise.
 // That status makes the leader order the repair that stops the container and records the loss.
 func (a *Agent) withoutVolume(ctx context.Context, d *fsm.Deployment, c *inventory.Container) (*inventory.Container, error) {
+	pathErr := a.checkHostPaths(d)
+	if errs.CodeOf(pathErr) == errs.Conflict {
+		e := errs.From(pathErr)
+		return &inventory.Container{Name: c.Name, State: stateMissing, Health: fsm.HealthUnhealthy, Reason: e.Message + "; " + e.Hint}, nil
+	}
 	records := a.recordsOf(a.cfg.Replica.State(), d)
 	// For a running container, skip the volumes that have no recorded ID: their data may still be in an anonymous
 	// volume that keepData has not converted yet.
@@ -141,7 +159,7 @@ func (a *Agent) withoutVolume(ctx context.Context, d *fsm.Deployment, c *invento
 	}
 	check, err := a.checkVolumes(ctx, d.Project, records)
 	if err != nil || check.missing == nil {
-		return nil, err
+		return nil, cmp.Or(err, pathErr)
 	}
 	return &inventory.Container{Name: c.Name, State: stateMissing, Health: fsm.HealthUnhealthy, Reason: check.missing.Message}, nil
 }

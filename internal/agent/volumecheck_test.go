@@ -124,3 +124,20 @@ func TestAFailedVolumeReportIsRepeated(t *testing.T) {
 		})
 	}
 }
+
+func TestNoContainerRunsWithoutTheDiskOfItsHostPath(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.run(1, withEnv)
+		pass(time.Minute)
+		s.restartWith(func() { s.disk.hostPaths = errs.New(errs.Conflict, "nothing is mounted").WithHint("mount it") })
+		if c := s.look(inventory.Query{}).Holdings[0].Container; c.Reason != "nothing is mounted; mount it" || serves(c) {
+			t.Errorf("the container is reported as %+v", c)
+		}
+		s.order(fsm.RepairOrder{Repair: fsm.RepairPlace, Project: "shop", Deployment: id(1), Object: fsm.ObjectContainer})
+		pass(time.Minute)
+		s.wantRunning()
+		s.disk.set(func() { s.disk.hostPaths = nil })
+		pass(time.Minute)
+		s.wantRunning(1)
+	})
+}

@@ -89,5 +89,8 @@ func (h *Hold) addChunked(from, to, digest string) error {
 	return nil
 }
 
+// Dir returns the directory that holds the blobs.
+func (h *Hold) Dir() string { return h.dir }
+
 // Release unpins all blobs.
 func (h *Hold) Release() error { return os.RemoveAll(h.dir) }

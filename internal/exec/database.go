@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -105,6 +106,7 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 			return snapshotError(err)
 		}
 	}
+	server.LockSwitch = func(ctx context.Context) (func(), error) { return x.cfg.Switches.Exclusive(ctx, w.Project, nil) }
 	migrated := migrations(x.cfg.State(), w.Project)
 	result, err := server.Import(ctx, o.Replace, func() (io.Reader, error) { return &input{session: x, ctx: ctx}, x.started() }, protect)
 	if err != nil {
@@ -118,7 +120,10 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 	}
 	// Without a WAL archive, a failover would return the replaced data until the next snapshot.
 	if p := s.Project(w.Project); p != nil && !w.Supervised() && server.CheckProtect != nil && s.SnapshotPolicy(p).Enabled() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute) // the switch outlasts the client too
+		defer cancel()
 		if err := x.cfg.OrderSnapshot(ctx, w.Project); err != nil {
+			x.cfg.Logger.Warn("failed to order a snapshot after a database import", "project", w.Project, "error", err)
 			fmt.Fprintf(server.Log, "warning: no snapshot has the imported data yet: %v; create one with kontiki volume snapshot %s\n", err, w.Project)
 		}
 	}

@@ -11,10 +11,12 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/iotest"
+
+	"kontiki/internal/base/disk"
 )
 
 func TestErrorsSurviveTheExitOfAHelper(t *testing.T) {
-	all := []error{ErrReserve, ErrNotStaged, ErrPauseLimit}
+	all := []error{disk.ErrReserve, ErrNotStaged, ErrPauseLimit}
 	for _, sent := range append(all, io.EOF) {
 		received := ExitError{Code: ExitCode(fmt.Errorf("context: %w", sent)), Message: "reworded"}
 		for _, other := range all {
@@ -32,8 +34,8 @@ func TestUnpackKeepsTheReserveError(t *testing.T) {
 		t.Fatal(err)
 	}
 	for n := 0; n < archive.Len(); n += 500 {
-		r := io.MultiReader(bytes.NewReader(archive.Bytes()[:n]), iotest.ErrReader(ErrReserve))
-		if err := Unpack(t.TempDir(), r); !errors.Is(err, ErrReserve) {
+		r := io.MultiReader(bytes.NewReader(archive.Bytes()[:n]), iotest.ErrReader(disk.ErrReserve))
+		if err := Unpack(t.TempDir(), r); !errors.Is(err, disk.ErrReserve) {
 			t.Errorf("after %d of %d bytes: %v", n, archive.Len(), err)
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 
+	"kontiki/internal/base/disk"
+
 	"github.com/klauspost/compress/s2"
 )
 
@@ -54,7 +56,7 @@ const (
 var ErrPauseLimit = errors.New("the pause reached its limit")
 
 // exitErrors are the errors that a helper process reports with its exit code, so that the node need not match their text.
-var exitErrors = map[int]error{80: ErrReserve, 81: ErrNotStaged, 82: ErrPauseLimit}
+var exitErrors = map[int]error{80: disk.ErrReserve, 81: ErrNotStaged, 82: ErrPauseLimit}
 
 // ExitCode returns the exit code with which a helper process reports err, or 0 if err has none of its own.
 func ExitCode(err error) int {

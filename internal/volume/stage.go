@@ -86,7 +86,7 @@ func Stage(dir, version string, open func(staged string) (archive io.Reader, inc
 	}
 	temp := filepath.Join(dir, stageVersion+".tmp")
 	if err := disk.Durably(dir, func() error {
-		if err := Unpack(root, KeepReserve(archive, dir)); err != nil {
+		if err := Unpack(root, disk.KeepReserve(archive, dir)); err != nil {
 			return err
 		}
 		return os.WriteFile(temp, []byte(version), 0o600)
@@ -94,52 +94,6 @@ func Stage(dir, version string, open func(staged string) (archive io.Reader, inc
 		return err
 	}
 	return errors.Join(os.Rename(temp, filepath.Join(dir, stageVersion)), lock.Sync())
-}
-
-// Staging leaves 5% of the disk free for the running services, but at most maxReserve bytes and maxInodeReserve inodes.
-const (
-	maxInodeReserve = 1 << 16
-	maxReserve      = 1 << 30
-	reserveCheck    = 1 << 20 // bytes between checks
-)
-
-// ErrReserve is the error of a copy that would use the reserve.
-var ErrReserve = errors.New("not enough disk space for a second copy of the data")
-
-// KeepReserve returns a reader that fails with ErrReserve before the data that it returns fills dir's disk.
-func KeepReserve(r io.Reader, dir string) io.Reader { return &reserveReader{r: r, dir: dir} }
-
-type reserveReader struct {
-	r         io.Reader
-	dir       string
-	unchecked int
-}
-
-// CheckReserve returns ErrReserve if dir's disk has only the space or inodes left that are reserved for running services.
-func CheckReserve(dir string) error {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
-		return err
-	}
-	if reserve := min(st.Blocks*uint64(st.Bsize)/20, maxReserve); st.Bavail*uint64(st.Bsize) < reserve {
-		return fmt.Errorf("%w; %d MiB is reserved for running services", ErrReserve, reserve>>20)
-	}
-	if reserve := min(st.Files/20, maxInodeReserve); st.Ffree < reserve { // a file system without an inode limit reports 0 for both
-		return fmt.Errorf("%w; too few inodes are free, and %d are reserved for running services", ErrReserve, reserve)
-	}
-	return nil
-}
-
-func (r *reserveReader) Read(b []byte) (int, error) {
-	if r.unchecked >= reserveCheck {
-		r.unchecked = 0
-		if err := CheckReserve(r.dir); err != nil {
-			return 0, err
-		}
-	}
-	n, err := r.r.Read(b)
-	r.unchecked += n
-	return n, err
 }
 
 // ErrNotStaged is returned by Switch if the staging directory does not hold the requested version.

@@ -155,6 +155,9 @@ func TestFailedPostgresImportsChangeNothing(t *testing.T) {
 	if _, err := s.tryImport(t.Context(), true, io.MultiReader(strings.NewReader(plain), iotest.ErrReader(broken))); !errors.Is(err, broken) {
 		t.Errorf("got %v, want %v", err, broken)
 	}
+	s.sh(t, `printf '#!/bin/sh\n[ -e /tmp/full ] && echo 1 1000 4096 || exec /usr/bin/stat "$@"' >/usr/local/bin/stat; chmod +x /usr/local/bin/stat`)
+	s.refuses(t, "COPY (SELECT) TO '/tmp/full';\nSELECT pg_sleep(600);", "not enough disk space")
+	s.sh(t, "rm /tmp/full")
 	const small = "CREATE TABLE imported AS SELECT 1;"
 	open := func() (io.Reader, error) { return strings.NewReader(small), nil }
 	if _, err := s.Import(t.Context(), true, open, func(context.Context) error { return broken }); !errors.Is(err, broken) {

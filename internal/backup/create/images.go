@@ -3,13 +3,13 @@ package create
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"slices"
 
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/backup"
-	"kontiki/internal/base/iofunc"
 	"kontiki/internal/blob"
 )
 
@@ -30,11 +30,11 @@ func addImages(ctx context.Context, images Images, hold *blob.Hold, c *backup.Co
 		}
 		var ref blob.Ref
 		err := images.Export(ctx, image.ID, image.Reference, func(r io.Reader) (err error) {
-			ref, err = hold.Put(ctx, iofunc.BeforeRead(r, progress), 0)
+			ref, err = copyInto(hold, r, progress, func(r io.Reader) (blob.Ref, error) { return hold.Put(ctx, r, 0) })
 			return err
 		})
 		switch {
-		case ctx.Err() != nil || errs.CodeOf(err) == errs.DiskFull:
+		case ctx.Err() != nil || errors.Is(err, errNoSpace):
 			return cmp.Or(err, ctx.Err())
 		case err == nil:
 			image.Digest, digests[image.ID] = ref.Digest, ref.Digest

@@ -12,7 +12,6 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/backup"
-	"kontiki/internal/base/iofunc"
 	"kontiki/internal/blob"
 )
 
@@ -48,7 +47,7 @@ func (v sameProjects) Open(ctx context.Context, node, project string, progress f
 func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.Hold, c *backup.Content, progress func()) error {
 	add := func(data backup.VolumeData, err error) error {
 		switch {
-		case ctx.Err() != nil || errs.CodeOf(err) == errs.DiskFull:
+		case ctx.Err() != nil || errors.Is(err, errNoSpace):
 			return cmp.Or(err, ctx.Err())
 		case err != nil && !fsm.IsPreviewName(data.Project):
 			c.DataMissing = append(c.DataMissing, fmt.Sprintf("project %s on node %s: %s", data.Project, data.Node, errs.Line(errs.From(err).Message)))
@@ -155,7 +154,7 @@ func readStaged(ctx context.Context, volumes Volumes, k fsm.KeptVolumes, hold *b
 		return err
 	}
 	defer r.Close()
-	_, err = hold.PutExpect(ctx, k.Digest, k.Size, iofunc.BeforeRead(r, progress))
+	_, err = copyInto(hold, r, progress, func(r io.Reader) (blob.Ref, error) { return hold.PutExpect(ctx, k.Digest, k.Size, r) })
 	return err
 }
 
@@ -200,7 +199,7 @@ func readVolumes(ctx context.Context, volumes Volumes, data *backup.VolumeData, 
 		return err
 	}
 	data.ReadAt = fsm.Now()
-	ref, err := hold.Put(ctx, io.MultiReader(strings.NewReader(string(first)), iofunc.BeforeRead(r, progress)), 0)
+	ref, err := copyInto(hold, io.MultiReader(strings.NewReader(string(first)), r), progress, func(r io.Reader) (blob.Ref, error) { return hold.Put(ctx, r, 0) })
 	if err != nil {
 		return err
 	}

@@ -91,7 +91,7 @@ func (f *folder) write(ctx context.Context, name string, write func(io.Writer) e
 	if err != nil {
 		return File{}, err
 	}
-	to := counting(out)
+	to := counting(disk.KeepReserveWriter(out, f.dir))
 	err = write(to)
 	if err == nil {
 		err = f.sync(out)
@@ -165,7 +165,7 @@ func (f *folder) explain(what string, err error) error {
 		return err
 	case errors.Is(err, fs.ErrPermission):
 		hint = fmt.Sprintf("change the folder's owner to the user that runs Kontiki: chown %s %s", disk.CurrentUser(), f.dir)
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT), errors.Is(err, disk.ErrReserve):
 		hint = "free up space in the backup folder, or keep fewer backups: kontiki settings set backup_keep=…"
 	}
 	return errs.New(errs.Unavailable, "failed to %s in %s: %w", what, f.dir, err).WithHint("%s", hint)

@@ -5,6 +5,7 @@ package disk
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -20,6 +21,13 @@ func Space(dir string) (free, total int64, err error) {
 		return 0, 0, fmt.Errorf("failed to check free disk space in %s: %w", dir, err)
 	}
 	return int64(fs.Bavail) * int64(fs.Bsize), int64(fs.Blocks) * int64(fs.Bsize), nil
+}
+
+// inodes returns the free and total inodes of the file system that holds dir.
+func inodes(dir string) (free, total int64, err error) {
+	var fs unix.Statfs_t
+	err = unix.Statfs(dir, &fs)
+	return int64(min(fs.Ffree, math.MaxInt64)), int64(min(fs.Files, math.MaxInt64)), err
 }
 
 // IsFull reports whether err means that the disk or quota is full.

@@ -25,6 +25,9 @@ func Space(dir string) (free, total int64, err error) {
 	return int64(available), int64(size), nil
 }
 
+// inodes reports no limit.
+func inodes(string) (free, total int64, err error) { return 0, 0, nil }
+
 // IsFull reports whether err means that the disk or quota is full.
 func IsFull(err error) bool {
 	return errors.Is(err, windows.ERROR_DISK_FULL) || errors.Is(err, windows.ERROR_HANDLE_DISK_FULL) || errors.Is(err, windows.ERROR_DISK_QUOTA_EXCEEDED)

@@ -34,6 +34,8 @@ type Server struct {
 	// CheckProtect, if set, returns an error if Import could not protect the data in the server's directory. It is called before the
 	// dump is read.
 	CheckProtect func(directory string) error
+	// LockSwitch, if set, keeps snapshots from capturing a switch that is half done, until release is called.
+	LockSwitch func(context.Context) (release func(), err error)
 }
 
 // The databases that exist during an import. One that a killed import leaves behind is removed by the next, unless
@@ -123,7 +125,7 @@ func (s Server) Import(ctx context.Context, replace bool, open func() (io.Reader
 	if err := fault.Point("database.import.load.before"); err != nil {
 		return out, err
 	}
-	loaded, err := im.load(ctx, f)
+	loaded, err := s.loadWithinReserve(ctx, im, f)
 	if err = cmp.Or(err, fault.Point("database.import.load.after")); err != nil {
 		return out, unchanged(err)
 	}
@@ -143,6 +145,12 @@ func (s Server) Import(ctx context.Context, replace bool, open func() (io.Reader
 		}
 		if err == nil {
 			err = protect(ctx)
+		}
+	}
+	if err == nil && s.LockSwitch != nil {
+		var release func()
+		if release, err = s.LockSwitch(ctx); err == nil {
+			defer release()
 		}
 	}
 	if err = cmp.Or(err, ctx.Err(), fault.Point("database.import.switch.before")); err != nil {

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"syscall"
 
+	"kontiki/internal/base/disk"
 	"kontiki/internal/database/spool"
 	"kontiki/internal/volume"
 )
@@ -45,7 +46,8 @@ func Run(ctx context.Context, root, request string, program []string, stdin io.R
 		return s.inspect(ctx, r.Args, stdin, stdout, stderr)
 	}
 	wal := spool.Spool{Dir: filepath.Join(root, SpoolDir)}
-	if err := s.rollForward(ctx, r, wal, program); err != nil {
+	// PostgreSQL does not sync here, and a later sync could miss a failed write.
+	if err := disk.Durably(root, func() error { return s.rollForward(ctx, r, wal, program) }); err != nil {
 		return 0, err
 	}
 	if r.Clone {
@@ -87,7 +89,7 @@ func (s *server) rollForward(ctx context.Context, r Request, wal spool.Spool, pr
 	}
 	stop, err := s.start(ctx, "restore_command="+wal.RestoreCommand(program), target, "recovery_target_inclusive=on", "recovery_target_action=promote",
 		"recovery_target_timeline="+strconv.FormatUint(uint64(timeline), 10), "recovery_min_apply_delay=0", "recovery_end_command=", "archive_cleanup_command=",
-		"fsync=off", // the result is read from the page cache into a snapshot, and a crash starts over
+		"fsync=off", // a crash starts over
 		"wal_recycle=off", "wal_keep_size=0")
 	if err != nil {
 		return err
@@ -145,7 +147,7 @@ func (s *server) inspect(ctx context.Context, args []string, stdin io.Reader, st
 		}()
 		err = psql.Wait()
 	}
-	if err := stop(); errors.Is(err, volume.ErrReserve) { // no other error matters, because the copy is discarded
+	if err := stop(); errors.Is(err, disk.ErrReserve) { // no other error matters, because the copy is discarded
 		return 0, err
 	}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {

@@ -21,7 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kontiki/errs"
-	"kontiki/internal/volume"
+	"kontiki/internal/base/disk"
 )
 
 // server runs PostgreSQL's programs on a copy of a data directory, as the owner of its files.
@@ -82,7 +82,7 @@ func portableConfig(data string) string {
 
 // openServer prepares the data directory in a volume to run alone. The caller must call close.
 func openServer(ctx context.Context, dir string) (s *server, err error) {
-	s = &server{checkSpace: volume.CheckReserve}
+	s = &server{checkSpace: disk.CheckReserve}
 	if s.data, err = findData(dir); err != nil {
 		return nil, err
 	}
@@ -172,7 +172,7 @@ func (s *server) start(ctx context.Context, settings ...string) (stop func() err
 	for tick := time.Tick(50 * time.Millisecond); !s.ready(); {
 		select {
 		case err := <-exited:
-			if errors.Is(err, volume.ErrReserve) {
+			if errors.Is(err, disk.ErrReserve) {
 				return nil, err
 			}
 			if missingLibrary.Match(log) && !slices.Contains(s.settings, noLibraries) { // WAL that requires one still fails

@@ -27,8 +27,6 @@ const DefaultLimit = 1 << 30
 
 const (
 	minCost = 64 << 10 // what a file counts for at least, which limits the number of files
-	// A spool leaves 5% of the disk free, but at most maxReserve bytes.
-	maxReserve = 1 << 30
 	// gapFile says why a file was last dropped. Its modification time says when.
 	gapFile = "gap"
 )
@@ -130,7 +128,7 @@ func (s Spool) checkRoom() error {
 		return fmt.Errorf("the spool has reached its limit of %s", bytesize.Format(limit))
 	}
 	free, total, err := disk.Space(s.Dir)
-	if err == nil && free < min(total/20, maxReserve) {
+	if err == nil && free < disk.ReserveOf(total) {
 		err = errors.New("the disk is almost full")
 	}
 	return err

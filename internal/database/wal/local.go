@@ -40,6 +40,7 @@ type local struct {
 	read    time.Time            // when the directory was last read
 	used    int64
 	limit   int64       // as of the last new file
+	short   bool        // whether the disk was below its reserve then
 	version uint64      // increases with each new file
 	evicted *spool.File // the last segment that was evicted; nil once the directory is half empty
 }
@@ -130,10 +131,12 @@ func (l *local) put(f spool.File, sealed []byte) error {
 	if err != nil {
 		return err
 	}
-	l.limit = max(min(total/10, maxLimit, l.used+free-min(total/10, maxReserve)), minLimit)
-	if free < min(total/10, maxReserve) { // other data is filling the disk, so keep what is there
-		l.limit = max(min(total/10, maxLimit, l.used), minLimit)
+	// If other data is filling the disk, keep the size from when that began. Eviction leaves less than the limit, so the current size would shrink.
+	spare := free - min(total/10, maxReserve)
+	if spare >= 0 || !l.short {
+		l.limit = max(min(total/10, maxLimit, l.used+max(spare, 0)), minLimit)
 	}
+	l.short = spare < 0
 	if err := disk.Replace(l.path(f), sealed); err != nil {
 		return err
 	}

@@ -92,3 +92,17 @@ func TestFilesThatWereDeletedByHandAreNotListedAndCanBeStoredAgain(t *testing.T)
 		must(t, err)
 	})
 }
+
+func TestALowDiskDoesNotShrinkTheArchive(t *testing.T) {
+	l, free := newLocal(t, new([]Base)), int64(1<<40)
+	l.space = func() (int64, int64, error) { return free, 1 << 40, nil }
+	files := segments(first, 1, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
+	putLarge(t, l, minLimit, files[:5]...)
+	free = 1 << 20
+	for _, f := range files[5:] { // each is tiny, so only the first requires an eviction
+		must(t, l.put(f, []byte("x")))
+	}
+	if got, _, err := l.list(); err != nil || !slices.Equal(got, files[1:]) {
+		t.Errorf("it has %v, %v", got, err)
+	}
+}

@@ -143,7 +143,7 @@ func (m *Snapshotter) scanVolumes(ctx context.Context, v *fsm.VolumeSnapshot, pa
 			names = append(names, engine.VolumeAt(name, v.Generations[name]))
 		}
 	}
-	return m.Engine.ScanVolumes(ctx, v.Project, names, pausing, v.MaxPause.Std(), func(in io.Writer, out io.Reader, pause engine.Pause) error {
+	return m.scanBetweenSwitches(ctx, v.Project, names, pausing, v.MaxPause.Std(), func(in io.Writer, out io.Reader, pause engine.Pause) error {
 		return session(in, io.TeeReader(out, progress), func(during func() error) (time.Duration, error) {
 			stop()
 			if err := m.stopForMove(ctx, v); err != nil {

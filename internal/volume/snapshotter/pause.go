@@ -2,11 +2,13 @@ package snapshotter
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"slices"
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 	"kontiki/internal/peer"
 )
 
@@ -66,4 +68,18 @@ func (m *Snapshotter) pausedOn(ctx context.Context, node string, q pauseQuery) (
 
 func (m *Snapshotter) pausedHere(q pauseQuery) bool {
 	return m.Engine != nil && m.Engine.PausedSince(q.Project, time.Now().Add(-q.Within))
+}
+
+// scanBetweenSwitches is like Engine.ScanVolumes, but its pause waits until no import is replacing the content of one of the project's databases.
+func (m *Snapshotter) scanBetweenSwitches(ctx context.Context, project string, names, pausing []string, maxPause time.Duration, session engine.ScanSession) error {
+	return m.Engine.ScanVolumes(ctx, project, names, pausing, maxPause, func(in io.Writer, out io.Reader, pause engine.Pause) error {
+		return session(in, out, func(during func() error) (time.Duration, error) {
+			release, err := m.Switches.Shared(ctx, project, nil)
+			if err != nil {
+				return 0, err
+			}
+			defer release()
+			return pause(during)
+		})
+	})
 }

@@ -1,13 +1,16 @@
 package snapshotter
 
 import (
+	"context"
 	"errors"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"kontiki/internal/engine"
 	"kontiki/internal/peer"
 	"kontiki/internal/volume/snapshot"
 )
@@ -78,4 +81,29 @@ func TestAPauseIsKnownOnEveryNode(t *testing.T) {
 		time.Sleep(silentSkip)
 		want("after the node has responded again", began, true)
 	})
+}
+
+func TestAPauseWaitsForAnImportsSwitch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &Snapshotter{Engine: idleScanner{}}
+		release, err := m.Switches.Exclusive(t.Context(), "db", nil)
+		must(t, err)
+		began := time.Now()
+		time.AfterFunc(time.Minute, release)
+		must(t, m.scanBetweenSwitches(t.Context(), "db", nil, nil, time.Second, func(_ io.Writer, _ io.Reader, pause engine.Pause) error {
+			_, err := pause(func() error {
+				if _, free := m.Switches.TryExclusive("db"); free || time.Since(began) != time.Minute {
+					t.Errorf("paused after %s, and another switch can begin: %t", time.Since(began), free)
+				}
+				return nil
+			})
+			return err
+		}))
+	})
+}
+
+type idleScanner struct{ Engine }
+
+func (idleScanner) ScanVolumes(_ context.Context, _ string, _, _ []string, _ time.Duration, session engine.ScanSession) error {
+	return session(nil, nil, func(during func() error) (time.Duration, error) { return 0, during() })
 }

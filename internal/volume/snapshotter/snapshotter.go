@@ -59,6 +59,8 @@ type Snapshotter struct {
 	ExportBackup func(ctx context.Context, data fsm.KeptVolumes, names []string, w io.Writer) error
 	Databases    *Databases // nil if the node cannot run supervised databases
 	Logger       *slog.Logger
+	// Switches has a lock for each project, which an import holds exclusively while it replaces the content of a database.
+	Switches lock.Locks
 
 	files   lock.Locks    // held exclusively during garbage collection
 	stages  sync.Map      // the set of engine.Stage that may exist on this node

@@ -14,6 +14,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/blob"
 	"kontiki/internal/peer"
@@ -90,7 +91,7 @@ func (k *Staging) Stage(ctx context.Context, archive io.Reader, names []string) 
 		return fsm.KeptVolumes{}, nil, err
 	}
 	data, err := stageVolumes(ctx, store, k.dir, archive, names)
-	if errors.Is(err, volume.ErrReserve) {
+	if errors.Is(err, disk.ErrReserve) {
 		err = errs.New(errs.DiskFull, "cannot store the backup's volumes on node %s: %w", k.node, err).
 			WithHint("free disk space on the node; to see what can be deleted: kontiki alerts")
 	}
@@ -121,7 +122,7 @@ func stageVolumes(ctx context.Context, store *blob.Store, dir string, archive io
 		}
 		w.CloseWithError(err)
 	})
-	ref, err := store.Put(ctx, volume.KeepReserve(r, dir), 0)
+	ref, err := store.Put(ctx, disk.KeepReserve(r, dir), 0)
 	r.CloseWithError(err)
 	wg.Wait()
 	if err != nil {

@@ -21,6 +21,12 @@ warn_of_others() {
 	[ -n "$KONTIKI_SELECTED_DATABASE" ] || [ -z "$1" ] || echo "warning: using only the database $live; the server also has $1. To use another one, specify --database" >&2
 }
 
+# step_space prints the available blocks, the total blocks and the block size of the data's disk, for each line of input.
+step_space() {
+	directory=$(step_directory </dev/null)
+	while read -r _; do stat -f -c '%a %b %S' "$directory"; done
+}
+
 # step_flush writes what the server has only in memory, so that a snapshot has all of its data.
 step_flush() { :; }
 

@@ -13,6 +13,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
@@ -115,7 +116,7 @@ func (w *stageWriter) Write(ctx context.Context, version string, source volume.S
 	err = w.run(ctx, mount.Mount{Type: mount.TypeVolume, Source: v.Name}, func(in io.Writer, out *bufio.Reader) error {
 		return volume.SendArchive(in, out, version, source)
 	})
-	if errors.Is(err, volume.ErrReserve) && w.e.Config.OnDiskFull != nil {
+	if errors.Is(err, disk.ErrReserve) && w.e.Config.OnDiskFull != nil {
 		w.e.Config.OnDiskFull()
 	}
 	if err != nil {
