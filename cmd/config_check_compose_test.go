@@ -78,3 +78,16 @@ func TestConfigCheckShowsASiteErrorBesideAComposeFile(t *testing.T) {
 		t.Errorf("got:\n%s%s", out, problems)
 	}
 }
+
+func TestConfigCheckShowsTheDockerfileBesideAComposeFile(t *testing.T) {
+	dir := siteFolder(t, map[string]string{"Dockerfile": "FROM nginx", "compose.yaml": "services: {db: {image: postgres}}"})
+	for flag, services := range map[string]bool{"--json=false": false, "-f=compose.yaml": true} {
+		code, out, problems := kontiki(t, "config", "check", dir, flag)
+		if code != cli.ExitOK || strings.Contains(out, "SERVICE") != services || strings.Contains(problems, "compose.yaml is not used") == services {
+			t.Errorf("%s: exit code %d:\n%s%s", flag, code, out, problems)
+		}
+	}
+	if _, out, _ := kontiki(t, "config", "check", dir, "--json"); !strings.Contains(out, `"kind":"image"`) || !strings.Contains(out, `"services":[`) {
+		t.Errorf("got %s", out)
+	}
+}

@@ -60,25 +60,26 @@ func (k *configCheckCmd) runCompose(ctx context.Context, flags *pflag.FlagSet, p
 		if _, err := k.scan(ctx, flags, dir, p); errors.As(err, new(*fsm.AmbiguousError)) && errs.From(err).Field == "build" {
 			warnings = append(warnings, errs.From(err).Message+"; "+errs.From(err).Hint)
 		}
-		return true, k.checkCompose(folder, p, warnings)
+		return true, k.checkCompose(folder, p, warnings, nil)
 	case files == nil, p.Spec.Build != nil, err == nil && folder.Has(filepath.Base(project)):
 		return false, nil
 	}
 	content, err := k.scan(ctx, flags, dir, p)
 	if err != nil {
 		warnings = append(warnings, errs.From(err).Message+"; "+errs.From(err).Hint)
-	} else if content.Detected != nil {
+	} else if content.Detected != nil || !k.app.JSON {
 		return false, nil
 	}
+	// Scripts rely on the compose file's JSON fields, and on exit code 0 if that file is valid.
 	unused := source.UnusedCompose(files)
 	warnings = append(warnings, slices.DeleteFunc(content.Warnings, func(w string) bool { return w == unused })...)
 	// Deploying the folder would not use its compose file, so the file's errors do not count.
 	warnings = append(warnings, "kontiki deploy would use the Dockerfile or the static site instead of the compose file: "+unused)
-	return k.checkCompose(folder, p, warnings) == nil, nil
+	return k.checkCompose(folder, p, warnings, map[string]any{"source": path, "kind": content.Kind}) == nil, nil
 }
 
-// checkCompose shows the services of the Compose application in a folder.
-func (k *configCheckCmd) checkCompose(folder *source.Folder, p config.Project, warnings []string) error {
+// checkCompose shows the services of the Compose application in a folder. fields are added to the JSON output.
+func (k *configCheckCmd) checkCompose(folder *source.Folder, p config.Project, warnings []string, fields map[string]any) error {
 	spec := p.Spec.WithDefaults()
 	app, err := compose.Load(folder, compose.Options{ComposeOptions: spec.Compose, Project: p.Name, Access: spec.Edge.Access, Variables: p.Spec.Env, URL: compose.ExampleURL})
 	if err != nil {
@@ -97,8 +98,10 @@ func (k *configCheckCmd) checkCompose(folder *source.Folder, p config.Project, w
 		for _, s := range app.Services {
 			services = append(services, service{s.ServiceConfig, s.Image, s.Spec, s.VariableNames(), s.Spec.HostRights()})
 		}
-		return k.app.PrintJSON(map[string]any{"files": app.Files, "project": p.Name, "services": services, "generated": append([]string{}, generated...),
-			"notes": append([]string{}, app.Notes...), "warnings": append([]string{}, warnings...)})
+		out := map[string]any{"files": app.Files, "project": p.Name, "services": services, "generated": append([]string{}, generated...),
+			"notes": append([]string{}, app.Notes...), "warnings": append([]string{}, warnings...)}
+		maps.Copy(out, fields)
+		return k.app.PrintJSON(out)
 	}
 	for _, note := range app.Notes {
 		k.app.Say("note: %s", note)
