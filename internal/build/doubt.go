@@ -71,6 +71,7 @@ func (a application) unusedProcfile(ctx context.Context) ([]string, error) {
 	if !slices.Contains(files.Names(), name) {
 		return nil, nil
 	}
-	texts, err := files.Heads(name)
-	return detect.UnusedProcfile(texts[name], a.spec), err
+	dockerfile := a.survey.Dockerfile(a.spec.Build.Dockerfile)
+	texts, err := files.Heads(name, dockerfile)
+	return detect.UnusedProcfile(texts[name], texts[dockerfile], a.spec), err
 }

@@ -76,13 +76,15 @@ func SuggestBuild(failed error, tree fs.FS, spec fsm.Spec) error {
 func ProcfileOf(spec fsm.Spec) string { return path.Join(spec.Build.Context, "Procfile") }
 
 // UnusedProcfile returns a warning about the processes of a Procfile that do not run because the source has a Dockerfile.
-func UnusedProcfile(text string, spec fsm.Spec) []string {
+func UnusedProcfile(text, dockerfile string, spec fsm.Spec) []string {
 	processes, _ := parseProcfile(text) // a file that cannot be parsed belongs to another tool
 	var names, fixes []string
 	for _, p := range processes {
 		fix := "run workers as services of a compose file"
 		switch c := spec.Container; {
 		case p.Name == Web && len(c.Command) > 0, p.Name == "release" && len(c.Release) > 0, p.Name == "console", p.Name == "rake":
+			continue
+		case p.Name == Web && ParseStage(dockerfile, spec.Build.Target).runs(p.Command):
 			continue
 		case p.Name == Web:
 			fix = `set "command" in kontiki.yaml to replace the image's command`
@@ -98,4 +100,14 @@ func UnusedProcfile(text string, spec fsm.Spec) []string {
 	}
 	return []string{fmt.Sprintf("the source has a Dockerfile, so these lines of its Procfile are ignored: %s. To use them, %s. To use the Procfile instead of the Dockerfile, %s",
 		errs.ClipTo(strings.Join(names, ", "), 200), strings.Join(fixes, "; "), useAuto)}
+}
+
+// runs reports whether a shell command is the stage's own, apart from quotes and the shell that starts it.
+func (s Stage) runs(command string) bool {
+	plain := func(command string) string {
+		words := strings.FieldsFunc(command, func(r rune) bool { return strings.ContainsRune(" \t[]{}\"',", r) })
+		command = strings.NewReplacer("$ ", "$", "npm run start", "npm start").Replace(strings.Join(words, " "))
+		return find(`^(?:(?:/bin/)?(?:ba)?sh -c )?(?:exec )?(.*)`, command)
+	}
+	return plain(command) == plain(s.Command) || plain(command) == plain(s.Entrypoint+" "+s.Command)
 }

@@ -24,3 +24,18 @@ func TestComposeDoubtCoversApplicationsThatNeedASetting(t *testing.T) {
 		}
 	}
 }
+
+func TestProcfileThatRepeatsTheImageCommandGetsNoWarning(t *testing.T) {
+	for lines, warns := range map[string]bool{
+		"CMD gunicorn -b :$PORT shop:app":                            false,
+		`CMD ["sh", "-c", "exec gunicorn -b :${PORT} 'shop:app'"]`:   false,
+		"ENTRYPOINT [\"gunicorn\"]\nCMD -b :$PORT shop:app":          false,
+		"ENTRYPOINT [\"/wait.sh\"]\nCMD gunicorn -b :$PORT shop:app": false,
+		"CMD gunicorn -b :$PORT admin:app":                           true,
+		"CMD gunicorn -b :$PORT shop:app\nFROM python":               true,
+	} {
+		if got := UnusedProcfile("web: gunicorn -b :$PORT shop:app", "FROM python\n"+lines, fsm.DefaultSpec()); (got != nil) != warns {
+			t.Errorf("%q: got %q", lines, got)
+		}
+	}
+}

@@ -178,10 +178,7 @@ func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 			WithHint("specify the Dockerfile's relative path, such as deploy/Dockerfile")
 	}
 	switch {
-	case slices.ContainsFunc(dockerfiles(dockerfile), func(name string) bool {
-		_, link := s.links.to[path.Join(s.Root, name)]
-		return s.has(path.Join(s.Root, name)) && !link && !s.ignores.isIgnored(name, false)
-	}):
+	case s.Dockerfile(dockerfile) != "":
 		return KindImage, nil
 	case dockerfile != "":
 		return "", errs.New(errs.NoIndex, "no Dockerfile: looked for %s %s", at, s.found()).WithField("build.dockerfile").
@@ -192,6 +189,16 @@ func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 		return KindCompose, nil
 	}
 	return "", s.nothing()
+}
+
+// Dockerfile returns the path of the tree's Dockerfile for a value of build.dockerfile, or "" if there is none.
+func (s Survey) Dockerfile(named string) string {
+	for _, name := range dockerfiles(named) {
+		if _, link := s.links.to[path.Join(s.Root, name)]; s.has(path.Join(s.Root, name)) && !link && !s.ignores.isIgnored(name, false) {
+			return name
+		}
+	}
+	return ""
 }
 
 func (s Survey) found() string {

@@ -147,7 +147,8 @@ func (c *Content) checkSite(folder *source.Folder, spec fsm.Spec) error {
 func (c *Content) warnOfProcfile(folder *source.Folder, spec fsm.Spec) {
 	if name := detect.ProcfileOf(spec); c.dockerfile != "" && folder.Has(name) {
 		text, _ := fs.ReadFile(folder, name) // an unreadable file is not used either
-		c.Warnings = append(c.Warnings, detect.UnusedProcfile(string(text), spec)...)
+		dockerfile, _ := fs.ReadFile(folder, c.dockerfile)
+		c.Warnings = append(c.Warnings, detect.UnusedProcfile(string(text), string(dockerfile), spec)...)
 	}
 }
 
