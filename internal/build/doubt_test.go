@@ -43,6 +43,7 @@ func TestAmbiguousSourcesRequireASettingOrKeepTheLiveKind(t *testing.T) {
 		"added compose file":       {next, fsm.ShapeBuilt, "image generated", "the live deployment was built too"},
 
 		"Procfile":          {docker, "", "image", "ignored: web, worker, release."},
+		"repeated command":  {with(docker, "Dockerfile", "FROM scratch\nCMD a"), "", "image", "ignored: worker, release."},
 		"replaced Procfile": {with(docker, "kontiki.yaml", "command: a\nrelease: c"), "", "image", "ignored: worker."},
 	} {
 		found, err := Sources{live: fsm.Shape{Kind: tt.live}}.Inspect(t.Context(), treeOf(t, tt.files), uploadOf(t, "", &api.Spec{}))
