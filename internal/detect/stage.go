@@ -42,6 +42,9 @@ func ParseStage(dockerfile, target string) Stage {
 		case keyword == "ENTRYPOINT":
 			current.Entrypoint = strings.Join(words, " ")
 		case keyword == "ENV":
+			if len(words) > 1 && !strings.Contains(words[0], "=") { // ENV NAME VALUE
+				words = []string{words[0] + "=" + strings.Join(words[1:], " ")}
+			}
 			current.env = slices.Concat(current.env, words)
 		case keyword == "USER":
 			current.user = strings.Join(words, " ")
@@ -84,7 +87,7 @@ func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 	if c.ImageVolumes == fsm.ImageVolumesFresh || len(c.Command) > 0 || strings.Contains(strings.Join(kept, ""), "$") {
 		return warnings
 	}
-	for _, file := range findAll(`(?:^|[\s=]|sqlite3?:///|file:)(/[\w./-]+\.(?:db|sqlite3?))\b`, strings.Join(append(s.env, s.Entrypoint, s.Command), " ")) {
+	for _, file := range s.databases() {
 		if file = path.Clean(file); !slices.ContainsFunc(kept, func(dir string) bool { return within(file, path.Clean(dir)) }) {
 			return append(warnings, fmt.Sprintf("no volume keeps %s, which the Dockerfile names, so changes to it are lost when the container is replaced. "+
 				"If its directory holds no code, add volumes: [\"data:%s\"] to kontiki.yaml", file, path.Dir(file)))
@@ -93,11 +96,16 @@ func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 	return warnings
 }
 
+// databases returns the absolute paths of the SQLite files that the stage's variables and command name.
+func (s Stage) databases() []string {
+	return findAll(`(?:^|[\s=]|sqlite3?:///|file:)(/[\w./-]+\.(?:db|sqlite3?))\b`, strings.Join(append(s.env, s.Entrypoint, s.Command), " "))
+}
+
 // SourceWarnings compares a Dockerfile with the tree that it builds. It reports files that the build lacks, data that no volume keeps,
 // and the settings for other platforms that are not applied.
 func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 	p := project{tree: &limitedTree{tree: tree}, dir: cmp.Or(spec.Build.Context, "."), spec: spec}
-	copied := findAll(`^[ \t]*COPY[ \t]+(?:--(?:chown|chmod|link)\S*[ \t]+)*(?:\./)?(\w[\w.-]*(?:/\w[\w.-]*)*)[/ \t]`, dockerfile)
+	copied := findAll(`^[ \t]*(?:COPY|ADD)[ \t]+(?:--(?:chown|chmod|link)\S*[ \t]+)*(?:\./)?(\w[\w.-]*(?:/\w[\w.-]*)*)[/ \t]`, dockerfile)
 	if i := slices.IndexFunc(copied, func(name string) bool { return p.stat(name) == nil }); i >= 0 && p.tree.err == nil {
 		p.warn("the Dockerfile copies %s, which is not in the source, so a build that includes that step fails. Create it first, "+
 			"select another Dockerfile with build.dockerfile, or %s", errs.Clip(copied[i]), useAuto)
@@ -112,6 +120,11 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 	if bareImage.MatchString(stage.base) && stage.Entrypoint+stage.Command == "" && len(spec.Container.Command)+len(spec.Container.Runtime.Entrypoint) == 0 && spec.Build.Output == "" {
 		p.reportNoCommand()
 	}
+	if spec.Build.Output == "" {
+		p.reportDevelopmentImage(dockerfile, stage)
+		p.reportServedFiles(dockerfile, stage)
+		p.reportMountedSettings(dockerfile, stage)
+	}
 	p.reportAppJSON()
 	p.reportPlatforms(stage.volumes, `run the process %s, "%s", as a service of a compose file`)
 	if bareImage.MatchString(stage.base) && spec.Container.ImageVolumes != fsm.ImageVolumesFresh && len(mountedPaths(spec)) == 0 && !strings.Contains(strings.Join(stage.volumes, ""), "$") {
@@ -119,7 +132,7 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 	}
 	p.reportVolumeOwner(dockerfile, stage)
 	// A Dockerfile's plan has no notes. A script in the image may create the secrets.
-	if stage.Entrypoint+stage.Command != "" && find(`(SECRET)`, dockerfile+p.scriptsOf(stage)) == "" {
+	if (stage.Entrypoint+stage.Command != "" || stage.isApache()) && find(`(SECRET)`, dockerfile+p.scriptsOf(stage)) == "" {
 		p.noteDefaultSecrets(p.readSources(p.nearestFiles()))
 	}
 	return append(p.warnings, p.reasons...)
@@ -199,7 +212,8 @@ func (p *project) reportUnkeptFiles(stage Stage) {
 	}
 	for _, s := range search.stores {
 		// The application's directory in the image is uncertain, so a volume counts if it has the name of any part of the path.
-		if s.unless != "" || slices.ContainsFunc(stage.volumes, func(volume string) bool { return slices.Contains(strings.Split(s.dir, "/"), path.Base(volume)) }) {
+		if s.unless != "" || slices.ContainsFunc(stage.volumes, func(volume string) bool { return slices.Contains(strings.Split(s.dir, "/"), path.Base(volume)) }) ||
+			slices.ContainsFunc(stage.databases(), func(file string) bool { return path.Dir(file) == "/"+relative(appDir, s.dir) }) { // Stage.Warnings reports it
 			continue
 		}
 		dir, fix := relative(appDir, s.dir), "Add its path in the container to volumes in kontiki.yaml"

@@ -65,7 +65,7 @@ func (p *project) noteVariables(sources []sourceFile) {
 
 // noteDefaultSecrets names the variables for secrets that fall back to a literal, with which the application starts and is insecure.
 func (p *project) noteDefaultSecrets(sources []sourceFile) {
-	const fallback = `(?:(?:getenv|environ\.get|ENV\.fetch|\bconfig|\benv(?:\.str)?)\(["']|ENV\[["']|process\.env\.)([A-Z0-9_]*SECRET[A-Z0-9_]*)(?:["'],(?: *default=)?|["'][)\]] (?:or|\|\|)| (?:\|\||\?\?))\s*["'][^"'\n]`
+	const fallback = `(?:(?:getenv|environ\.get|ENV\.fetch|\bconfig|\benv(?:\.str)?)\(["']|ENV\[["']|process\.env\.)([A-Z0-9_]*SECRET[A-Z0-9_]*)(?:["'],(?: *default=)?|["'][)\]] (?:or|\|\||\?[?:])| (?:\|\||\?\?))\s*["'][^"'\n]`
 	var names []string
 	for _, s := range sources {
 		found := findAll(fallback, s.text)
