@@ -140,11 +140,18 @@ func (p *project) describeSite(manifest packageJSON, f framework) {
 		p.warn(advice, "the server in "+server, runFile(server, ""), output)
 	case f.dependency == "astro" && slices.ContainsFunc([]string{"@astrojs/vercel", "@astrojs/netlify", "@astrojs/cloudflare"}, manifest.uses):
 		p.warn("Astro's adapter is for another host, so pages that are rendered on demand are not deployed. To deploy them, run: npx astro add node")
-	case len(p.glob("netlify/functions/*", "netlify/functions/*/*")) > 0, p.has("vercel.json") && len(p.glob("api/*.[jt]s")) > 0:
+	case p.hasFunctions():
 		p.warn("only the static site is deployed; its serverless functions do not run. Move them to a server, and set build.start in kontiki.yaml")
 	default:
 		p.reportDevelopmentProxy(output)
 	}
+}
+
+// hasFunctions reports whether the project has serverless functions for Netlify or Vercel.
+func (p *project) hasFunctions() bool {
+	const setting = `^(?:\[functions\][^\[]*?^[ \t]*directory|[ \t]*functions)[ \t]*=[ \t]*["']([\w./-]+)`
+	dir := path.Join(".", cmp.Or(find(setting, p.read("netlify.toml")), "netlify/functions"))
+	return p.glob(dir+"/*", dir+"/*/*") != nil || p.has("vercel.json") && p.glob("api/*.[jt]s") != nil
 }
 
 // reportDevelopmentProxy warns about a back end that the site reaches only through the proxy of its development server.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path"
 	"regexp"
@@ -25,6 +26,9 @@ func (p *project) reportOmissions(s stack, undecided project) {
 			p.warn("%s does not run. If the application needs it, set build.command in kontiki.yaml to: %s", script.name,
 				strings.Join(append(slices.Clone(p.build), script.command), " && "))
 		}
+	}
+	if p.has("Containerfile") && !p.settings.Auto {
+		p.because("Containerfile is not used; to build it instead, set build.dockerfile in kontiki.yaml to it")
 	}
 	p.reportAppJSON()
 	p.reportPlatforms(nil, `add "%s: %s" to a Procfile that also has a web process`)
@@ -54,6 +58,17 @@ func (p *project) reportMissingWeb(s stack, trial project) {
 	p.because("the Procfile has no web process, so nothing is served")
 }
 
+// FrontEnds returns the top-level folders of a tree that hold a front end which has not been built.
+func FrontEnds(tree fs.FS) []string {
+	return (&project{tree: &limitedTree{tree: tree}, dir: "."}).frontEnds()
+}
+
+func (p *project) frontEnds() []string {
+	return slices.DeleteFunc([]string{"client", "frontend", "front-end", "web", "ui"}, func(dir string) bool {
+		return find(`("build")\s*:`, p.read(dir+"/package.json")) == "" || p.first(dir+"/build/index.html", dir+"/dist/index.html") != ""
+	})
+}
+
 // findFrontEnd records the build of a front end in its own folder as skipped, unless the project's build refers to that folder
 // or the source has its output.
 func (p *project) findFrontEnd() {
@@ -61,9 +76,9 @@ func (p *project) findFrontEnd() {
 		return
 	}
 	known := strings.Join(slices.Concat(p.manifests, p.build, findAll(`"(?:[\w-]*(?:build|install|production)[\w:-]*|prepare)"\s*:\s*"((?:[^"\\]|\\.)*)"`, p.read("package.json"))), " ")
-	for _, dir := range []string{"client", "frontend", "front-end", "web", "ui"} {
+	for _, dir := range p.frontEnds() {
 		file := dir + "/package.json"
-		if find(`("build")\s*:`, p.read(file)) == "" || find(`\b(`+dir+`)\b`, known) != "" || p.first(dir+"/build/index.html", dir+"/dist/index.html") != "" {
+		if find(`\b(`+dir+`)\b`, known) != "" {
 			continue
 		}
 		command := "(cd " + dir + " && npm install --include=dev && npm run build)"

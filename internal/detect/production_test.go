@@ -72,13 +72,17 @@ func TestDevelopmentServersAreNotStarted(t *testing.T) {
 }
 
 func TestNothingIsDroppedSilently(t *testing.T) {
-	server := files("server.js", listens)
+	server, static := files("server.js", listens), nodeFiles("vite", "build", "vite build")+files("index.html", "")
 	site := nodeFiles("vite express", "build", "vite build") + files("index.html", "", "server/index.js", listens)
 	checkCases(t, map[string]productionCase{
 		"web process": {nodeFiles("express", "start", "node server.js") + server + files("Procfile", "worker: node mail.js"),
 			[]string{"warning: the Procfile has no web process", "web: node server.js", "!EXPOSE"}},
 		"worker that is the application": {nodeFiles("", "start", "node bot.js") + files("Procfile", "worker: node bot.js"), []string{"nothing is served", "!warning"}},
 		"server beside a bundler":        {site, []string{"static site in dist", "warning: only the static site", "node server/index.js"}},
+		"functions":                      {static + files("netlify.toml", "[build]\n  functions = './lambda/'", "lambda/mail.js", ""), []string{"serverless functions do not run"}},
+		"table of functions":             {static + files("netlify.toml", "[functions]\ndirectory = 'lambda'", "lambda/mail.js", ""), []string{"serverless functions do not run"}},
+		"no functions":                   {static + files("netlify.toml", "[build]\nfunctions = 'lambda'"), []string{"!warning"}},
+		"Containerfile":                  {static + files("Containerfile", "FROM a"), []string{"Containerfile is not used", "!warning"}},
 		"server chosen":                  {site + files("kontiki.yaml", "build: {start: node server/index.js}"), []string{"npm run build", "EXPOSE", "!warning"}},
 		"site chosen":                    {site + files("kontiki.yaml", "build: {auto: true, output: dist}"), []string{"static site in dist", "!warning"}},
 		"heroku-postbuild":               {nodeFiles("", "heroku-postbuild", "node generate.js") + server, []string{"&& npm run heroku-postbuild", "!warning"}},

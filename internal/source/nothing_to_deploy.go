@@ -24,7 +24,7 @@ var otherTools = []struct {
 	{[]string{"fly.toml", "render.yaml", "captain-definition", "Chart.yaml", "kustomization.yaml"}, "configures another hosting platform and is not supported",
 		"add a Dockerfile, or deploy the image named in that file with kontiki deploy --image"},
 	{slices.Sorted(maps.Keys(generatorOutputs)), "suggests that this site must be built first", ""},
-	{[]string{"deno.json"}, "suggests that this application or site must be built first", ""},
+	{[]string{"deno.json", "deno.jsonc"}, "suggests that this application or site must be built first", ""},
 	{[]string{"Procfile", "mix.exs", "Package.swift"}, "suggests that this is an application, which requires a Dockerfile", "add a Dockerfile that builds and starts the application"},
 }
 

@@ -74,7 +74,7 @@ func TestTreesOfOtherToolsAreNamed(t *testing.T) {
 	for name, next := range map[string]string{
 		"Procfile": "add a Dockerfile", "netlify.toml": "often dist",
 		"vercel.json": "often dist", "fly.toml": "--image", "deno.json": "often dist", "main.go": "go mod init", "main.rb": "bundle init", "mix.exs": "add a Dockerfile", "mkdocs.yml": "often site/",
-		"README.md": "build.output",
+		"README.md": "build.output", "deno.jsonc": "often dist",
 	} {
 		for from, s := range surveys(t, map[string]string{name: "x", "src/a": "x"}) {
 			_, err := s.Decide("", "")

@@ -97,6 +97,7 @@ func (l *loader) convert(project *types.Project) {
 	}
 	c.warnOfExampleValues()
 	c.warnOfMissingPackages()
+	c.warnOfFrontEnd()
 	if len(l.problems) == 0 {
 		c.validate()
 	}

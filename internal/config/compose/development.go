@@ -3,7 +3,6 @@ package compose
 import (
 	"cmp"
 	"io/fs"
-	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -13,12 +12,8 @@ import (
 	"kontiki/internal/detect"
 )
 
-var (
-	// developmentName matches the names of build stages and Dockerfiles.
-	developmentName = regexp.MustCompile(`(?i)(^|[/_.-])dev(elop(ment)?)?($|[/_.-])`)
-	// developmentMode matches NAME=VALUE.
-	developmentMode = regexp.MustCompile(`(?i)^(\w+_)?(env(ironment)?=(dev|development|local)|debug=(true|1|on))$`)
-)
+// developmentName matches the names of build stages and Dockerfiles.
+var developmentName = regexp.MustCompile(`(?i)(^|[/_.-])dev(elop(ment)?)?($|[/_.-])`)
 
 // stage returns the stage that the service builds. It is empty if there is none, or if the Dockerfile cannot be read.
 func (s *service) stage() detect.Stage {
@@ -65,9 +60,38 @@ func (s *service) warnOfDevelopment() {
 	case s.out.Image == nil && !s.isDatastore() && developmentName.MatchString(path.Base(dockerfile)):
 		s.warn(s.at("build", "dockerfile"), "%s is meant for development. Use a production Dockerfile, %s", dockerfile, s.alternatives())
 	}
-	modes := slices.DeleteFunc(slices.Sorted(maps.Keys(s.out.Env)), func(name string) bool { return !developmentMode.MatchString(name + "=" + s.out.Env[name]) })
-	if len(modes) > 0 && !s.compose.Worker {
-		s.warn(s.at("environment"), "the service is public and runs in a development or debug mode, which can reveal code and secrets. Set a production value for %s", strings.Join(modes, ", "))
+	const advice = "the service is %s and runs in a development or debug mode, which can reveal code and secrets. Set a production value for %s"
+	switch modes := strings.Join(detect.DevelopmentModes(s.out.Env), ", "); {
+	case modes == "":
+	case !s.compose.Worker:
+		s.warn(s.at("environment"), advice, "public", modes)
+	case s.in.Build != nil && !s.out.OneShot && !s.isDatastore() && slices.ContainsFunc(s.services, func(front *service) bool { return !front.compose.Worker && front.dependsOn(s) }):
+		s.warn(s.at("environment"), advice, "behind a public service", modes)
+	}
+}
+
+// dependsOn reports whether the service lists another one in depends_on.
+func (s *service) dependsOn(other *service) bool {
+	return s.in.DependsOn[other.in.Name].Condition != ""
+}
+
+// warnOfFrontEnd points out a front end in its own folder that the file leaves out, although it builds other parts of the source.
+func (c *converter) warnOfFrontEnd() {
+	built := slices.IndexFunc(c.services, func(s *service) bool { return s.in.Build != nil })
+	for _, dir := range detect.FrontEnds(c.tree) {
+		if built >= 0 && !slices.ContainsFunc(c.services, func(s *service) bool {
+			paths := slices.Clone(s.compose.TreePaths())
+			if s.in.Build != nil {
+				paths = append(paths, s.in.Build.Context)
+			}
+			return strings.Contains(s.in.Name+" "+s.in.Image, dir) || slices.ContainsFunc(paths, func(name string) bool {
+				top, _, _ := strings.Cut(path.Clean(name), "/")
+				return top == "." || top == dir
+			})
+		}) {
+			c.warn(origin{file: c.app.Files[0]}, "no service builds or mounts the front end in %s. If the application needs it, add a service for it, "+
+				"or deploy it as another project with build: {auto: true, context: %s} in kontiki.yaml", dir, dir)
+		}
 	}
 }
 
@@ -75,7 +99,7 @@ func (s *service) warnOfDevelopment() {
 // CLI, gets no arguments and works on mounted files.
 func (s *service) warnOfTool() {
 	words := slices.DeleteFunc(slices.Clone(s.in.Entrypoint), func(word string) bool { return strings.HasPrefix(word, "-") })
-	needed := slices.ContainsFunc(s.services, func(other *service) bool { return other.in.DependsOn[s.in.Name].Condition != "" })
+	needed := slices.ContainsFunc(s.services, func(other *service) bool { return other.dependsOn(s) })
 	named := len(words) > 0 && path.Base(words[len(words)-1]) == s.in.Name || len(words) == 0 && strings.HasSuffix(s.in.Name, "cli")
 	if named && len(s.in.Command) == 0 && s.in.Restart == "" && s.compose.Worker && !s.out.OneShot && !needed && len(s.compose.TreePaths()) > 0 {
 		s.warn(s.at(), "the service has no command, so it appears to be a tool for docker compose run. "+

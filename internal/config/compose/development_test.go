@@ -158,3 +158,28 @@ func TestAnExamplePINIsNamed(t *testing.T) {
 	app := mustLoad(t, files{"compose.yaml": "services: {web: {image: a, environment: [A_PIN=123456, B_PIN=730519]}}"}, Options{})
 	equal(t, "the warning", strings.Contains(strings.Join(app.Warnings, "\n"), "example values: A_PIN."), true)
 }
+
+func TestBackEndOfAProxyIsChecked(t *testing.T) {
+	for dependency, behind := range map[string]bool{"[app]": true, "[]": false} {
+		app := mustLoad(t, files{"Dockerfile": "FROM a", "proxy.Dockerfile": "FROM b", ".env.example": "JWT_SECRET=a", "app.env": "APP_DEBUG=1",
+			"compose.yaml": "services: {app: {build: ., env_file: app.env}, web: {build: {context: ., dockerfile: proxy.Dockerfile}, ports: ['80:80'], depends_on: " + dependency + "}}"}, Options{})
+		warnings := strings.Join(app.Warnings, "\n")
+		equal(t, "debug mode, "+dependency, strings.Contains(warnings, "behind a public service and runs in a development"), behind)
+		equal(t, "secrets, "+dependency, strings.Contains(warnings, "does not get: JWT_SECRET"), !behind)
+	}
+}
+
+func TestOmittedFrontEndIsReported(t *testing.T) {
+	for services, want := range map[string]bool{
+		"a: {build: api}":                                     true,
+		"a: {build: .}":                                       false,
+		"a: {image: a}":                                       false,
+		"a: {build: api}, b: {build: ./client}":               false,
+		"a: {build: api}, b: {image: shop/client}":            false,
+		"a: {build: api, volumes: ['./client/dist:/www:ro']}": false,
+	} {
+		app := mustLoad(t, files{"compose.yaml": "services: {" + services + "}", "Dockerfile": "FROM a", "api/Dockerfile": "FROM a", "client/Dockerfile": "FROM a",
+			"client/package.json": `{"scripts": {"build": "vite build"}}`, "client/dist/a.js": "a"}, Options{})
+		equal(t, services, strings.Contains(strings.Join(app.Warnings, "\n"), "the front end in client"), want)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"kontiki/errs"
@@ -75,6 +76,12 @@ func (l *loader) withExample(hint, name string) string {
 // lists secrets that the service does not get, because a secret has no safe default.
 func (s *service) noteExampleEnv() {
 	if s.out.Image != nil || s.compose.Worker || len(s.in.EnvFiles) > 0 {
+		return
+	}
+	if slices.ContainsFunc(s.services, func(backend *service) bool { // a proxy's back end gets the variables
+		return s.dependsOn(backend) && len(backend.in.EnvFiles) > 0 && backend.in.Build != nil &&
+			backend.spec.Build.Context == s.spec.Build.Context && backend.spec.Build.Dockerfile != s.spec.Build.Dockerfile
+	}) {
 		return
 	}
 	examples := s.examples(path.Join(s.spec.Build.Context, ".env"))
