@@ -327,6 +327,9 @@ func TestFollowThroughBrokenConnections(t *testing.T) {
 	if want := ",1,2,2"; strings.Join(asked, ",") != want {
 		t.Errorf("asked for what follows %q", asked)
 	}
+	if c.Index() != 4 {
+		t.Errorf("later reads wait for index %d, and could find the deployment still running", c.Index())
+	}
 }
 
 func TestFollowGivesUp(t *testing.T) {

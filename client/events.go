@@ -46,7 +46,10 @@ func (c *Client) stream(ctx context.Context, path string, query url.Values, sinc
 		return strconv.FormatUint(pos.index, 10)
 	}, func(body io.Reader) (bool, error) {
 		before := pos.seen
-		err := pos.events(body, query == nil, fn)
+		err := pos.events(body, query == nil, func(e api.Event) error {
+			c.Observe(e.Index) // the next read may reach a node that has not applied the event yet
+			return fn(e)
+		})
 		return pos.seen > before, err
 	})
 }
