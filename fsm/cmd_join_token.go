@@ -7,8 +7,9 @@ import (
 
 // JoinTokenCreate adds a token that admits one node.
 type JoinTokenCreate struct {
-	ID        string `cbor:"id"` // hex SHA-256 of the secret
-	ExpiresAt Time   `cbor:"expires_at"`
+	ID        string  `cbor:"id"` // hex SHA-256 of the secret
+	ExpiresAt Time    `cbor:"expires_at"`
+	Issuer    *Issuer `cbor:"issuer,omitempty" level:"9,optional"`
 }
 
 // Kind implements Body.
@@ -39,7 +40,7 @@ func applyJoinTokenCreate(t *tx, _ Command, b JoinTokenCreate) (any, error) {
 			drop(t, tableJoinTokens, old.ID, old)
 		}
 	}
-	j := &JoinToken{ID: b.ID, ExpiresAt: b.ExpiresAt, CreatedAt: t.now}
+	j := &JoinToken{ID: b.ID, ExpiresAt: b.ExpiresAt, CreatedAt: t.now, Issuer: b.Issuer}
 	put(t, tableJoinTokens, j, &j.Indexes)
 	return nil, nil
 }

@@ -56,6 +56,9 @@ func applyNodeJoin(t *tx, _ Command, b NodeJoin) (any, error) {
 	if tok == nil || tok.ExpiresAt < t.now {
 		return nil, errs.New(errs.JoinToken, "the join token is unknown or expired").WithHint("create a new join token with: kontiki token join")
 	}
+	if tok.UsedBy == "" && !s.administers(tok.Issuer, []Grant{{Role: Admin}}) {
+		return nil, errs.New(errs.JoinToken, "the user or token that created the join token is no longer an admin").WithHint("create a new join token with: kontiki token join")
+	}
 	known := s.Node(b.Node.ID)
 	again := known != nil && tok.UsedBy == b.Node.ID
 	switch {

@@ -84,7 +84,8 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 	}
 	p := *old
 	p.Health, p.UpdatedAt = p.Health.withStatus(status, reason, t.now), t.now
-	if t.has(feature.Recovery) && p.Restore.Active() && p.Restore.Move == nil { // the restore must not start these services again
+	// The restore must not start these services again, or count them as left stopped.
+	if t.has(feature.Recovery) && (p.Restore.Active() && p.Restore.Move == nil || len(s.StoppedByRestore(old)) > 0) {
 		r := *p.Restore
 		r.Services = slices.DeleteFunc(slices.Clone(r.Services), func(name string) bool { return len(names) == 0 || slices.Contains(names, name) })
 		p.Restore = &r

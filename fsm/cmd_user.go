@@ -14,8 +14,9 @@ type UserPut struct {
 	Had    []Grant `cbor:"had,omitempty"`    // the roles that the authorization check saw; the command fails if they have changed
 	// Invite is the SHA-256 of the secret in a one-time link, or nil. The current password stays valid until the link
 	// is used to set a new one.
-	Invite      []byte `cbor:"invite,omitempty"`
-	InviteUntil Time   `cbor:"invite_until,omitempty"`
+	Invite      []byte  `cbor:"invite,omitempty"`
+	InviteUntil Time    `cbor:"invite_until,omitempty"`
+	InvitedBy   *Issuer `cbor:"invited_by,omitempty" level:"9,optional"`
 }
 
 // Kind implements Body.
@@ -88,7 +89,7 @@ func applyUserPut(t *tx, _ Command, b UserPut) (any, error) {
 	}
 	u.Grants = grants
 	if b.Invite != nil {
-		u.Invite, u.InviteUntil = b.Invite, b.InviteUntil
+		u.Invite, u.InviteUntil, u.InvitedBy = b.Invite, b.InviteUntil, b.InvitedBy
 	}
 	if old != nil && old.admin() && !u.admin() && !t.hasOtherAdmin("", b.Name) {
 		return nil, t.lastAdmin(b.Name)
@@ -104,7 +105,7 @@ func applyUserPassword(t *tx, _ Command, b UserPassword) (any, error) {
 		return nil, notFound("user", b.Name)
 	case b.Password == "" || len(b.Password) > maxPasswordHash || !Printable(b.Password):
 		return nil, errs.New(errs.BadCommand, "the password hash is invalid")
-	case b.Invite != nil && !old.invited(b.Invite, t.now):
+	case b.Invite != nil && !t.state().invited(old, b.Invite, t.now):
 		return nil, errs.New(errs.Conflict, "the link has expired or was already used").WithHint("ask an administrator for another one: kontiki user invite %s", b.Name)
 	case b.Invite == nil && (b.Replaces == "" || b.Replaces != old.Password):
 		return nil, errs.New(errs.Conflict, "the password was changed by another request").WithHint("sign in again")
@@ -115,7 +116,7 @@ func applyUserPassword(t *tx, _ Command, b UserPassword) (any, error) {
 	}
 	u := *old
 	u.TOTP = factor
-	u.Password, u.PasswordAt, u.Invite, u.InviteUntil = b.Password, t.now, nil, 0
+	u.Password, u.PasswordAt, u.Invite, u.InviteUntil, u.InvitedBy = b.Password, t.now, nil, 0, nil
 	put(t, tableUsers, &u, &u.Indexes)
 	t.endSessions(func(s *Token) bool { return s.User == b.Name })
 	return nil, nil

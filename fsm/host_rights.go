@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // DefaultCapabilities are the capabilities of PresetDocker: Docker's defaults except NET_RAW, which a container must
@@ -163,9 +164,16 @@ func applyHostRightRevoke(t *tx, _ Command, b HostRightRevoke) (any, error) {
 	p := *old
 	p.HostRights, p.UpdatedAt = without(old.HostRights, b.Right), t.now
 	for w := range t.state().WorkloadsOf(p.Name) {
-		if (w.Live() || w.Status == StatusRunning) && len(p.MissingHostRights(w.Spec)) > len(old.MissingHostRights(w.Spec)) {
+		if len(p.MissingHostRights(w.Spec)) == len(old.MissingHostRights(w.Spec)) {
+			continue
+		}
+		if w.Live() || w.Status == StatusRunning {
 			return nil, errs.New(errs.Conflict, "deployment #%d of project %q uses the host right %s", w.Number, p.Name, b.Right).
 				WithHint("redeploy the project without this host right, or delete the project; then revoke the right")
+		}
+		if j := t.state().JobUsing(w); j != nil && t.has(feature.Issuers) {
+			return nil, errs.New(errs.Conflict, "a run of job %s of project %q uses the host right %s", j.Spec.Name, p.Name, b.Right).
+				WithHint("wait for the run, or cancel it: kontiki jobs cancel %s %s", p.Name, j.Spec.Name)
 		}
 	}
 	put(t, tableProjects, &p, &p.Indexes)

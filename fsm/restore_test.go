@@ -264,6 +264,9 @@ func TestUndoingARestoreStartsTheServicesThatItLeftStopped(t *testing.T) {
 				t.Errorf("with compose = %t, no service counts as left stopped", compose)
 			}
 		}
+		if l.Must(t, fsm.ProjectStop{Project: "db"}); len(l.State().StoppedByRestore(l.project())) > 0 {
+			t.Errorf("with compose = %t, a service that the user has stopped counts as left stopped", compose)
+		}
 	}
 }
 

@@ -67,7 +67,8 @@ func (s *State) withSourceFiles(env map[string]Sealed, from *Deployment) map[str
 	maps.DeleteFunc(files, func(name string, _ Sealed) bool {
 		sent := strings.HasPrefix(name, sentFilePrefix) && from.SetBy[EnvKey(name)] != SetByInheritance
 		_, current := env[name]
-		return !sent && !IsSourceFile(name) && (current || !strings.HasPrefix(name, commandPrefix) || !s.Has(feature.CommandSecrets))
+		ofCommand := strings.HasPrefix(name, commandPrefix) || strings.HasPrefix(name, ScriptVariable(""))
+		return !sent && !IsSourceFile(name) && (current || !ofCommand || !s.Has(feature.CommandSecrets))
 	})
 	maps.DeleteFunc(env, func(name string, _ Sealed) bool { return IsSourceFile(name) })
 	return envOver(env, files)

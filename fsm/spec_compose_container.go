@@ -141,6 +141,9 @@ const commandPrefix = privatePrefix + "command."
 // CommandVariable returns the private variable for a secret that a project file interpolates into a command or build argument.
 func CommandVariable(name string) string { return commandPrefix + name }
 
+// ScriptVariable returns the name of the variable with a secret that build.command or build.start refers to.
+func ScriptVariable(name string) string { return "KONTIKI_SECRET_" + name }
+
 // CutCommandVariable is the inverse of CommandVariable.
 func CutCommandVariable(key string) (name string, found bool) {
 	return strings.CutPrefix(key, commandPrefix)

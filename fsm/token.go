@@ -32,10 +32,11 @@ const (
 
 // JoinToken admits one node, once.
 type JoinToken struct {
-	ID        string `json:"id"` // hex of the secret's SHA-256
-	ExpiresAt Time   `json:"expires_at"`
-	UsedBy    string `json:"used_by,omitempty"` // node ID
-	Settled   bool   `json:"settled,omitempty"` // the node in UsedBy has made contact, so the token cannot be reused
-	CreatedAt Time   `json:"created_at"`
+	ID        string  `json:"id"` // hex of the secret's SHA-256
+	ExpiresAt Time    `json:"expires_at"`
+	UsedBy    string  `json:"used_by,omitempty"` // node ID
+	Settled   bool    `json:"settled,omitempty"` // the node in UsedBy has made contact, so the token cannot be reused
+	Issuer    *Issuer `json:"-" cbor:"issuer,omitempty" level:"9,optional"`
+	CreatedAt Time    `json:"created_at"`
 	Indexes
 }

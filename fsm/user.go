@@ -9,11 +9,12 @@ type User struct {
 	// Password is the password hash, in a format that this package does not interpret; "" until a password is set.
 	Password string `json:"-" cbor:"password,omitempty"`
 	// Invite is the SHA-256 of the secret in the one-time link for setting a password, or nil.
-	Invite      []byte `json:"-" cbor:"invite,omitempty"`
-	InviteUntil Time   `json:"invite_until,omitzero"`
-	CreatedAt   Time   `json:"created_at"`
-	PasswordAt  Time   `json:"password_at,omitzero"`
-	SignedInAt  Time   `json:"signed_in_at,omitzero"` // last sign-in
+	Invite      []byte  `json:"-" cbor:"invite,omitempty"`
+	InviteUntil Time    `json:"invite_until,omitzero"`
+	InvitedBy   *Issuer `json:"-" cbor:"invited_by,omitempty" level:"9,optional"`
+	CreatedAt   Time    `json:"created_at"`
+	PasswordAt  Time    `json:"password_at,omitzero"`
+	SignedInAt  Time    `json:"signed_in_at,omitzero"` // last sign-in
 	// SSO is set for a user who signs in through single sign-on. Such a user has no password, and the roles of their groups.
 	SSO *SSOIdentity `json:"sso,omitempty"`
 	// TOTP is set if the user has enabled two-factor authentication.
@@ -31,15 +32,15 @@ func (s *State) Users() func(yield func(*User) bool) { return all[User](s, table
 // or expired.
 func (s *State) UserByInvite(hash []byte, now Time) *User {
 	for u := range s.Users() {
-		if u.invited(hash, now) {
+		if s.invited(u, hash, now) {
 			return u
 		}
 	}
 	return nil
 }
 
-func (u *User) invited(hash []byte, now Time) bool {
-	return len(u.Invite) > 0 && string(u.Invite) == string(hash) && now < u.InviteUntil
+func (s *State) invited(u *User, hash []byte, now Time) bool {
+	return len(u.Invite) > 0 && string(u.Invite) == string(hash) && now < u.InviteUntil && s.administers(u.InvitedBy, u.Grants)
 }
 
 const (

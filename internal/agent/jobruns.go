@@ -156,6 +156,9 @@ func (a *Agent) createRun(ctx context.Context, s *fsm.State, j *fsm.Job, r fsm.J
 
 // prepareOneOff fetches a workload's image and mounted files if this node lacks them, and returns its decrypted variables.
 func (a *Agent) prepareOneOff(ctx context.Context, w *fsm.Deployment, log *stepLog) (map[string]string, error) {
+	if err := a.checkHostPaths(w); err != nil {
+		return nil, err
+	}
 	env, _, err := a.prepareContainer(ctx, w, log)
 	if err != nil {
 		return nil, err

@@ -54,9 +54,6 @@ func command(put func(*Project, []string)) func(*decoder, *item) error {
 	}
 }
 
-// scriptVariable is the prefix of the variables that pass secrets to a script.
-const scriptVariable = "KONTIKI_SECRET_"
-
 // script reads a shell command that becomes part of a generated Dockerfile, where it cannot be encrypted. Its secrets become variables
 // of the deployment, provided that the shell expands them to what it would have read.
 func script(put func(*Project, string)) func(*decoder, *item) error {
@@ -73,7 +70,8 @@ func script(put func(*Project, string)) func(*decoder, *item) error {
 			text = hidden[0]
 			for key, value := range found {
 				name, _ := fsm.CutCommandVariable(key)
-				text, d.secrets[scriptVariable+name] = strings.ReplaceAll(text, "${"+key+"}", "${"+scriptVariable+name+"}"), value
+				name = fsm.ScriptVariable(name)
+				text, d.secrets[name] = strings.ReplaceAll(text, "${"+key+"}", "${"+name+":?}"), value // a pull request's preview lacks it, and must fail
 			}
 		}
 		put(d.p, strings.TrimSpace(text))

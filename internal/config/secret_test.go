@@ -92,7 +92,7 @@ func TestASecretInABuildCommandBecomesAVariable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b := p.Spec.Build; b.Command != `make TOKEN="${KONTIKI_SECRET_TOKEN}" fast` || b.Start != "run ${KONTIKI_SECRET_TOKEN}" || !maps.Equal(p.Spec.Env, map[string]string{"KONTIKI_SECRET_TOKEN": "canary&1"}) {
+	if b := p.Spec.Build; b.Command != `make TOKEN="${KONTIKI_SECRET_TOKEN:?}" fast` || b.Start != "run ${KONTIKI_SECRET_TOKEN:?}" || !maps.Equal(p.Spec.Env, map[string]string{"KONTIKI_SECRET_TOKEN": "canary&1"}) {
 		t.Errorf("the build is %+v, with the variables %v", b, p.Spec.Env)
 	}
 }

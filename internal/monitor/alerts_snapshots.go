@@ -28,7 +28,7 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 		if stopped := o.State.StoppedByRestore(p); len(stopped) > 0 {
 			start := o.State.Deployment(p.Restore.ID)
 			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: "start the services: kontiki start " + p.Name,
-				Message: fmt.Sprintf("project %s: %s is still stopped after a restore, because deployment #%d did not go live", p.Name, stopped[0].DisplayName(), start.Number)})
+				Message: fmt.Sprintf("project %s: %s is still stopped after a restore or move, because deployment #%d did not go live", p.Name, stopped[0].DisplayName(), start.Number)})
 		}
 		if p.SnapshotUploadError != "" && o.State.Settings().SnapshotsTo != "" {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_upload_failing", Object: p.Name, Project: p.Name, Hint: hint,

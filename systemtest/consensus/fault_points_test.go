@@ -15,6 +15,7 @@ import (
 // covered lists the fault points that no scenario reaches, by prefix, with the test that does, as package.Function.
 var covered = map[string]string{
 	"agent.restart.":     "internal/agent.TestFaultAtEveryPointOfApps",
+	"hostpath.record.":   "internal/volume/hostpath.TestAFailedRecordIsRetried",
 	"agent.job.":         "systemtest/compose.TestJobRunsOnceAfterAKill",
 	"preview.status.":    "internal/preview.TestStatusSurvivesALeaderChange",
 	"jobs.trigger.":      "internal/jobs.TestSchedulerRecoversFromFaults",

@@ -134,7 +134,7 @@ func (s *Handlers) invite(c *rest.Call, status int, put fsm.UserPut) error {
 		return err
 	}
 	sum := sha256.Sum256([]byte(secret))
-	put.Invite, put.InviteUntil = sum[:], fsm.Now()+inviteLifetime
+	put.Invite, put.InviteUntil, put.InvitedBy = sum[:], fsm.Now()+inviteLifetime, c.State.IssuerOf(c.Token)
 	if _, err := c.Propose(put, c.Doc); err != nil {
 		return err
 	}

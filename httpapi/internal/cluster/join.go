@@ -77,7 +77,7 @@ func (s *Handlers) CreateJoinToken(c *rest.Call) error {
 	sum := sha256.Sum256([]byte(secret))
 	id := hex.EncodeToString(sum[:])
 	expires := fsm.Time(time.Now().UnixMilli()) + fsm.Time(in.TTL)
-	if _, err := c.Propose(fsm.JoinTokenCreate{ID: id, ExpiresAt: expires}, c.Doc); err != nil {
+	if _, err := c.Propose(fsm.JoinTokenCreate{ID: id, ExpiresAt: expires, Issuer: c.State.IssuerOf(c.Token)}, c.Doc); err != nil {
 		return err
 	}
 	if made := c.Replica.State().JoinToken(id); made != nil {

@@ -101,7 +101,8 @@ func (s *Handlers) ChangeEnv(c *rest.Call) error {
 	out := envNames(state, p)
 	if live := state.ActiveOf(p); live != nil {
 		for _, name := range slices.Sorted(maps.Keys(change.Set)) {
-			if _, has := live.Spec.Env[fsm.CommandVariable(name)]; has {
+			_, inCommand := live.Spec.Env[fsm.CommandVariable(name)]
+			if _, inScript := live.Spec.Env[fsm.ScriptVariable(name)]; inCommand || inScript {
 				warnings = append(warnings, "the commands in kontiki.yaml keep their value of ${"+name+"}; to change it, export it in your shell and run kontiki deploy")
 			}
 		}

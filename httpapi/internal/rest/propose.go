@@ -66,10 +66,14 @@ func (c *Call) RecordReveal(record fsm.Body) error {
 	if _, err := c.Commit(c.Command(record)); err != nil {
 		return err
 	}
-	if !c.StillAuthorized(c) { // the state now includes every revocation that preceded the request
+	c.Writer.Header().Set("Cache-Control", "no-store")
+	return c.checkRevoked() // the state now includes every revocation that preceded the request
+}
+
+func (c *Call) checkRevoked() error {
+	if !c.StillAuthorized(c) {
 		return Unauthorized("the token was revoked or no longer has the required role")
 	}
-	c.Writer.Header().Set("Cache-Control", "no-store")
 	return nil
 }
 

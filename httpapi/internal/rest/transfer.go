@@ -33,7 +33,7 @@ func ArchiveMedia(header string) (string, error) {
 	return media, nil
 }
 
-// UploadBody reads an upload that may take any time in total, but must not stall or exceed the limit.
+// UploadBody reads an upload that may take any time in total, but must not stall, exceed the limit or outlast its token.
 type UploadBody struct {
 	call     *Call
 	from     io.Reader
@@ -57,6 +57,9 @@ func (b *UploadBody) Read(p []byte) (int, error) {
 	if now := time.Now(); now.Sub(b.extended) > time.Second {
 		b.extended = now
 		b.call.extend(now.Add(uploadIdleTimeout), now.Add(uploadResponseTimeout))
+		if b.Err = b.call.checkRevoked(); b.Err != nil {
+			return 0, b.Err
+		}
 	}
 	n, err := b.from.Read(p)
 	b.n += int64(n)
@@ -85,7 +88,7 @@ func (c *Call) Uploaded() { c.extend(time.Time{}, time.Now().Add(uploadResponseT
 func (c *Call) Attach(contentType, filename string, write func(io.Writer) error) error {
 	c.ClearDeadlines()
 	defer c.ClearDeadlines()
-	file := attachment{c, contentType, filename}
+	file := &attachment{call: c, contentType: contentType, filename: filename}
 	err := write(file)
 	if end := c.Request.Header.Get(api.HeaderEnd); err == nil && end != "" {
 		_, err = io.WriteString(file, end)
@@ -104,9 +107,16 @@ func (c *Call) Attach(contentType, filename string, write func(io.Writer) error)
 type attachment struct {
 	call                  *Call
 	contentType, filename string
+	authorized            time.Time // when the token was last checked
 }
 
-func (a attachment) Write(b []byte) (int, error) {
+func (a *attachment) Write(b []byte) (int, error) {
+	if time.Since(a.authorized) > time.Second {
+		if err := a.call.checkRevoked(); err != nil {
+			return 0, err
+		}
+		a.authorized = time.Now()
+	}
 	w := a.call.Writer
 	if !w.Written() {
 		w.Header().Set("Content-Type", a.contentType)

@@ -34,7 +34,12 @@ func (m *Snapshotter) ReadVolumes(ctx context.Context, project string, w io.Writ
 	noSpace, err := m.exportTemporary(ctx, before, project, names, w, progress)
 	if noSpace {
 		m.Logger.Warn("no space for a temporary snapshot; pausing the containers until their volumes are backed up", "project", project, "error", err)
-		err = cmp.Or(m.Engine.PackVolumes(ctx, project, names, w), m.checkPrimaries(before, project, names))
+		release, err := m.Switches.Shared(ctx, project, nil)
+		if err != nil {
+			return names, err
+		}
+		defer release()
+		return names, cmp.Or(m.Engine.PackVolumes(ctx, project, names, w), m.checkPrimaries(before, project, names))
 	}
 	return names, err
 }

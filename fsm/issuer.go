@@ -1,0 +1,42 @@
+package fsm
+
+import (
+	"slices"
+
+	"kontiki/internal/base/feature"
+)
+
+// Issuer is who created a join token or an invitation: a user, or else the ID of a service token. Such a secret is listed nowhere and
+// cannot be revoked, so it works only while its issuer could create it again.
+type Issuer struct {
+	User  string `cbor:"user,omitempty"`
+	Token string `cbor:"token,omitempty"`
+}
+
+// IssuerOf returns the issuer of the secrets that are created with a token, or nil if the cluster cannot record one yet.
+func (s *State) IssuerOf(t *Token) *Issuer {
+	switch {
+	case !s.Has(feature.Issuers):
+		return nil
+	case t.User != "":
+		return &Issuer{User: t.User}
+	}
+	return &Issuer{Token: t.ID}
+}
+
+// administers reports whether the issuer still administers everything that the grants refer to. A nil issuer is unknown, and does.
+func (s *State) administers(i *Issuer, grants []Grant) bool {
+	if i == nil {
+		return true
+	}
+	var own []Grant
+	if u := s.User(i.User); u != nil {
+		own = u.Grants
+	} else if t := s.Token(i.Token); t != nil && t.RevokedAt == 0 {
+		if own = t.Grants; t.Role == TokenAdmin {
+			return true
+		}
+	}
+	lacks := func(project string) bool { return roleIn(own, project) != Admin }
+	return !slices.ContainsFunc(grants, func(g Grant) bool { return len(g.Projects) == 0 && lacks("") || slices.ContainsFunc(g.Projects, lacks) })
+}

@@ -1,0 +1,86 @@
+package httpapi_test
+
+import (
+	"bytes"
+	"io"
+	"slices"
+	"testing"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/iofunc"
+	"kontiki/internal/base/testtier"
+)
+
+func TestAnInvitationEndsWithItsCreatorsRights(t *testing.T) {
+	g := current(t, 1, nil)
+	root := g.client(t, adminSecret, 0)
+	ann := g.client(t, g.limited(t, "ann", in(fsm.Admin, "shop")), 0)
+	invited, err := ann.AddUser(t.Context(), api.UserAdd{Name: "bob", Grants: []fsm.Grant{in(fsm.Viewer, "shop")}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	valid := func() bool { return g.State().UserByInvite(hashOf(keyOf(t, invited)), fsm.Now()) != nil }
+	for _, role := range []fsm.Grant{in(fsm.Admin), in(fsm.Admin, "shop")} {
+		if _, err := root.SetUser(t.Context(), "bob", api.UserSet{Grants: []fsm.Grant{role}}); err != nil || valid() != (role.Projects != nil) {
+			t.Errorf("with the role %+v, the link is valid: %t, %v", role, valid(), err)
+		}
+	}
+	g.must(t, fsm.TokenRevoke{ID: g.State().User("bob").InvitedBy.Token})
+	wantCode(t, root.SetPassword(t.Context(), api.PasswordSet{Name: "bob", Key: keyOf(t, invited), Password: herPassword}), errs.Unauthorized)
+}
+
+func TestAJoinTokenEndsWithItsCreator(t *testing.T) {
+	g := current(t, 1, nil)
+	g.must(t, fsm.UserPut{Name: "ann", New: true, Grants: []fsm.Grant{in(fsm.Admin)}},
+		fsm.TokenCreate{Token: fsm.Token{ID: fsm.NewID(), Name: "laptop", Hash: hashOf("kt_ann"), Role: fsm.TokenLimited, User: "ann"}})
+	for range 2 {
+		if _, err := g.client(t, "kt_ann", 0).CreateJoinToken(t.Context(), 3_600_000); err != nil {
+			t.Fatal(err)
+		}
+	}
+	tokens := slices.Collect(g.State().JoinTokens())
+	g.must(t, fsm.NodeJoin{TokenID: tokens[len(tokens)-1].ID, Node: fsm.Node{ID: "n8", ClusterAddr: "127.0.0.1:8"}}, fsm.UserRemove{Name: "ann"})
+	tokens = slices.DeleteFunc(slices.Collect(g.State().JoinTokens()), func(j *fsm.JoinToken) bool { return j.UsedBy != "" })
+	wantCode(t, g.Try(fsm.NodeJoin{TokenID: tokens[0].ID, Node: fsm.Node{ID: "n9", ClusterAddr: "127.0.0.1:9"}}), errs.JoinToken)
+}
+
+func TestAnExpiringAdminTokenCreatesNoPermanentOne(t *testing.T) {
+	g := current(t, 1, nil)
+	first, err := g.client(t, adminSecret, 0).CreateToken(t.Context(), api.TokenCreate{Name: "contractor", Role: "admin", TTL: 3_600_000})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, role := range map[string]string{"same": "", "other": "admin"} {
+		second, err := g.client(t, first.Secret, 0).CreateToken(t.Context(), api.TokenCreate{Name: name, Role: role})
+		if err != nil || second.Token.ExpiresAt != first.Token.ExpiresAt || second.Token.Maker != first.Token.ID {
+			t.Errorf("with the role %q, it is %+v, %v", role, second.Token, err)
+		}
+	}
+}
+
+func TestAnUploadEndsWithItsToken(t *testing.T) {
+	testtier.Slow(t)
+	g := current(t, 1, nil)
+	token, err := g.client(t, adminSecret, 0).CreateToken(t.Context(), api.TokenCreate{Name: "ci", Role: "deployer"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	sent, tick := 0, time.Tick(20*time.Millisecond)
+	slow := iofunc.Reader(func(b []byte) (int, error) {
+		switch <-tick; {
+		case sent == 10:
+			g.must(t, fsm.TokenRevoke{ID: token.Token.ID})
+		case sent == 1000:
+			return 0, io.EOF
+		}
+		sent++
+		return min(len(b), 100), nil
+	})
+	_, err = g.client(t, token.Secret, 0).DeployStream(t.Context(), "shop", api.Deploy{Create: true}, io.MultiReader(bytes.NewReader(archive("")), slow))
+	if err == nil || g.State().Project("shop") != nil {
+		t.Errorf("the upload was accepted: %v", err)
+	}
+}
