@@ -19,7 +19,7 @@ import (
 // Directories below the data directory.
 const (
 	clonesDir    = "clones"       // clones of repositories
-	mountsDir    = "mounts"       // mount points that have held host paths
+	mountsDir    = "mounts"       // mount points that have held host paths or Docker's volumes
 	walDir       = "wal"          // archived WAL of databases
 	snapshotsDir = "snapshots"    // snapshots of volumes
 	stagingDir   = "kept-volumes" // volume data from a backup, kept here until it has been restored to the volumes

@@ -108,7 +108,7 @@ func (n *Node) rememberEngine() error {
 func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	e, err := openContainerEngine(ctx, engine.Config{Host: n.cfg.DockerHost, ClusterID: n.identity.ClusterID, NodeID: n.ID(),
 		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, SaveOutput: n.logs.KeepOutput, Lazy: n.identity.Docker, Attach: n.attachToNetwork, OpenBlob: n.blobs.Open, Leases: leaseGate{n},
-		PausedSince: n.snapshots.PausedSince, OnDiskFull: n.copyStopped, Trash: trash.Containers{Node: n.ID(), Replica: n.fsm, Propose: n.proposeCommand, Losses: &n.losses},
+		PausedSince: n.snapshots.PausedSince, OnDiskFull: n.copyStopped, CheckStorage: n.mounts().CheckPath, Trash: trash.Containers{Node: n.ID(), Replica: n.fsm, Propose: n.proposeCommand, Losses: &n.losses},
 		AttachOneOff: func(ctx context.Context, deployment, id string) (network.Attachment, error) {
 			return n.network.AttachOneOff(ctx, deployment, id)
 		},
@@ -144,6 +144,8 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	return e, errors.Join(n.openNetwork(e), n.openLeases(e))
 }
 
+func (n *Node) mounts() hostpath.Guard { return hostpath.NewGuard(n.ID(), n.cfg.path(mountsDir)) }
+
 // agentApps returns the agent's dependencies for containers and for git and image sources.
 func (n *Node) agentApps() agent.Apps {
 	none := engine.None{Hint: n.cfg.EngineHint}
@@ -157,7 +159,7 @@ func (n *Node) agentApps() agent.Apps {
 		apps.Importing = func(workload string) bool { return n.exec.Importing(workload) }
 		apps.ArchiveWAL = func(ctx context.Context, w *fsm.Deployment) { n.archive.BeforeStop(ctx, w) }
 		apps.Postgres, apps.SealSecret = n.containers, n.secrets.SealSecret
-		apps.CheckHostPaths = hostpath.NewGuard(n.ID(), n.cfg.path(mountsDir)).Check
+		apps.CheckHostPaths = n.mounts().Check
 		apps.Snapshot = n.snapshots.BeforeDeployment
 	}
 	return apps

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"kontiki/api"
 	"kontiki/cluster"
 	"kontiki/fsm"
@@ -95,7 +97,7 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	}
 	wg.Go(func() {
 		loop := reconcile.NewLoop(reconcile.Config{Node: n.ID(), Term: term, Replica: n.fsm, Proposer: n.cluster, Silence: n.cluster.Silence, Voters: n.cluster.Voters,
-			Inventory: n.inventories.Fetch, Hints: n.hints.Feed(), EngineHint: n.cfg.EngineHint, Full: n.cfg.FullPass, Passed: n.metrics.Pass, Logger: n.cfg.Logger.With("term", term)})
+			Inventory: n.inventories.Fetch, Hints: n.hints.Feed(), Booted: bootTime(), EngineHint: n.cfg.EngineHint, Full: n.cfg.FullPass, Passed: n.metrics.Pass, Logger: n.cfg.Logger.With("term", term)})
 		n.leader.Run(ctx, loop)
 	})
 }
@@ -139,4 +141,13 @@ func (n *Node) engineDown() (nodes []string) {
 func (n *Node) reconciled() bool {
 	loop := n.leader.Loop()
 	return loop != nil && loop.Status().Passes > 0
+}
+
+// bootTime returns when this machine started, with a monotonic reading, or zero if that is unknown.
+func bootTime() time.Time {
+	var info unix.Sysinfo_t
+	if unix.Sysinfo(&info) != nil {
+		return time.Time{}
+	}
+	return time.Now().Add(-time.Duration(info.Uptime) * time.Second)
 }

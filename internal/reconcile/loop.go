@@ -43,6 +43,8 @@ type Config struct {
 	Hints <-chan inventory.Hint
 	// EngineHint tells users how to add a Docker engine when no node has one. If it is empty, a default is used.
 	EngineHint string
+	// Booted is when this machine started, or zero.
+	Booted time.Time
 	// Passed, if set, is called after every pass.
 	Passed func(took time.Duration, full bool)
 	Logger *slog.Logger
@@ -87,6 +89,7 @@ func (l *Loop) Run(ctx context.Context) {
 	tick := time.NewTicker(l.cfg.Tick)
 	defer tick.Stop()
 	defer l.poller.wg.Wait()
+	l.watch.booted = l.cfg.Booted
 	l.watch.inherit(l.cfg.Replica.State(), time.Now())
 	l.deep = time.Now()
 	for ctx.Err() == nil {

@@ -14,6 +14,7 @@ import (
 // Watch measures how long conditions have lasted and remembers the nodes' reports. The zero value is ready to use. It
 // is not safe for concurrent use.
 type Watch struct {
+	booted   time.Time // see Config.Booted
 	progress map[string]seen
 	steps    map[StepID]time.Time
 	outages  map[StepID]Outage
@@ -365,7 +366,7 @@ func (w *Watch) forget(s *fsm.State) {
 
 // copy returns a deep copy of the watch.
 func (w *Watch) copy() *Watch {
-	c := &Watch{progress: maps.Clone(w.progress), steps: maps.Clone(w.steps), outages: maps.Clone(w.outages), failures: map[InstanceID]*record{},
+	c := &Watch{booted: w.booted, progress: maps.Clone(w.progress), steps: maps.Clone(w.steps), outages: maps.Clone(w.outages), failures: map[InstanceID]*record{},
 		complete: map[string]map[string]bool{}, zombies: map[string][]inventory.Zombie{}, hosts: map[string]placement.Host{}}
 	for id, f := range w.failures {
 		one := *f

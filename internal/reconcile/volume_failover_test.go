@@ -92,3 +92,20 @@ func TestVolumeFailoverWaitsForTheLeaseOnTheLeadersClock(t *testing.T) {
 		t.Errorf("the retry uses node %s again", retry.To)
 	}
 }
+
+func TestALeaderThatHasJustBootedWaitsForSlowerNodes(t *testing.T) {
+	log := fsmtest.NewReplicated(t, 2)
+	log.Must(t, fsm.LeaseRenew{Node: "n2", Projects: map[string]fsm.Millis{"db": 45_000}})
+	renewed := log.State().Lease("n2").RenewedAt.Std()
+	for _, c := range []struct{ boot, after, want time.Duration }{
+		{boot: -time.Minute, after: 2 * time.Minute, want: 2 * time.Minute},
+		{boot: time.Minute, after: 2 * time.Minute},
+		{boot: time.Minute, after: bootGrace, want: bootGrace},
+	} {
+		w, elected := &Watch{booted: renewed.Add(c.boot)}, renewed.Add(90*time.Second)
+		w.leaseSilence(log.State(), elected)
+		if got := w.leaseSilence(log.State(), elected.Add(c.after))["n2"]; got != c.want {
+			t.Errorf("%+v: the node has been silent for %s", c, got)
+		}
+	}
+}

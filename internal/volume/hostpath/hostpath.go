@@ -1,5 +1,5 @@
-// Package hostpath detects that the disk or share with a service's host path is no longer mounted. Docker would accept the empty
-// directory that is left at the mount point.
+// Package hostpath detects that the disk or share with a service's host path, or with Docker's own data, is no longer mounted. Docker
+// would accept the empty directory that is left at the mount point.
 package hostpath
 
 import (
@@ -20,7 +20,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// Guard remembers the mount points that have held writable host paths. It never accesses them, because a share can hang.
+// Guard remembers the mount points that have held such paths. It never accesses them, because a share can hang.
 type Guard struct {
 	node, dir string
 	mounts    func() ([]*procfs.MountInfo, error)
@@ -32,11 +32,11 @@ func NewGuard(node, dir string) Guard { return Guard{node, dir, procfs.GetMounts
 // escape writes a path as the kernel does in the list of mounts.
 var escape = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`).Replace
 
-// Check returns errs.Conflict if a writable host path of the deployment has been on a file system that is not mounted now.
+// Check calls CheckPath for each writable host path of the deployment.
 func (g Guard) Check(d *fsm.Deployment) error {
 	for _, m := range d.Spec.Container.Options().Mounts {
 		if m.Type == fsm.MountHost && !m.ReadOnly {
-			if err := g.check(m.Source); err != nil {
+			if err := g.CheckPath(m.Source); err != nil {
 				return err
 			}
 		}
@@ -44,42 +44,40 @@ func (g Guard) Check(d *fsm.Deployment) error {
 	return nil
 }
 
-func (g Guard) check(path string) error {
+// CheckPath returns errs.Conflict if a path has been on a file system that is not mounted now.
+func (g Guard) CheckPath(name string) error {
 	mounts, err := g.mounts()
 	if err != nil {
 		return fmt.Errorf("failed to list the mounted file systems: %w", err)
 	}
-	mountedAt := func(dir string) *procfs.MountInfo {
-		for _, m := range slices.Backward(mounts) {
-			if m.MountPoint == escape(dir) {
-				return m
-			}
-		}
-		return nil
-	}
-	for dir := filepath.Clean(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+	for dir := filepath.Clean(name); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		sum := sha256.Sum256([]byte(dir))
 		record := filepath.Join(g.dir, fmt.Sprintf("%x", sum[:8]))
 		_, err := os.Stat(record)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		switch m, recorded := mountedAt(dir), err == nil; {
-		case m == nil && recorded:
-			return errs.New(errs.Conflict, "host path %s is unavailable, because nothing is mounted at %s on node %s", path, dir, g.node).
-				WithHint("mount it; if the data is no longer on a separate file system, delete %s on that node", record)
-		case m != nil && !recorded && isDataDisk(m, mountedAt("/")):
-			return g.remember(record, dir)
-		case m != nil:
+		switch mounted, recorded := hasDataDisk(mounts, dir), err == nil; {
+		case mounted && recorded:
 			return nil
+		case mounted:
+			return g.remember(record, dir)
+		case recorded:
+			return errs.New(errs.Conflict, "%s is unavailable, because nothing is mounted at %s on node %s", name, dir, g.node).
+				WithHint("mount it; if the data is no longer on a separate file system, delete %s on that node", record)
 		}
 	}
 	return nil
 }
 
-// isDataDisk excludes file systems in memory, and the parts of the root file system that systemd mounts again for a service.
-func isDataDisk(m, root *procfs.MountInfo) bool {
-	return !strings.HasSuffix(m.FSType, "tmpfs") && (root == nil || m.MajorMinorVer != root.MajorMinorVer)
+// hasDataDisk reports whether a separate file system is mounted at dir. That excludes file systems in memory, directories that systemd or
+// Docker mounts onto themselves, and the mounts of an automounter's map, which expire.
+func hasDataDisk(mounts []*procfs.MountInfo, dir string) bool {
+	return slices.ContainsFunc(mounts, func(m *procfs.MountInfo) bool {
+		return m.MountPoint == escape(dir) && !strings.HasSuffix(m.FSType, "tmpfs") && !slices.ContainsFunc(mounts, func(parent *procfs.MountInfo) bool {
+			return parent.MountID == m.ParentID && (parent.MajorMinorVer == m.MajorMinorVer && m.Root == filepath.Join(parent.Root, strings.TrimPrefix(m.MountPoint, parent.MountPoint)) || parent.FSType == "autofs")
+		})
+	})
 }
 
 func (g Guard) remember(record, dir string) error {

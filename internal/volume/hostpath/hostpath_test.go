@@ -19,23 +19,28 @@ func newGuard(t *testing.T, mounts *[]*procfs.MountInfo) Guard {
 
 func allMounts() []*procfs.MountInfo {
 	return []*procfs.MountInfo{
-		{MountPoint: "/", MajorMinorVer: "8:1", FSType: "ext4"},
-		{MountPoint: "/mnt", MajorMinorVer: "8:2", FSType: "ext4"},
-		{MountPoint: "/etc", MajorMinorVer: "8:1", FSType: "ext4"},
-		{MountPoint: "/tmp", MajorMinorVer: "0:30", FSType: "tmpfs"},
-		{MountPoint: `/mnt/my\040data`, MajorMinorVer: "0:50", FSType: "nfs4"},
+		{MountID: 1, Root: "/", MountPoint: "/", MajorMinorVer: "8:1", FSType: "ext4"},
+		{MountID: 2, ParentID: 1, Root: "/", MountPoint: "/mnt", MajorMinorVer: "8:2", FSType: "ext4"},
+		{MountID: 3, ParentID: 1, Root: "/", MountPoint: "/net", MajorMinorVer: "0:40", FSType: "autofs"},
+		{MountID: 4, ParentID: 3, Root: "/", MountPoint: "/net/nas", MajorMinorVer: "0:41", FSType: "nfs4"},
+		{MountID: 5, ParentID: 1, Root: "/etc", MountPoint: "/etc", MajorMinorVer: "8:1", FSType: "ext4"},
+		{MountID: 6, ParentID: 2, Root: "/docker", MountPoint: "/mnt/docker", MajorMinorVer: "8:2", FSType: "ext4"},
+		{MountID: 7, ParentID: 1, Root: "/data/pg", MountPoint: "/srv/pg", MajorMinorVer: "8:1", FSType: "ext4"},
+		{MountID: 8, ParentID: 1, Root: "/", MountPoint: "/tmp", MajorMinorVer: "0:30", FSType: "tmpfs"},
+		{MountID: 9, ParentID: 2, Root: "/", MountPoint: `/mnt/my\040data`, MajorMinorVer: "0:50", FSType: "nfs4"},
 	}
 }
 
 func TestAHostPathRequiresTheFileSystemThatHeldIt(t *testing.T) {
-	for path, refused := range map[string]bool{"/mnt/my data": true, "/mnt/my data/pg/": true, "/mnt/my data2": false, "/etc/app": false, "/tmp/app": false, "/srv/app": false, "/": false} {
+	for path, refused := range map[string]bool{"/mnt/my data": true, "/mnt/my data/pg/": true, "/mnt/my data2": false, "/srv/pg": true,
+		"/net/nas/app": false, "/mnt/docker/volumes": false, "/etc/app": false, "/tmp/app": false, "/srv/app": false, "/": false} {
 		mounts := allMounts()
 		g := newGuard(t, &mounts)
-		before := g.check(path)
-		mounts = mounts[:2]
-		unmounted := g.check(path)
+		before := g.CheckPath(path)
+		mounts = mounts[:3]
+		unmounted := g.CheckPath(path)
 		mounts = allMounts()
-		if again := g.check(path); before != nil || again != nil || (unmounted != nil) != refused {
+		if again := g.CheckPath(path); before != nil || again != nil || (unmounted != nil) != refused {
 			t.Errorf("%s: got %v at first, %v without the mount, and %v with it", path, before, unmounted, again)
 		}
 	}
@@ -44,12 +49,12 @@ func TestAHostPathRequiresTheFileSystemThatHeldIt(t *testing.T) {
 func TestTheHintAcceptsAMountThatIsGone(t *testing.T) {
 	mounts := allMounts()
 	g := newGuard(t, &mounts)
-	if err := g.check("/mnt/pg"); err != nil {
+	if err := g.CheckPath("/mnt/pg"); err != nil {
 		t.Fatal(err)
 	}
 	mounts = mounts[:1]
-	_, record, _ := strings.Cut(errs.From(g.check("/mnt/uploads")).Hint, "delete ")
-	if err := errors.Join(os.Remove(strings.TrimSuffix(record, " on that node")), g.check("/mnt/pg")); err != nil {
+	_, record, _ := strings.Cut(errs.From(g.CheckPath("/mnt/uploads")).Hint, "delete ")
+	if err := errors.Join(os.Remove(strings.TrimSuffix(record, " on that node")), g.CheckPath("/mnt/pg")); err != nil {
 		t.Error(err)
 	}
 }
@@ -61,11 +66,11 @@ func TestAFailedRecordIsRetried(t *testing.T) {
 		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 			t.Fatal(err)
 		}
-		failed := g.check("/mnt/pg")
-		if err := errors.Join(fault.Arm("", ""), g.check("/mnt/pg")); err != nil || !errors.Is(failed, fault.ErrInjected) {
+		failed := g.CheckPath("/mnt/pg")
+		if err := errors.Join(fault.Arm("", ""), g.CheckPath("/mnt/pg")); err != nil || !errors.Is(failed, fault.ErrInjected) {
 			t.Errorf("%s: got %v, and then %v", point, failed, err)
 		}
-		if mounts = mounts[:1]; errs.CodeOf(g.check("/mnt/pg")) != errs.Conflict {
+		if mounts = mounts[:1]; errs.CodeOf(g.CheckPath("/mnt/pg")) != errs.Conflict {
 			t.Errorf("%s: the mount point was not recorded", point)
 		}
 	}

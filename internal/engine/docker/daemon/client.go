@@ -33,7 +33,7 @@ type Client struct {
 
 // Open connects to the daemon at cfg.Host, which must respond within ten seconds unless cfg.Lazy is set.
 func Open(ctx context.Context, cfg engine.Config) (*Client, error) {
-	api, err := newClient(cfg.Host)
+	api, err := newClient(cfg.Host, checkingStorage(cfg))
 	if err == nil && !cfg.Lazy {
 		err = negotiate(ctx, api, defaultLimits.start)
 	}
@@ -99,12 +99,12 @@ func CheckLocal(ctx context.Context, host string) error {
 }
 
 // newClient returns a client without contacting the engine. Its first request negotiates the API version.
-func newClient(host string) (*client.Client, error) {
+func newClient(host string, more ...client.Opt) (*client.Client, error) {
 	opts := []client.Opt{client.WithTLSClientConfigFromEnv(), client.WithHostFromEnv(), client.WithAPIVersionNegotiation()}
 	if host != "" {
 		opts = append(opts, client.WithHost(host))
 	}
-	api, err := client.NewClientWithOpts(opts...)
+	api, err := client.NewClientWithOpts(append(opts, more...)...)
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "Docker host %q: %w", host, err).WithField("docker_host").
 			WithHint("use an address such as unix:///var/run/docker.sock")
