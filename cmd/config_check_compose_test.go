@@ -91,3 +91,12 @@ func TestConfigCheckShowsTheDockerfileBesideAComposeFile(t *testing.T) {
 		t.Errorf("got %s", out)
 	}
 }
+
+func TestConfigCheckOmitsTheKindOfARefusedSource(t *testing.T) {
+	for _, files := range []map[string]string{{"index.html": "<p>", "mail.php": "<?php"}, {"Dockerfile": "FORM a"}} {
+		files["compose.yaml"] = "services: {db: {image: postgres}}"
+		if code, out, _ := kontiki(t, "config", "check", siteFolder(t, files), "--json"); code != cli.ExitOK || strings.Contains(out, `"kind":`) || !strings.Contains(out, `"services":[`) {
+			t.Errorf("%v: exit code %d: %s", files, code, out)
+		}
+	}
+}

@@ -65,7 +65,9 @@ func (k *configCheckCmd) runCompose(ctx context.Context, flags *pflag.FlagSet, p
 		return false, nil
 	}
 	content, err := k.scan(ctx, flags, dir, p)
+	fields := map[string]any{"source": path, "kind": content.Kind}
 	if err != nil {
+		delete(fields, "kind") // nothing would be deployed
 		warnings = append(warnings, errs.From(err).Message+"; "+errs.From(err).Hint)
 	} else if content.Detected != nil || !k.app.JSON {
 		return false, nil
@@ -75,7 +77,7 @@ func (k *configCheckCmd) runCompose(ctx context.Context, flags *pflag.FlagSet, p
 	warnings = append(warnings, slices.DeleteFunc(content.Warnings, func(w string) bool { return w == unused })...)
 	// Deploying the folder would not use its compose file, so the file's errors do not count.
 	warnings = append(warnings, "kontiki deploy would use the Dockerfile or the static site instead of the compose file: "+unused)
-	return k.checkCompose(folder, p, warnings, map[string]any{"source": path, "kind": content.Kind}) == nil, nil
+	return k.checkCompose(folder, p, warnings, fields) == nil, nil
 }
 
 // checkCompose shows the services of the Compose application in a folder. fields are added to the JSON output.
