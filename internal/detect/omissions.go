@@ -58,14 +58,19 @@ func (p *project) reportMissingWeb(s stack, trial project) {
 	p.because("the Procfile has no web process, so nothing is served")
 }
 
-// FrontEnds returns the top-level folders of a tree that hold a front end which has not been built.
-func FrontEnds(tree fs.FS) []string {
-	return (&project{tree: &limitedTree{tree: tree}, dir: "."}).frontEnds()
-}
+// frontEndFolders are the usual names of a front end's folder.
+var frontEndFolders = []string{"client", "frontend", "front-end", "web", "ui"}
 
-func (p *project) frontEnds() []string {
-	return slices.DeleteFunc([]string{"client", "frontend", "front-end", "web", "ui"}, func(dir string) bool {
-		return find(`("build")\s*:`, p.read(dir+"/package.json")) == "" || p.first(dir+"/build/index.html", dir+"/dist/index.html") != ""
+// FrontEnds returns the top-level folders of a tree that hold a front end which has not been built. A page or a framework's
+// settings distinguish it from a library. It opens no file, because the dashboard knows only the names of these files.
+func FrontEnds(tree fs.FS) []string {
+	return slices.DeleteFunc(slices.Clone(frontEndFolders), func(dir string) bool {
+		has := func(name string) bool {
+			_, err := fs.Stat(tree, path.Join(dir, name))
+			return err == nil
+		}
+		return !has("package.json") || has("build/index.html") || has("dist/index.html") || !slices.ContainsFunc([]string{"index.html", "public/index.html",
+			"src/index.html", "src/app.html", "next.config.js", "next.config.mjs", "next.config.ts", "nuxt.config.js", "nuxt.config.ts", "astro.config.mjs"}, has)
 	})
 }
 
@@ -76,9 +81,9 @@ func (p *project) findFrontEnd() {
 		return
 	}
 	known := strings.Join(slices.Concat(p.manifests, p.build, findAll(`"(?:[\w-]*(?:build|install|production)[\w:-]*|prepare)"\s*:\s*"((?:[^"\\]|\\.)*)"`, p.read("package.json"))), " ")
-	for _, dir := range p.frontEnds() {
+	for _, dir := range frontEndFolders {
 		file := dir + "/package.json"
-		if find(`\b(`+dir+`)\b`, known) != "" {
+		if find(`("build")\s*:`, p.read(file)) == "" || find(`\b(`+dir+`)\b`, known) != "" || p.first(dir+"/build/index.html", dir+"/dist/index.html") != "" {
 			continue
 		}
 		command := "(cd " + dir + " && npm install --include=dev && npm run build)"

@@ -2,8 +2,10 @@ package detect
 
 import (
 	"fmt"
+	"io/fs"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 // files returns the input of a case from pairs of a name and a content.
@@ -165,4 +167,18 @@ func FuzzScripts(f *testing.F) {
 			t.Fatalf("%q became %q", script, hook)
 		}
 	})
+}
+
+// namesOnly is a tree whose files must not be opened.
+type namesOnly struct{ fstest.MapFS }
+
+func (namesOnly) Open(name string) (fs.File, error) { panic("opened " + name) }
+
+func (namesOnly) ReadFile(name string) ([]byte, error) { panic("read " + name) }
+
+func TestFrontEndsAreFoundByFileNames(t *testing.T) {
+	tree := namesOnly{fstest.MapFS{"client/package.json": {}, "client/tsconfig.json": {}, "web/package.json": {}, "web/index.html": {}}}
+	if got := FrontEnds(tree); len(got) != 1 || got[0] != "web" {
+		t.Errorf("got %q, want only web", got)
+	}
 }

@@ -77,9 +77,11 @@ func (s *service) dependsOn(other *service) bool {
 
 // warnOfFrontEnd points out a front end in its own folder that the file leaves out, although it builds other parts of the source.
 func (c *converter) warnOfFrontEnd() {
-	built := slices.IndexFunc(c.services, func(s *service) bool { return s.in.Build != nil })
+	if !slices.ContainsFunc(c.services, func(s *service) bool { return s.in.Build != nil }) {
+		return
+	}
 	for _, dir := range detect.FrontEnds(c.tree) {
-		if built >= 0 && !slices.ContainsFunc(c.services, func(s *service) bool {
+		if !slices.ContainsFunc(c.services, func(s *service) bool {
 			paths := slices.Clone(s.compose.TreePaths())
 			if s.in.Build != nil {
 				paths = append(paths, s.in.Build.Context)

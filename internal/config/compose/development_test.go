@@ -161,7 +161,7 @@ func TestAnExamplePINIsNamed(t *testing.T) {
 
 func TestBackEndOfAProxyIsChecked(t *testing.T) {
 	for dependency, behind := range map[string]bool{"[app]": true, "[]": false} {
-		app := mustLoad(t, files{"Dockerfile": "FROM a", "proxy.Dockerfile": "FROM b", ".env.example": "JWT_SECRET=a", "app.env": "APP_DEBUG=1",
+		app := mustLoad(t, files{"Dockerfile": "FROM a", "proxy.Dockerfile": "FROM b", ".env.example": "JWT_SECRET=a", "app.env": "APP_DEBUG=1\nJWT_SECRET=b",
 			"compose.yaml": "services: {app: {build: ., env_file: app.env}, web: {build: {context: ., dockerfile: proxy.Dockerfile}, ports: ['80:80'], depends_on: " + dependency + "}}"}, Options{})
 		warnings := strings.Join(app.Warnings, "\n")
 		equal(t, "debug mode, "+dependency, strings.Contains(warnings, "behind a public service and runs in a development"), behind)
@@ -179,7 +179,16 @@ func TestOmittedFrontEndIsReported(t *testing.T) {
 		"a: {build: api, volumes: ['./client/dist:/www:ro']}": false,
 	} {
 		app := mustLoad(t, files{"compose.yaml": "services: {" + services + "}", "Dockerfile": "FROM a", "api/Dockerfile": "FROM a", "client/Dockerfile": "FROM a",
-			"client/package.json": `{"scripts": {"build": "vite build"}}`, "client/dist/a.js": "a"}, Options{})
+			"client/package.json": `{"scripts": {"build": "vite build"}}`, "client/index.html": "a", "client/dist/a.js": "a"}, Options{})
 		equal(t, services, strings.Contains(strings.Join(app.Warnings, "\n"), "the front end in client"), want)
+	}
+}
+
+func TestSecretsThatTheBackEndLacksAreNamed(t *testing.T) {
+	for file, want := range map[string]string{"app.env": "does not get: JWT_SECRET.", ".env": ".env does not exist"} {
+		app := mustLoad(t, files{"Dockerfile": "FROM a", "app.Dockerfile": "FROM b", ".env.example": "JWT_SECRET=a\nAPI_TOKEN=", "app.env": "API_TOKEN=",
+			"compose.yaml": "services: {app: {build: {dockerfile: app.Dockerfile}, env_file: " + file + "}, web: {build: ., ports: ['80:80'], depends_on: [app]}}"}, Options{})
+		contains(t, strings.Join(app.Warnings, "\n"), want)
+		equal(t, "warnings with "+file, len(app.Warnings), 1)
 	}
 }

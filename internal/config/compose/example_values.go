@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/compose-spec/compose-go/v2/types"
+
 	"kontiki/errs"
 )
 
@@ -78,10 +80,11 @@ func (s *service) noteExampleEnv() {
 	if s.out.Image != nil || s.compose.Worker || len(s.in.EnvFiles) > 0 {
 		return
 	}
-	if slices.ContainsFunc(s.services, func(backend *service) bool { // a proxy's back end gets the variables
-		return s.dependsOn(backend) && len(backend.in.EnvFiles) > 0 && backend.in.Build != nil &&
-			backend.spec.Build.Context == s.spec.Build.Context && backend.spec.Build.Dockerfile != s.spec.Build.Dockerfile
-	}) {
+	backends := slices.DeleteFunc(slices.Clone(s.services), func(backend *service) bool { // a proxy's back end gets the variables
+		return !s.dependsOn(backend) || len(backend.in.EnvFiles) == 0 || backend.in.Build == nil ||
+			backend.spec.Build.Context != s.spec.Build.Context || backend.spec.Build.Dockerfile == s.spec.Build.Dockerfile
+	})
+	if slices.ContainsFunc(backends, (*service).lacksAllVariables) {
 		return
 	}
 	examples := s.examples(path.Join(s.spec.Build.Context, ".env"))
@@ -89,15 +92,26 @@ func (s *service) noteExampleEnv() {
 	text, _ := readRegular(s.tree, first, MaxSealedFile) // there may be no example
 	var secrets []string
 	for _, m := range assignment.FindAllStringSubmatch(string(text), maxEntries) {
-		if _, listed := s.in.Environment[m[1]]; !listed && isSecretName(m[1]) {
+		passed := slices.ContainsFunc(backends, func(backend *service) bool {
+			_, ok := backend.out.Env[m[1]]
+			return ok
+		})
+		if _, listed := s.in.Environment[m[1]]; !listed && !passed && isSecretName(m[1]) {
 			secrets = append(secrets, m[1])
 		}
 	}
 	if secrets != nil {
 		s.warn(s.at(), `%s lists secrets that the service does not get: %s. List those that it requires under "environment", and set them with kontiki env set`, first, listNames(secrets))
-	} else if examples != "" {
+	} else if examples != "" && len(backends) == 0 {
 		s.note(s.at(), `%s is not read. If the service requires its variables, list them under "environment"`, examples)
 	}
+}
+
+// lacksAllVariables reports whether the service requires an absent .env file in a project without variables, which serviceEnvFile reports.
+func (s *service) lacksAllVariables() bool {
+	return len(s.Variables) == 0 && slices.ContainsFunc(s.in.EnvFiles, func(file types.EnvFile) bool {
+		return bool(file.Required) && path.Clean(file.Path) == s.defaultEnvFile() && !s.hasSecret(s.defaultEnvFile())
+	})
 }
 
 // warnOfExampleValues points out the variables and build arguments whose values only suit the author's machine.
