@@ -17,10 +17,10 @@ const nodeDevelopmentServer = `(?:^|[\s;&|"'/])((?:vite|vitepress|vuepress|astro
 
 // otherDevelopmentServer matches the development servers of the other stacks, and scripts that are named after one.
 const otherDevelopmentServer = `(\b(?:manage\.py run(?:server(?:_plus)?)?|flask (?:--?\S+ (?:[^\s-]\S* )?)*run|fastapi dev|artisan serve|php -S|jekyll serve|hugo server?|` +
-	`(?:(?:npm|bun) run|(?:yarn|pnpm)(?: run)?) (?:start:)?dev)\b|[\w.-]+ (?:[^;&|\n]* )?--reload\b)`
+	`(?:(?:npm|bun) run|(?:yarn|pnpm)(?: run)?) (?:start:)?dev)\b|[\w.-]+ (?:[^;&|\n]* )?--reload(?:[\s;&|"']|$))`
 
-// DevelopmentServer returns the part of a command that starts a development server, or "". manifest is the text of the package.json
-// whose scripts the command may run, or "".
+// DevelopmentServer returns the name of the development server that a command starts, or "". The name has none of the command's
+// other arguments, which may be secret. manifest is the text of the package.json whose scripts the command may run, or "".
 func DevelopmentServer(command, manifest string) string {
 	var j packageJSON
 	_ = json.Unmarshal([]byte(manifest), &j) // without a valid file, there are no scripts
@@ -35,7 +35,27 @@ func DevelopmentServer(command, manifest string) string {
 	} else if node != "" {
 		node += find(`\A(start|serve|dev)\b`, rest)
 	}
-	return strings.Trim(cmp.Or(find(otherDevelopmentServer, command+"\n"+last), node), " \n;&|\"':")
+	return withoutArguments(strings.Trim(cmp.Or(find(otherDevelopmentServer, command+"\n"+last), node), " \t\r\n;&|\"':"))
+}
+
+// withoutArguments reduces a match of a development server to the words that the patterns spell out.
+func withoutArguments(match string) string {
+	switch words := strings.Fields(match); {
+	case len(words) < 2:
+	case strings.HasSuffix(match, " --reload"):
+		return strings.TrimSpace(find(`\b(uvicorn|gunicorn|hypercorn|granian) `, match) + " --reload")
+	case words[0] == "next", words[0] == "nuxt":
+		if words[1] != "dev" {
+			return words[0]
+		}
+	case words[0] == "flask":
+		return "flask run"
+	case slices.Contains([]string{"node", "bun", "tsx"}, words[0]):
+		if flag := find(`.* (--watch|--hot)`, match); flag != "" {
+			return words[0] + " " + flag
+		}
+	}
+	return match
 }
 
 // startsDevelopmentServer reports whether a script of a Node.js project is not meant for production.

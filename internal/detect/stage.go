@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	instruction = regexp.MustCompile(`(?m)^[ \t]*(?i:(FROM|CMD|ENTRYPOINT|ENV|EXPOSE|USER|VOLUME|WORKDIR))[ \t]+(?:--\S+[ \t]+)*(.*)$`)
+	instruction = regexp.MustCompile(`(?m)^[ \t]*(?i:(FROM|ADD|CMD|COPY|ENTRYPOINT|ENV|EXPOSE|USER|VOLUME|WORKDIR))[ \t]+((?:--\S+[ \t]+)*)(.*)$`)
 	lineBreak   = regexp.MustCompile(`\\[ \t\r]*\n`)
 	// bareImage matches the base images that expose no port and declare no volume.
 	bareImage = regexp.MustCompile(`^(scratch|(docker\.io/)?(library/)?(alpine|busybox|debian|ubuntu|golang|rust|node|python|ruby|eclipse-temurin|openjdk)|gcr\.io/distroless/[\w-]+)([:@]|$)`)
@@ -29,13 +29,31 @@ type Stage struct {
 	user         string
 	env, volumes []string
 	ports        []string
+	copies       []copyStep
+}
+
+// copyStep is a COPY or ADD instruction.
+type copyStep struct {
+	from []string // paths or patterns in the build context; nil for a copy from another stage or image
+	to   string   // absolute
+}
+
+// abs returns the absolute path of a name in the stage's working directory.
+func (s Stage) abs(name string) string {
+	switch {
+	case path.IsAbs(name):
+		return path.Clean(name)
+	case s.workdir == "" && s.isApache():
+		return path.Join(apacheRoot, name)
+	}
+	return path.Join("/", s.workdir, name)
 }
 
 // ParseStage returns the stage that a build with the given target produces, or the zero value.
 func ParseStage(dockerfile, target string) Stage {
 	current, named := Stage{}, map[string]Stage{}
 	for _, m := range instruction.FindAllStringSubmatch(lineBreak.ReplaceAllString(dockerfile, " "), -1) {
-		words := strings.FieldsFunc(m[2], func(r rune) bool { return strings.ContainsRune(" \t\r[]\",", r) })
+		words := strings.FieldsFunc(m[3], func(r rune) bool { return strings.ContainsRune(" \t\r[]\",", r) })
 		switch keyword := strings.ToUpper(m[1]); {
 		case keyword == "CMD":
 			current.Command = strings.Join(words, " ")
@@ -46,6 +64,14 @@ func ParseStage(dockerfile, target string) Stage {
 				words = []string{words[0] + "=" + strings.Join(words[1:], " ")}
 			}
 			current.env = slices.Concat(current.env, words)
+		case keyword == "COPY", keyword == "ADD":
+			if last := len(words) - 1; last > 0 {
+				step := copyStep{to: current.abs(words[last])}
+				if !strings.Contains(m[2], "--from") {
+					step.from = words[:last]
+				}
+				current.copies = append(slices.Clip(current.copies), step)
+			}
 		case keyword == "USER":
 			current.user = strings.Join(words, " ")
 		case keyword == "VOLUME":
@@ -83,22 +109,25 @@ func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 		warnings = append(warnings, "the Dockerfile exposes only port "+s.ports[0]+", and Kontiki terminates TLS and sends plain HTTP to it. "+
 			"Turn off TLS in the application, and set port in kontiki.yaml to its HTTP port")
 	}
-	kept := slices.Concat(s.volumes, mountedPaths(spec), []string{"/tmp"})
-	if c.ImageVolumes == fsm.ImageVolumesFresh || len(c.Command) > 0 || strings.Contains(strings.Join(kept, ""), "$") {
-		return warnings
-	}
-	for _, file := range s.databases() {
-		if file = path.Clean(file); !slices.ContainsFunc(kept, func(dir string) bool { return within(file, path.Clean(dir)) }) {
-			return append(warnings, fmt.Sprintf("no volume keeps %s, which the Dockerfile names, so changes to it are lost when the container is replaced. "+
-				"If its directory holds no code, add volumes: [\"data:%s\"] to kontiki.yaml", file, path.Dir(file)))
-		}
+	if file := s.unkeptDatabase(spec); file != "" {
+		warnings = append(warnings, fmt.Sprintf("no volume keeps %s, which the Dockerfile names, so changes to it are lost when the container is replaced. "+
+			"If its directory holds no code, add volumes: [\"data:%s\"] to kontiki.yaml", file, path.Dir(file)))
 	}
 	return warnings
 }
 
-// databases returns the absolute paths of the SQLite files that the stage's variables and command name.
-func (s Stage) databases() []string {
-	return findAll(`(?:^|[\s=]|sqlite3?:///|file:)(/[\w./-]+\.(?:db|sqlite3?))\b`, strings.Join(append(s.env, s.Entrypoint, s.Command), " "))
+// unkeptDatabase returns the absolute path of the first SQLite file that the stage's variables or command name and no volume keeps, or "".
+func (s Stage) unkeptDatabase(spec fsm.Spec) string {
+	kept := slices.Concat(s.volumes, mountedPaths(spec), []string{"/tmp"})
+	if c := spec.Container; c.ImageVolumes == fsm.ImageVolumesFresh || len(c.Command) > 0 || strings.Contains(strings.Join(kept, ""), "$") {
+		return ""
+	}
+	for _, file := range findAll(`(?:^|[\s=]|sqlite3?:///|file:)(/[\w./-]+\.(?:db|sqlite3?))\b`, strings.Join(append(s.env, s.Entrypoint, s.Command), " ")) {
+		if file = path.Clean(file); !slices.ContainsFunc(kept, func(dir string) bool { return within(file, path.Clean(dir)) }) {
+			return file
+		}
+	}
+	return ""
 }
 
 // SourceWarnings compares a Dockerfile with the tree that it builds. It reports files that the build lacks, data that no volume keeps,
@@ -141,8 +170,13 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 // scriptsOf returns the text of the source's shell scripts that have the names of those that a stage starts.
 func (p *project) scriptsOf(stage Stage) (text string) {
 	names := findAll(`([\w.-]+\.sh)\b`, stage.Entrypoint+" "+stage.Command)
-	for _, name := range names[:min(len(names), 3)] {
-		text += p.read(cmp.Or(p.glob(name, "*/"+name)...))
+	for word := range strings.FieldsSeq(stage.Entrypoint) {
+		if name := find(`(?:^|/)(\w[\w-]*)$`, word); name != "" { // such as bin/docker-entrypoint
+			names = append(names, name)
+		}
+	}
+	for _, name := range names[:min(len(names), 5)] {
+		text += p.read(cmp.Or(p.glob(name, "*/"+name)...)) + "\n"
 	}
 	return text
 }
@@ -213,7 +247,7 @@ func (p *project) reportUnkeptFiles(stage Stage) {
 	for _, s := range search.stores {
 		// The application's directory in the image is uncertain, so a volume counts if it has the name of any part of the path.
 		if s.unless != "" || slices.ContainsFunc(stage.volumes, func(volume string) bool { return slices.Contains(strings.Split(s.dir, "/"), path.Base(volume)) }) ||
-			slices.ContainsFunc(stage.databases(), func(file string) bool { return path.Dir(file) == "/"+relative(appDir, s.dir) }) { // Stage.Warnings reports it
+			s.what != uploadData && path.Dir(stage.unkeptDatabase(p.spec)) == "/"+relative(appDir, s.dir) { // Stage.Warnings reports it
 			continue
 		}
 		dir, fix := relative(appDir, s.dir), "Add its path in the container to volumes in kontiki.yaml"

@@ -11,11 +11,39 @@ import (
 	"kontiki/errs"
 )
 
-// copiesContext matches an instruction that copies the whole build context, and returns its destination.
-const copiesContext = `^[ \t]*(?:COPY|ADD)[ \t]+(?:--(?:chown|chmod|link)\S*[ \t]+)*\./?[ \t]+(\S+)`
+// apacheRoot is the document root and the working directory of the official image of PHP with Apache.
+const apacheRoot = "/var/www/html"
 
 // composeFiles matches the default names of a compose file.
 var composeFiles = []string{"compose.y*ml", "docker-compose.y*ml"}
+
+// copiesContext reports whether the instruction copies the whole build context.
+func (c copyStep) copiesContext() bool {
+	return slices.ContainsFunc(c.from, func(from string) bool { return path.Clean(from) == "." })
+}
+
+// sourceOf returns the file of the source that a stage copies to an absolute path, or "". known is false if the file may come
+// from another stage.
+func (p *project) sourceOf(stage Stage, file string) (name string, known bool) {
+	for _, step := range slices.Backward(stage.copies) {
+		rest, inside := strings.CutPrefix(file+"/", strings.TrimSuffix(step.to, "/")+"/")
+		if !inside {
+			continue
+		} else if step.from == nil {
+			return "", false
+		}
+		for _, from := range step.from {
+			name := path.Join(from, rest)
+			if matched, _ := path.Match(path.Base(from), path.Clean(rest)); matched && !p.hasDir(from) {
+				name = path.Join(path.Dir(from), rest)
+			}
+			if p.has(name) {
+				return name, true
+			}
+		}
+	}
+	return "", true
+}
 
 // reportDevelopmentImage warns about an image that starts a development server, or selects a development mode.
 func (p *project) reportDevelopmentImage(dockerfile string, stage Stage) {
@@ -23,11 +51,17 @@ func (p *project) reportDevelopmentImage(dockerfile string, stage Stage) {
 		return
 	}
 	command, env := stage.Entrypoint+" "+stage.Command, map[string]string{}
-	if server := DevelopmentServer(command, p.read("package.json")); server != "" {
-		p.warn("the Dockerfile runs %q, a development server. Set \"command\" in kontiki.yaml to a production command, or %s", errs.Clip(server), useAuto)
+	var manifest string
+	if name, _ := p.sourceOf(stage, stage.abs("package.json")); name != "" && find(`(?:^|\s)(cd|--prefix|--cwd|--filter|--workspace)[ =]`, command) == "" {
+		manifest = p.read(name)
 	}
+	// A condition may select another command, and only its text shows whether a script named serve is for development.
+	if server := DevelopmentServer(command, manifest); server != "" && find(`(\b(?:if|case) |\|\|)`, command) == "" && (server != "run serve" || manifest != "") {
+		p.warn("the Dockerfile's command starts a development server (%s). Set \"command\" in kontiki.yaml to a production command, or %s", server, useAuto)
+	}
+	_, hasRackEnv := p.spec.Env["RACK_ENV"]
 	scripts := command + " " + p.scriptsOf(stage)
-	if bareImage.MatchString(stage.base) && find(`\b(rails s(?:erver)?)\b`, command) != "" && find(`^[^#\n]*(RAILS_ENV|RACK_ENV|production)`, dockerfile+"\n"+scripts) == "" {
+	if !hasRackEnv && bareImage.MatchString(stage.base) && find(`\b(rails s(?:erver)?)\b`, command) != "" && find(`^[^#\n]*(RAILS_ENV|RACK_ENV|production)`, dockerfile+"\n"+scripts) == "" {
 		env["RAILS_ENV"] = "development" // the default of Rails
 	}
 	for _, assignment := range stage.env {
@@ -36,7 +70,7 @@ func (p *project) reportDevelopmentImage(dockerfile string, stage Stage) {
 	}
 	modes := slices.DeleteFunc(DevelopmentModes(env), func(name string) bool {
 		_, set := p.spec.Env[name]
-		return set || find(`\b(`+name+`=["']?\w)`, scripts+p.read("package.json")) != "" // the command may override it
+		return set || find(`\b(`+name+`=["']?\w)`, scripts+cmp.Or(manifest, p.read("package.json"))) != "" // the command may override it
 	})
 	if len(modes) > 0 {
 		p.warn("the image runs in a development or debug mode, which can reveal code and secrets. If you have not done so, set a production value for %s with kontiki env set",
@@ -59,10 +93,7 @@ func (s Stage) isApache() bool {
 
 // reportServedFiles warns about private files that the Dockerfile copies to Apache's default document root.
 func (p *project) reportServedFiles(dockerfile string, stage Stage) {
-	const root = "/var/www/html"
-	copied := slices.ContainsFunc(findAll(copiesContext, dockerfile), func(to string) bool {
-		return path.Clean(to) == root || path.Clean(to) == "." && cmp.Or(stage.workdir, root) == root
-	})
+	copied := slices.ContainsFunc(stage.copies, func(step copyStep) bool { return step.copiesContext() && step.to == apacheRoot })
 	if !stage.isApache() || !copied || stage.Entrypoint != "" || find(`(?i)(document_?root|/etc/apache2|APACHE_CONFDIR)`, dockerfile) != "" ||
 		find(`(?i)(deny|denied|\bF[],]|40[34]|public/)`, p.read(".htaccess")) != "" {
 		return
@@ -83,14 +114,27 @@ func (p *project) reportServedFiles(dockerfile string, stage Stage) {
 // reportMountedSettings warns about a settings file that the image lacks, because the unused compose file mounts it.
 func (p *project) reportMountedSettings(dockerfile string, stage Stage) {
 	compose := cmp.Or(p.glob(composeFiles...)...)
-	if compose == "" || len(stage.workdir) < 2 || find(copiesContext, dockerfile) != "" {
+	if compose == "" || len(stage.workdir) < 2 || slices.ContainsFunc(stage.copies, copyStep.copiesContext) {
 		return
 	}
-	for _, mount := range findAll(`^[ \t]*- ["']?\./(\w[\w.-]*\.(?:json|ya?ml|toml|ini|conf):/[\w./-]+)`, p.read(compose)) {
+	for _, mount := range findAll(`^[ \t]*- ["']?\./(\w[\w.-]*\.(?:json|ya?ml|toml|ini|conf):/[\w./-]+)`, builtServices(p.read(compose))) {
 		file, target, _ := strings.Cut(mount, ":")
-		if !p.has(file) && within(target, stage.workdir) && !strings.Contains(dockerfile, path.Base(target)) {
-			p.warn("%s mounts %s, which neither the source nor the image has. If the application needs it, create it and add this line to the Dockerfile: COPY %s %s", compose, file, file, target)
+		if name, known := p.sourceOf(stage, target); name == "" && known && within(target, stage.workdir) && !strings.Contains(dockerfile, path.Base(target)) {
+			p.warn("the image lacks %s, which only %s mounts. If the application needs it, provide %s and pass -f %s", target, compose, file, compose)
 			return
 		}
 	}
+}
+
+// builtServices returns the text of the services in a compose file that are built from the file's own folder.
+func builtServices(compose string) string {
+	services := find(`^services:.*\n((?:(?:[ #].*)?(?:\n|\z))*)`, compose)
+	indent := find(`^( +)[^\s#]`, services)
+	if indent == "" || len(indent) > 16 {
+		return ""
+	}
+	blocks := regexp.MustCompile(`(?m)^`+indent+`[^\s#]`).Split(services, 100)
+	return strings.Join(slices.DeleteFunc(blocks, func(block string) bool {
+		return find(`^[^#\n]*\b(build|context): *["']?\./?["']?(?:[\s,}]|$)`, block) == ""
+	}), "\n")
 }

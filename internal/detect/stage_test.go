@@ -65,7 +65,10 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 	const image = "FROM node:24\nWORKDIR /srv\nWORKDIR shop\nCMD node app.js\n"
 	data, database := files(".gitignore", ".data/*", "app.js", "const dataDir = '.data'"), files("app.js", "new sqlite3.Database('shop.db')")
 	const apache = "FROM php:8.4-apache\nCOPY . /var/www/html/\n"
-	mounts := files("compose.yaml", "volumes:\n  - ./proxy.conf:/etc/proxy.conf\n  - ./site.json:/srv/shop/site.json:ro")
+	mounts := files("compose.yaml", "services:\n  other:\n    image: a\n    volumes:\n    - ./other.json:/srv/shop/other.json\n\n"+
+		"  web:\n    build: .\n    volumes:\n    - ./proxy.conf:/etc/proxy.conf\n    - ./site.json:/srv/shop/site.json:ro")
+	const moved, rails = image + "ENV DB=/data/shop.db", "FROM ruby\nCMD bin/rails server\n"
+	scripts := files("package.json", `{"scripts": {"start": "nodemon a.js"}}`, "server/package.json", `{"scripts": {"start": "node a.js", "serve": "node a.js"}}`)
 	secret := files("app.js", "sign(process.env.JWT_SECRET || 'unsafe')")
 	for name, c := range map[string]struct{ dockerfile, tree, want string }{
 		"ignored directory":     {image, data, `as in ["files:/srv/shop/.data"]`},
@@ -96,7 +99,19 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"development mode":      {image + "ENV APP_ENV development\nENV A=b DEBUG='1'", "", "production value for APP_ENV, DEBUG with"},
 		"later mode":            {image + "ENV NODE_ENV=development\nENV NODE_ENV=production", "", ""},
 		"mode of a script":      {image + "ENV NODE_ENV=development", files("package.json", `{"scripts": {"start": "NODE_ENV=production node a"}}`), ""},
-		"development server":    {image + "CMD npm start", files("package.json", `{"scripts": {"start": "nodemon a.js"}}`), `runs "nodemon", a development server`},
+		"development server":    {image + "COPY . .\nCMD npm start", scripts, "a development server (nodemon)"},
+		"copied manifest":       {image + "COPY package*.json ./\nCMD npm start", scripts, "(nodemon)"},
+		"server's manifest":     {image + "COPY server/ .\nCMD npm start", scripts, ""},
+		"server's folder":       {image + "COPY . .\nWORKDIR server\nCMD npm run serve", scripts, ""},
+		"unknown manifest":      {image + "COPY --from=a /a .\nCMD npm run serve", scripts, ""},
+		"conditional command":   {image + "CMD if [ $A ]; then npm run dev; else node a.js; fi", "", ""},
+		"entrypoint of Rails":   {rails + "ENTRYPOINT bin/docker-entrypoint", files("bin/docker-entrypoint", "export RAILS_ENV=production"), ""},
+		"dump in another stage": {"FROM composer\nCOPY . .\nFROM php:8-apache\nCOPY --from=0 /app/public .", files("shop.sql", ""), ""},
+		"default directory":     {"FROM php:8-apache\nCOPY . .", files("shop.sql", ""), "can download shop.sql."},
+		"existing settings":     {image, mounts + files("site.json", "{}"), "pass -f compose.yaml"},
+		"settings by pattern":   {image + "COPY *.json ./", mounts + files("site.json", "{}"), ""},
+		"uploads and database":  {moved, files("app.js", "multer({dest: 'data/'})"), "no volume keeps data ("},
+		"unreported database":   {image + "ENV DB=/tmp/shop.db", files("app.js", "multer({dest: 'tmp/'})"), "no volume keeps tmp ("},
 		"default mode of Rails": {"FROM ruby\n# not for production\nCMD rails s", "", "production value for RAILS_ENV"},
 		"Rails in production":   {"FROM ruby\nENV RAILS_ENV=$MODE\nCMD rails s", "", ""},
 		"served dump":           {apache, files("shop.sql", "", "compose.yaml", ""), "can download shop.sql, compose.yaml."},
@@ -104,9 +119,9 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"denied dump":           {apache, files("shop.sql", "", ".htaccess", "Require all denied"), ""},
 		"other document root":   {apache + "ENV APACHE_DOCUMENT_ROOT=/var/www/html/public", files("shop.sql", ""), ""},
 		"default secret in PHP": {apache, files("a.php", "$a = $_ENV['A_SECRET'] ?? 'a';\n$b = getenv('B_SECRET') ?: 'b';\n$c = $_ENV['C_SECRET'] ?? '';"), "can read: A_SECRET, B_SECRET;"},
-		"mounted settings":      {image, mounts, "COPY site.json /srv/shop/site.json"},
+		"mounted settings":      {image, mounts, "lacks /srv/shop/site.json, which only compose.yaml mounts"},
 		"copied settings":       {image + "COPY . .", mounts, ""},
-		"moved data":            {image + "ENV DB=/data/shop.db", files(".gitignore", "data/", "app.js", "const dataDir = 'data'"), ""},
+		"moved data":            {moved, files(".gitignore", "data/", "app.js", "const dataDir = 'data'"), ""},
 		"inherited command":     {"FROM nginx", data, ""},
 	} {
 		got := strings.Join(SourceWarnings(c.dockerfile, parseCase(c.tree, func(text string) []byte { return []byte(text) }), fsm.DefaultSpec()), "\n")
@@ -139,5 +154,35 @@ func TestUnwritableVolumeIsReported(t *testing.T) {
 	spec.Container.Volumes[0].ReadOnly, spec.Container.Runtime.User = false, "root"
 	if got := SourceWarnings("FROM alpine\nCMD shop\nUSER 1000", fstest.MapFS{}, spec); got != nil {
 		t.Errorf("after the fix: %q", got)
+	}
+}
+
+func TestSettingsDecideDockerfileWarnings(t *testing.T) {
+	spec := fsm.DefaultSpec()
+	spec.Env = map[string]fsm.Sealed{"RACK_ENV": {}}
+	if got := SourceWarnings("FROM ruby\nCMD rails s", fstest.MapFS{}, spec); got != nil {
+		t.Errorf("with RACK_ENV: %q", got)
+	}
+	spec.Container.Command = []string{"node", "app.js"} // Stage.Warnings now ignores the database
+	tree := fstest.MapFS{".gitignore": {Data: []byte("data/")}, "app.js": {Data: []byte("const dataDir = 'data'")}}
+	if got := SourceWarnings("FROM node\nENV DB=/data/shop.db", tree, spec); len(got) != 1 || !strings.Contains(got[0], "no volume keeps data") {
+		t.Errorf("with a command: %q", got)
+	}
+}
+
+func TestDevelopmentServerOmitsArguments(t *testing.T) {
+	for command, want := range map[string]string{
+		"TOKEN=secret uvicorn a:app --reload":       "uvicorn --reload",
+		"TOKEN=secret ./shop --reload --key secret": "--reload",
+		"uwsgi --env A=secret --reload-on-rss 200":  "",
+		"flask --app shop:create(secret) run":       "flask run",
+		"node --token=secret --watch a.js":          "node --watch",
+		"next --token secret":                       "next",
+		"next dev --token secret":                   "next dev",
+		"bun run dev secret":                        "bun run dev",
+	} {
+		if got := DevelopmentServer(command, ""); got != want {
+			t.Errorf("%q: got %q, want %q", command, got, want)
+		}
 	}
 }
