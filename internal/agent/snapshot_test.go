@@ -281,3 +281,18 @@ func TestFailedSnapshotDoesNotStopAFirstDeployment(t *testing.T) {
 		s.wantSnapshotWarning(1, "not enough disk space")
 	})
 }
+
+func TestAFailedMigrationNamesItsSnapshot(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.failSnapshots(func(context.Context) error { return nil })
+		s.run(1, withVolume)
+		pass(time.Minute)
+		s.run(2, withVolume, withRelease(1))
+		pass(time.Minute)
+		s.finishTask(id(2), "exit code 1")
+		pass(time.Minute)
+		if f := s.get(2).Step(s.get(2).Phase, "n1").Failure; f == nil || !strings.HasSuffix(f.Hint, "kontiki volume restore shop --snapshot 7") {
+			t.Errorf("the failure is %+v", f)
+		}
+	})
+}

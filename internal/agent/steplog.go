@@ -113,6 +113,9 @@ func (st *step) failure(err error) *fsm.Failure {
 	}
 	f := &fsm.Failure{Phase: st.key.Phase, Node: st.key.Node, Code: e.Code, Message: errs.ClipTo(bare(err), 1000),
 		Hint: errs.ClipTo(st.log.masked(e.Hint), 500), LogTail: st.log.lines(), Transient: errs.Transient(err)}
+	if snapshot := st.log.metadata[fsm.MetadataSnapshot]; snapshot != "" { // the next attempt's snapshot may have half of a migration
+		f.Hint = errs.ClipTo(strings.TrimPrefix(f.Hint+". This deployment "+snapshot, ". "), 500)
+	}
 	for cause := err; cause != nil && len(f.Causes) < 10; cause = errors.Unwrap(cause) {
 		f.Causes = append(f.Causes, errs.ClipTo(bare(cause), 300))
 	}

@@ -105,7 +105,7 @@ func failed(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploymen
 	} else if end.Failure != nil {
 		WriteFailure(a.Err, end.ID, end.Failure, ContainerTail(ctx, c, end))
 	}
-	if snapshot := end.PhaseMetadata[fsm.MetadataSnapshot]; snapshot != "" { // the next attempt's snapshot may have half of a migration
+	if snapshot := end.PhaseMetadata[fsm.MetadataSnapshot]; snapshot != "" { // from a step that succeeded; a failure's hint has its own
 		a.Say("%s", snapshot)
 	}
 	for _, r := range end.Reverting {

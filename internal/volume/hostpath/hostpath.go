@@ -64,7 +64,7 @@ func (g Guard) CheckPath(name string) error {
 			return g.remember(record, dir)
 		case recorded:
 			return errs.New(errs.Conflict, "%s is unavailable, because nothing is mounted at %s on node %s", name, dir, g.node).
-				WithHint("mount it; if the data is no longer on a separate file system, delete %s on that node", record)
+				WithHint("mount it; to use what the directory contains without the mount, delete %s on that node", record)
 		}
 	}
 	return nil
