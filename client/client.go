@@ -123,6 +123,14 @@ func (c *Client) Observe(index uint64) {
 	}
 }
 
+type consistentKey struct{}
+
+// WithConsistentReads returns a context in which reads reflect every acknowledged write, including those of other clients. Such a read
+// requires a leader. Use it for a read that decides what to change.
+func WithConsistentReads(ctx context.Context) context.Context {
+	return context.WithValue(ctx, consistentKey{}, true)
+}
+
 type keyOfContext struct{}
 
 // WithKey returns a context that makes a write use the given Idempotency-Key instead of a generated key, for example to

@@ -50,6 +50,11 @@ func keyHeader(ctx context.Context) http.Header { return http.Header{api.HeaderK
 
 // get sends a GET request and decodes the response.
 func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
+	if ctx.Value(consistentKey{}) != nil {
+		consistent := url.Values{"consistent": {"true"}}
+		maps.Copy(consistent, query)
+		query = consistent
+	}
 	return receive[T](ctx, c, call{method: http.MethodGet, path: path, query: query})
 }
 

@@ -30,7 +30,7 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
 	k.plans = []api.DrainPlan{serving, draining, drained}
 	k.asked = nil
 	k.run(cli.ExitOK, "node drain n1 --yes", "1 replica is left on node n1: app", "node n1 is drained", "kontiki node undrain n1")
-	k.wantAsked("GET /api/cluster/peers/n1/drain", "POST /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain")
+	k.wantAsked("GET /api/cluster/peers/n1/drain?consistent=true", "POST /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain")
 	k.run(cli.ExitOK, "node drain n1 --yes", "is already drained")
 	k.plans = []api.DrainPlan{serving, draining}
 	k.run(cli.ExitOK, "node drain n1 --yes --detach", "node n1 is draining")

@@ -47,20 +47,6 @@ func TestAJoinTokenEndsWithItsCreator(t *testing.T) {
 	wantCode(t, g.Try(fsm.NodeJoin{TokenID: tokens[0].ID, Node: fsm.Node{ID: "n9", ClusterAddr: "127.0.0.1:9"}}), errs.JoinToken)
 }
 
-func TestAnExpiringAdminTokenCreatesNoPermanentOne(t *testing.T) {
-	g := current(t, 1, nil)
-	first, err := g.client(t, adminSecret, 0).CreateToken(t.Context(), api.TokenCreate{Name: "contractor", Role: "admin", TTL: 3_600_000})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, role := range map[string]string{"same": "", "other": "admin"} {
-		second, err := g.client(t, first.Secret, 0).CreateToken(t.Context(), api.TokenCreate{Name: name, Role: role})
-		if err != nil || second.Token.ExpiresAt != first.Token.ExpiresAt || second.Token.Maker != first.Token.ID {
-			t.Errorf("with the role %q, it is %+v, %v", role, second.Token, err)
-		}
-	}
-}
-
 func TestAnUploadEndsWithItsToken(t *testing.T) {
 	testtier.Slow(t)
 	g := current(t, 1, nil)

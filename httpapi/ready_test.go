@@ -113,6 +113,13 @@ func TestNodeCatchesUpBeforeRejecting(t *testing.T) {
 			_, err := c.SetLogLevel(ctx, "n3", api.LogLevel{Level: "info"})
 			return err
 		}},
+		{"consistent read", func() error {
+			_, err := c.CreateProject(t.Context(), api.ProjectCreate{Name: "other"})
+			return err
+		}, func(ctx context.Context, c *client.Client) error {
+			_, err := c.Projects(client.WithConsistentReads(ctx), client.List{})
+			return err
+		}},
 		{"webhook", func() error {
 			_, err := c.SetHook(t.Context(), "app", api.HookSet{Git: fsm.Git{URL: "https://git.example.org/app.git"}, Secret: hookSecret})
 			return err
@@ -123,6 +130,17 @@ func TestNodeCatchesUpBeforeRejecting(t *testing.T) {
 				return errs.New(e.Code, "%s", e.Message)
 			}
 			return nil
+		}},
+		{"variable", func() error {
+			g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+			_, err := c.UpdateSettings(t.Context(), map[string]any{"reveal_variables": true})
+			if err == nil {
+				_, err = c.ChangeEnv(t.Context(), "app", api.EnvChange{Set: map[string]string{"KEY": "new"}})
+			}
+			return err
+		}, func(ctx context.Context, c *client.Client) error {
+			_, err := c.RevealVariable(ctx, "app", "KEY")
+			return err
 		}},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -161,9 +161,9 @@ type Config struct {
 	// VolumeGeneration returns the generation of this node's Docker volume for a project's volume; see fsm.VolumeGeneration.
 	// If it is nil, the generation is 0.
 	VolumeGeneration func(project, name string) uint64
-	// CheckStorage returns errs.Conflict if the disk that has held a directory is not mounted. The engine counts as unavailable while that
-	// applies to its volumes. It may be nil.
-	CheckStorage func(dir string) error
+	// CheckStorage returns the mount point of the disk that has held a directory, and errs.Conflict if it is not mounted. The engine counts as
+	// unavailable while that applies to its volumes. It may be nil.
+	CheckStorage func(dir string) (mountPoint string, err error)
 	// Leases is asked before a container that mounts volumes starts. It may be nil.
 	Leases LeaseGate
 	// OpenBlob opens a local blob: the archive of a service's mounted files.

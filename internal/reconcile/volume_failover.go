@@ -11,9 +11,12 @@ import (
 // failoverRetry is the delay before an automatic failover that has failed is attempted again.
 const failoverRetry = fsm.Time(30_000)
 
-// bootGrace is how long after its machine has booted a leader waits for the nodes that have not renewed their leases since. After a
-// power failure they may only boot more slowly, and a failover would lose writes.
-const bootGrace = 5 * time.Minute
+// bootGrace is how long a leader whose machine has booted within recentBoot waits for the nodes that have not renewed their leases since.
+// After a power failure they may only boot more slowly, and a failover would lose writes.
+const (
+	bootGrace  = 5 * time.Minute
+	recentBoot = 24 * time.Hour
+)
 
 // planVolumeFailovers starts the automatic failovers of projects whose lease has expired. The leader trusts only its own
 // clock for that: it must have seen no renewal for the duration of the lease, plus a margin.
@@ -48,7 +51,7 @@ func (w *Watch) leaseSilence(s *fsm.State, now time.Time) map[string]time.Durati
 			last = seen{index: lease.RenewIndex, since: now}
 		}
 		renewals[n.ID], out[n.ID] = last, now.Sub(last.since)
-		if now.Sub(w.booted) < bootGrace && lease.RenewedAt.Std().Before(w.booted) {
+		if out[n.ID] < bootGrace && now.Sub(w.booted) < recentBoot && lease.RenewedAt.Std().Before(w.booted) {
 			out[n.ID] = 0
 		}
 	}

@@ -100,6 +100,7 @@ func TestALeaderThatHasJustBootedWaitsForSlowerNodes(t *testing.T) {
 	for _, c := range []struct{ boot, after, want time.Duration }{
 		{boot: -time.Minute, after: 2 * time.Minute, want: 2 * time.Minute},
 		{boot: time.Minute, after: 2 * time.Minute},
+		{boot: time.Minute, after: bootGrace - time.Second},
 		{boot: time.Minute, after: bootGrace, want: bootGrace},
 	} {
 		w, elected := &Watch{booted: renewed.Add(c.boot)}, renewed.Add(90*time.Second)

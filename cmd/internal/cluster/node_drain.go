@@ -57,7 +57,7 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	plan, err := c.DrainPlan(ctx, id)
+	plan, err := c.DrainPlan(client.WithConsistentReads(ctx), id)
 	if err != nil {
 		return err
 	}

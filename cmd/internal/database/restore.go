@@ -113,7 +113,7 @@ func warnOfSharing(ctx context.Context, a *cli.App, c *client.Client, project, s
 
 // findRecovered returns a database's recovery in the numbered snapshot, or for 0 the most recent one.
 func findRecovered(ctx context.Context, c *client.Client, project, service string, number uint64) (v fsm.VolumeSnapshot, err error) {
-	status, err := c.DatabaseStatus(ctx, project, service)
+	status, err := c.DatabaseStatus(client.WithConsistentReads(ctx), project, service)
 	if err != nil {
 		return v, err
 	}

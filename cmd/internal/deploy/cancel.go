@@ -69,7 +69,7 @@ func deploymentInProgress(ctx context.Context, c *client.Client, project string)
 	// Query the queued deployments first, so that a deployment that starts between the two requests is still found.
 	for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning} {
 		found, err := cli.ListAll(0, func(l client.List) (api.Page[fsm.Deployment], error) {
-			return c.Deployments(ctx, client.Filter{Project: project, Status: status, List: l})
+			return c.Deployments(client.WithConsistentReads(ctx), client.Filter{Project: project, Status: status, List: l})
 		})
 		if err != nil {
 			return "", err

@@ -43,7 +43,7 @@ Standard output contains only the URL (or the deployment ID, with --detach).`,
 
 func (e *envApplyCmd) run(ctx context.Context, c *client.Client, args []string) error {
 	project := args[0]
-	switch plan, err := c.ApplyEnvPlan(ctx, project); {
+	switch plan, err := c.ApplyEnvPlan(client.WithConsistentReads(ctx), project); {
 	case e.dryRun && err != nil:
 		return err
 	case e.dryRun && e.app.JSON:

@@ -28,7 +28,7 @@ var restorePhases = map[fsm.RestorePhase]string{
 
 // FindSnapshot returns one of a project's snapshots.
 func FindSnapshot(ctx context.Context, c *client.Client, project string, number uint64) (fsm.VolumeSnapshot, error) {
-	all, err := c.Snapshots(ctx, project)
+	all, err := c.Snapshots(client.WithConsistentReads(ctx), project)
 	if err != nil {
 		return fsm.VolumeSnapshot{}, err
 	}

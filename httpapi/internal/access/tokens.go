@@ -104,8 +104,7 @@ func newToken(c *rest.Call, in api.TokenCreate, now fsm.Time) (fsm.Token, error)
 		end := min(c.Rights.User.SSO.ExpiresAt, cmp.Or(c.Token.ExpiresAt, c.Rights.User.SSO.ExpiresAt))
 		t.ExpiresAt = min(cmp.Or(t.ExpiresAt, end), end)
 	}
-	temporary := c.Token.User == "" && (c.Token.ExpiresAt != 0 || c.Token.Maker != "") // a service token that must not outlive its limits
-	if own || temporary || c.Rights.Role("") != fsm.Admin {
+	if own || c.Rights.Role("") != fsm.Admin {
 		err := bindToCaller(c, &t)
 		return t, err
 	}

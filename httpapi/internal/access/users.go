@@ -93,6 +93,9 @@ func (s *Handlers) ListUsers(c *rest.Call, state *fsm.State) error {
 	return rest.List(c, "users", state.Users(), func(u *fsm.User) (fsm.User, string, bool) {
 		shown := *u
 		shown.Grants = append([]fsm.Grant{}, ownGrants(c, u.Grants)...)
+		if now := fsm.Now(); now < u.InviteUntil && state.UserByInvite(u.Invite, now) == nil { // it has ended with its creator's rights
+			shown.InviteUntil = 0
+		}
 		if u.SSO != nil && !c.Administers("") { // the groups would reveal the user's other roles
 			shown.SSO = &fsm.SSOIdentity{Issuer: u.SSO.Issuer, Subject: u.SSO.Subject, ExpiresAt: u.SSO.ExpiresAt}
 		}

@@ -106,6 +106,9 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 	if err := rest.CheckName("project", "project", fsm.ParentProject(c.Param("project"))); err != nil {
 		return err
 	}
+	if _, err := c.View(); err != nil { // the target must be as recent as the request asks for
+		return err
+	}
 	variables, err := c.Query.Flag("variables")
 	if err != nil {
 		return err

@@ -96,6 +96,9 @@ func (s *Handlers) execRequest(c *rest.Call, kind exec.Kind) (r exec.Request, er
 	if kind == exec.PortForward && port == 0 {
 		return r, errs.New(errs.Invalid, "a port is required").WithField("port")
 	}
+	if err := c.CatchUp(); err != nil { // a lagging node would select the previous deployment, or a former primary
+		return r, err
+	}
 	state, err := c.View()
 	if err != nil {
 		return r, err

@@ -72,7 +72,7 @@ func (c *Call) RecordReveal(record fsm.Body) error {
 
 func (c *Call) checkRevoked() error {
 	if !c.StillAuthorized(c) {
-		return Unauthorized("the token was revoked or no longer has the required role")
+		return Unauthorized("the token has expired, was revoked, or no longer has the required role")
 	}
 	return nil
 }

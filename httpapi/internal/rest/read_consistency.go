@@ -88,7 +88,7 @@ func (c *Call) reach(ctx context.Context, index uint64) error {
 	return nil
 }
 
-// CatchUp waits until this node has applied every write that was acknowledged before the request.
+// CatchUp waits until this node has applied every write that was acknowledged before the request, and updates c.State.
 func (c *Call) CatchUp() error {
 	ctx, cancel := context.WithTimeout(c.Request.Context(), waitForIndex)
 	defer cancel()
@@ -96,7 +96,11 @@ func (c *Call) CatchUp() error {
 	if err != nil {
 		return err
 	}
-	return c.reach(ctx, index)
+	if err := c.reach(ctx, index); err != nil {
+		return err
+	}
+	c.State = c.Replica.State()
+	return nil
 }
 
 // RefreshState syncs with the leader and reports whether the state has advanced past the given log index. Call it

@@ -36,7 +36,7 @@ var escape = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `
 func (g Guard) Check(d *fsm.Deployment) error {
 	for _, m := range d.Spec.Container.Options().Mounts {
 		if m.Type == fsm.MountHost && !m.ReadOnly {
-			if err := g.CheckPath(m.Source); err != nil {
+			if _, err := g.CheckPath(m.Source); err != nil {
 				return err
 			}
 		}
@@ -44,30 +44,30 @@ func (g Guard) Check(d *fsm.Deployment) error {
 	return nil
 }
 
-// CheckPath returns errs.Conflict if a path has been on a file system that is not mounted now.
-func (g Guard) CheckPath(name string) error {
+// CheckPath returns the mount point of the separate file system that holds a path, or "". The error is errs.Conflict if it is not mounted now.
+func (g Guard) CheckPath(name string) (mountPoint string, err error) {
 	mounts, err := g.mounts()
 	if err != nil {
-		return fmt.Errorf("failed to list the mounted file systems: %w", err)
+		return "", fmt.Errorf("failed to list the mounted file systems: %w", err)
 	}
 	for dir := filepath.Clean(name); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		sum := sha256.Sum256([]byte(dir))
 		record := filepath.Join(g.dir, fmt.Sprintf("%x", sum[:8]))
 		_, err := os.Stat(record)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
+			return "", err
 		}
 		switch mounted, recorded := hasDataDisk(mounts, dir), err == nil; {
 		case mounted && recorded:
-			return nil
+			return dir, nil
 		case mounted:
-			return g.remember(record, dir)
+			return dir, g.remember(record, dir)
 		case recorded:
-			return errs.New(errs.Conflict, "%s is unavailable, because nothing is mounted at %s on node %s", name, dir, g.node).
+			return dir, errs.New(errs.Conflict, "%s is unavailable, because nothing is mounted at %s on node %s", name, dir, g.node).
 				WithHint("mount it; to use what the directory contains without the mount, delete %s on that node", record)
 		}
 	}
-	return nil
+	return "", nil
 }
 
 // hasDataDisk reports whether a separate file system is mounted at dir. That excludes file systems in memory, directories that systemd or

@@ -17,6 +17,11 @@ func newGuard(t *testing.T, mounts *[]*procfs.MountInfo) Guard {
 	return Guard{node: "n1", dir: filepath.Join(t.TempDir(), "mounts"), mounts: func() ([]*procfs.MountInfo, error) { return *mounts, nil }}
 }
 
+func (g Guard) check(path string) error {
+	_, err := g.CheckPath(path)
+	return err
+}
+
 func allMounts() []*procfs.MountInfo {
 	return []*procfs.MountInfo{
 		{MountID: 1, Root: "/", MountPoint: "/", MajorMinorVer: "8:1", FSType: "ext4"},
@@ -36,11 +41,11 @@ func TestAHostPathRequiresTheFileSystemThatHeldIt(t *testing.T) {
 		"/net/nas/app": false, "/mnt/docker/volumes": false, "/etc/app": false, "/tmp/app": false, "/srv/app": false, "/": false} {
 		mounts := allMounts()
 		g := newGuard(t, &mounts)
-		before := g.CheckPath(path)
+		before := g.check(path)
 		mounts = mounts[:3]
-		unmounted := g.CheckPath(path)
+		unmounted := g.check(path)
 		mounts = allMounts()
-		if again := g.CheckPath(path); before != nil || again != nil || (unmounted != nil) != refused {
+		if again := g.check(path); before != nil || again != nil || (unmounted != nil) != refused {
 			t.Errorf("%s: got %v at first, %v without the mount, and %v with it", path, before, unmounted, again)
 		}
 	}
@@ -49,12 +54,12 @@ func TestAHostPathRequiresTheFileSystemThatHeldIt(t *testing.T) {
 func TestTheHintAcceptsAMountThatIsGone(t *testing.T) {
 	mounts := allMounts()
 	g := newGuard(t, &mounts)
-	if err := g.CheckPath("/mnt/pg"); err != nil {
+	if err := g.check("/mnt/pg"); err != nil {
 		t.Fatal(err)
 	}
 	mounts = mounts[:1]
-	_, record, _ := strings.Cut(errs.From(g.CheckPath("/mnt/uploads")).Hint, "delete ")
-	if err := errors.Join(os.Remove(strings.TrimSuffix(record, " on that node")), g.CheckPath("/mnt/pg")); err != nil {
+	_, record, _ := strings.Cut(errs.From(g.check("/mnt/uploads")).Hint, "delete ")
+	if err := errors.Join(os.Remove(strings.TrimSuffix(record, " on that node")), g.check("/mnt/pg")); err != nil {
 		t.Error(err)
 	}
 }
@@ -66,11 +71,11 @@ func TestAFailedRecordIsRetried(t *testing.T) {
 		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 			t.Fatal(err)
 		}
-		failed := g.CheckPath("/mnt/pg")
-		if err := errors.Join(fault.Arm("", ""), g.CheckPath("/mnt/pg")); err != nil || !errors.Is(failed, fault.ErrInjected) {
+		failed := g.check("/mnt/pg")
+		if err := errors.Join(fault.Arm("", ""), g.check("/mnt/pg")); err != nil || !errors.Is(failed, fault.ErrInjected) {
 			t.Errorf("%s: got %v, and then %v", point, failed, err)
 		}
-		if mounts = mounts[:1]; errs.CodeOf(g.CheckPath("/mnt/pg")) != errs.Conflict {
+		if mounts = mounts[:1]; errs.CodeOf(g.check("/mnt/pg")) != errs.Conflict {
 			t.Errorf("%s: the mount point was not recorded", point)
 		}
 	}

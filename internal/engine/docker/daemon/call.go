@@ -39,7 +39,7 @@ func CallWithin(ctx context.Context, limit time.Duration, action string, f func(
 // WrapError wraps an engine error with the matching code and hint.
 func WrapError(action string, err error) error {
 	if e, unmounted := errors.AsType[storageError](err); unmounted { // status shows only the message
-		return errs.New(errs.DockerError, "Docker's directory %s; stop Docker and %s", e.cause.Message, e.cause.Hint)
+		return errs.New(errs.DockerError, "%w", e)
 	}
 	switch {
 	case err == nil:

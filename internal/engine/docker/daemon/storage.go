@@ -6,8 +6,10 @@ import (
 	"net"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
+	"sync"
+	"time"
 
+	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/client"
 
 	"kontiki/errs"
@@ -15,9 +17,9 @@ import (
 )
 
 // storageError is the error of a connection to an engine that has started without its disk.
-type storageError struct{ cause *errs.Error }
+type storageError string
 
-func (e storageError) Error() string { return e.cause.Message }
+func (e storageError) Error() string { return string(e) }
 
 // checkingStorage makes a client refuse a local engine that has started on the empty mount point of its disk. Otherwise all volumes
 // would count as lost, and new ones would be created where the disk later hides them. The engine's directory changes only with a
@@ -28,27 +30,13 @@ func checkingStorage(cfg engine.Config) client.Opt {
 		if !local || cfg.CheckStorage == nil {
 			return nil
 		}
-		var volumes atomic.Pointer[string]
-		check := func(ctx context.Context) error {
-			if dir := volumes.Load(); dir != nil && errs.CodeOf(cfg.CheckStorage(*dir)) != errs.Conflict {
-				return nil
-			}
-			dir, err := volumesDir(ctx, api.DaemonHost()) // the operator may have moved it
-			if err != nil {
-				return err
-			}
-			volumes.Store(&dir)
-			if err := cfg.CheckStorage(dir); errs.CodeOf(err) == errs.Conflict { // a full data directory must not disable the engine
-				return storageError{errs.From(err)}
-			}
-			return nil
-		}
+		s := &storage{host: api.DaemonHost(), checkDir: cfg.CheckStorage}
 		return client.WithDialContext(func(ctx context.Context, _, _ string) (net.Conn, error) {
 			conn, err := (&net.Dialer{Timeout: defaultLimits.start}).DialContext(ctx, "unix", socket)
 			if err != nil {
 				return nil, err
 			}
-			if err := check(ctx); err != nil {
+			if err := s.check(ctx); err != nil {
 				return nil, errors.Join(err, conn.Close())
 			}
 			return conn, nil
@@ -56,15 +44,66 @@ func checkingStorage(cfg engine.Config) client.Opt {
 	}
 }
 
-// volumesDir returns the directory in which an engine stores volumes.
-func volumesDir(ctx context.Context, host string) (string, error) {
-	api, err := newClient(host)
+// storage is what is known about an engine's directory.
+type storage struct {
+	host     string
+	checkDir func(dir string) (mountPoint string, err error)
+
+	mu      sync.Mutex
+	volumes string    // the directory of the volumes
+	asked   time.Time // when the engine last reported it
+	// missing is the mount point without which the engine has started, and loaded identifies the state that it found in its place.
+	missing, loaded string
+}
+
+// storageAge is how long an engine's directory is assumed to stay the same, while its disk is mounted.
+const storageAge = time.Minute
+
+func (s *storage) check(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	limit, mounted := defaultLimits.start, false
+	if s.volumes != "" && s.missing == "" {
+		_, err := s.checkDir(s.volumes)
+		mounted = errs.CodeOf(err) != errs.Conflict
+	}
+	if mounted && time.Since(s.asked) < storageAge {
+		return nil
+	} else if mounted { // this only refreshes the directory, and must not hold up a busy engine's other requests
+		limit = defaultLimits.Ping / 4
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	api, err := newClient(s.host)
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer api.Close()
-	ctx, cancel := context.WithTimeout(ctx, defaultLimits.Call)
-	defer cancel()
 	info, err := api.Info(ctx)
-	return filepath.Join(info.DockerRootDir, "volumes"), err
+	if s.asked = time.Now(); err != nil && mounted {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	s.volumes = filepath.Join(info.DockerRootDir, "volumes")
+	mountPoint, problem := s.checkDir(s.volumes)
+	unmounted := errs.CodeOf(problem) == errs.Conflict // another error, such as a full data directory, must not disable the engine
+	if !unmounted && (s.missing == "" || mountPoint != s.missing) {
+		s.missing = ""
+		return nil
+	}
+	// The engine keeps what it has loaded, even if the disk is mounted afterwards. The ID of a predefined network is part of that.
+	none, err := api.NetworkInspect(ctx, network.NetworkNone, network.InspectOptions{})
+	switch {
+	case err != nil:
+		return err
+	case unmounted:
+		s.missing, s.loaded = mountPoint, none.ID
+		e := errs.From(problem)
+		return storageError("Docker's directory " + e.Message + "; stop Docker and " + e.Hint)
+	case none.ID == s.loaded:
+		return storageError("Docker has started before " + mountPoint + " was mounted; restart Docker, and then Kontiki if this error remains")
+	}
+	s.missing = ""
+	return nil
 }
