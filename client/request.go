@@ -50,11 +50,6 @@ func keyHeader(ctx context.Context) http.Header { return http.Header{api.HeaderK
 
 // get sends a GET request and decodes the response.
 func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
-	if ctx.Value(consistentKey{}) != nil {
-		consistent := url.Values{"consistent": {"true"}}
-		maps.Copy(consistent, query)
-		query = consistent
-	}
 	return receive[T](ctx, c, call{method: http.MethodGet, path: path, query: query})
 }
 
@@ -71,6 +66,11 @@ func (c *Client) remove(ctx context.Context, path string) error {
 
 // do sends the call and decodes the response into out, unless out is nil.
 func (c *Client) do(ctx context.Context, k call, out any) error {
+	if k.method == http.MethodGet && ctx.Value(consistentKey{}) != nil {
+		consistent := url.Values{"consistent": {"true"}}
+		maps.Copy(consistent, k.query)
+		k.query = consistent
+	}
 	a, err := c.roundTrip(ctx, k)
 	if err != nil {
 		return err

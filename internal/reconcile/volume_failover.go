@@ -15,7 +15,7 @@ const failoverRetry = fsm.Time(30_000)
 // After a power failure they may only boot more slowly, and a failover would lose writes.
 const (
 	bootGrace  = 5 * time.Minute
-	recentBoot = 24 * time.Hour
+	recentBoot = 30 * time.Minute
 )
 
 // planVolumeFailovers starts the automatic failovers of projects whose lease has expired. The leader trusts only its own

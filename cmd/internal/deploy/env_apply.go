@@ -43,7 +43,11 @@ Standard output contains only the URL (or the deployment ID, with --detach).`,
 
 func (e *envApplyCmd) run(ctx context.Context, c *client.Client, args []string) error {
 	project := args[0]
-	switch plan, err := c.ApplyEnvPlan(client.WithConsistentReads(ctx), project); {
+	planning := ctx
+	if !e.dryRun {
+		planning = client.WithConsistentReads(ctx)
+	}
+	switch plan, err := c.ApplyEnvPlan(planning, project); {
 	case e.dryRun && err != nil:
 		return err
 	case e.dryRun && e.app.JSON:

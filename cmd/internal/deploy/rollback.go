@@ -83,7 +83,9 @@ func (r *rollbackCmd) run(ctx context.Context, c *client.Client, args []string) 
 
 // plan fetches the rollback plan. If no target is specified, the cluster chooses it.
 func (r *rollbackCmd) plan(ctx context.Context, c *client.Client, name string) (api.RollbackPlan, error) {
-	ctx = client.WithConsistentReads(ctx) // a node that has missed the last deployment would go back by two
+	if !r.dryRun {
+		ctx = client.WithConsistentReads(ctx) // a node that has missed the last deployment would go back by two
+	}
 	if !fsm.ValidID(name) {
 		number := ""
 		if r.to != 0 {

@@ -28,7 +28,7 @@ var restorePhases = map[fsm.RestorePhase]string{
 
 // FindSnapshot returns one of a project's snapshots.
 func FindSnapshot(ctx context.Context, c *client.Client, project string, number uint64) (fsm.VolumeSnapshot, error) {
-	all, err := c.Snapshots(client.WithConsistentReads(ctx), project)
+	all, err := c.Snapshots(ctx, project)
 	if err != nil {
 		return fsm.VolumeSnapshot{}, err
 	}
@@ -44,7 +44,7 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 	if err != nil {
 		return err
 	}
-	s, err := FindSnapshot(ctx, c, project, v.snapshot)
+	s, err := FindSnapshot(client.WithConsistentReads(ctx), c, project, v.snapshot)
 	if err != nil {
 		return err
 	}

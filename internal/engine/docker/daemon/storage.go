@@ -60,9 +60,11 @@ type storage struct {
 const storageAge = time.Minute
 
 func (s *storage) check(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, defaultLimits.Call) // before the lock, so that no queue builds up behind a hung engine
+	defer cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	limit, mounted := defaultLimits.start, false
+	mounted := false
 	if s.volumes != "" && s.missing == "" {
 		_, err := s.checkDir(s.volumes)
 		mounted = errs.CodeOf(err) != errs.Conflict
@@ -70,10 +72,9 @@ func (s *storage) check(ctx context.Context) error {
 	if mounted && time.Since(s.asked) < storageAge {
 		return nil
 	} else if mounted { // this only refreshes the directory, and must not hold up a busy engine's other requests
-		limit = defaultLimits.Ping / 4
+		ctx, cancel = context.WithTimeout(ctx, defaultLimits.Ping/4)
+		defer cancel()
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
 	api, err := newClient(s.host)
 	if err != nil {
 		return err
@@ -92,18 +93,30 @@ func (s *storage) check(ctx context.Context) error {
 		s.missing = ""
 		return nil
 	}
-	// The engine keeps what it has loaded, even if the disk is mounted afterwards. The ID of a predefined network is part of that.
-	none, err := api.NetworkInspect(ctx, network.NetworkNone, network.InspectOptions{})
+	loaded, err := loadedState(ctx, api) // the engine keeps it, even if the disk is mounted afterwards
 	switch {
 	case err != nil:
 		return err
 	case unmounted:
-		s.missing, s.loaded = mountPoint, none.ID
+		s.missing, s.loaded = mountPoint, loaded
 		e := errs.From(problem)
 		return storageError("Docker's directory " + e.Message + "; stop Docker and " + e.Hint)
-	case none.ID == s.loaded:
+	case loaded == s.loaded:
 		return storageError("Docker has started before " + mountPoint + " was mounted; restart Docker, and then Kontiki if this error remains")
 	}
 	s.missing = ""
 	return nil
+}
+
+// loadedState identifies what an engine has loaded at its start. The ID of the network none belongs to its directory, and that of the
+// default bridge changes with each start, except with live restore.
+func loadedState(ctx context.Context, api *client.Client) (ids string, err error) {
+	for _, name := range []string{network.NetworkNone, network.NetworkBridge} {
+		n, err := api.NetworkInspect(ctx, name, network.InspectOptions{})
+		if IgnoreNotFound(err) != nil {
+			return "", err
+		}
+		ids += n.ID
+	}
+	return ids, nil
 }
