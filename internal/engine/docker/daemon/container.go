@@ -117,12 +117,25 @@ func (cli *Client) StartContainer(ctx context.Context, id string) error {
 		return err
 	}
 	err := cli.Call(ctx, "start container "+id, func(ctx context.Context) error {
-		return cli.API.ContainerStart(ctx, id, container.StartOptions{})
+		for attempt := 1; ; attempt++ {
+			if err := cli.API.ContainerStart(ctx, id, container.StartOptions{}); !choseUsedPort(err) || attempt == maxPortAttempts {
+				return err
+			}
+		}
 	})
 	if err != nil {
 		return err
 	}
 	return fault.Point("docker.start.after")
+}
+
+// maxPortAttempts limits the starts of a container for which the engine keeps choosing ports that are in use.
+const maxPortAttempts = 10
+
+// choseUsedPort reports whether the engine has given up its search for a free port, because other processes use the few that it
+// tried. The next start continues with the following ports.
+func choseUsedPort(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "host port for 127.0.0.1::") && strings.HasSuffix(err.Error(), "address already in use")
 }
 
 // admit returns an error if the container needs a lease to start, and the node has no valid one.
