@@ -7,7 +7,7 @@ import (
 )
 
 // Issuer is who created a join token or an invitation: a user, or else the ID of a service token. Such a secret is listed nowhere and
-// cannot be revoked, so it works only while its issuer could create it again.
+// cannot be revoked, so it ends when its issuer is removed, revoked or loses the admin role.
 type Issuer struct {
 	User  string `cbor:"user,omitempty"`
 	Token string `cbor:"token,omitempty"`

@@ -18,7 +18,6 @@ import (
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/backup"
-	"kontiki/internal/blob"
 	"kontiki/internal/volume"
 	"kontiki/internal/volume/transfer"
 )
@@ -89,14 +88,7 @@ func TestServicesOnSeveralNodesGetTheirOwnDataBackOnOne(t *testing.T) {
 	log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), services[:2]...)
 	id := log.DeployServices(t, "shop", "n2", fsm.DefaultSpec(), services...)
 
-	store, err := blob.Open(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	hold, err := store.Hold()
-	if err != nil {
-		t.Fatal(err)
-	}
+	hold := newHold(t)
 	defer hold.Release()
 	var c backup.Content
 	source := nodeArchives{of: map[string][]byte{"n1": packed(t, "of-n1", "db", "cache"), "n2": packed(t, "of-n2", "files", "db")}} // the second db is a leftover

@@ -10,7 +10,6 @@ import (
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/backup"
-	"kontiki/internal/blob"
 )
 
 // nodeVolumes lists each node's volumes.
@@ -40,14 +39,7 @@ func backedUp(t *testing.T, s *fsm.State, of map[string][]string) (out []string)
 
 func backUp(t *testing.T, s *fsm.State, of map[string][]string) (c backup.Content) {
 	t.Helper()
-	store, err := blob.Open(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	hold, err := store.Hold()
-	if err != nil {
-		t.Fatal(err)
-	}
+	hold := newHold(t)
 	defer hold.Release()
 	if err := AddVolumes(t.Context(), nodeVolumes{t: t, of: of}, s, hold, &c, func() {}); err != nil {
 		t.Fatal(err)

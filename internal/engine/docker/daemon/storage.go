@@ -44,7 +44,7 @@ func checkingStorage(cfg engine.Config) client.Opt {
 	}
 }
 
-// storage is what is known about an engine's directory.
+// storage caches an engine's data directory and the result of its last check.
 type storage struct {
 	host     string
 	checkDir func(dir string) (mountPoint string, err error)
