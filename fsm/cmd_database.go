@@ -314,7 +314,7 @@ func (b DatabaseUpdate) Derive(s *State) (*Deployment, error) {
 		return nil, invalid("replicated", "only PostgreSQL can be replicated, and service %s runs %s", w.Service, w.Attached).WithHint("omit the setting")
 	case b.Image == nil && change.Spec.Container.Postgres == w.Spec.Container.Postgres:
 		return live, nil
-	case w.Stopped:
+	case w.Stopped && (b.Image != nil || !w.Replicated()): // ending replication starts it, as that may be the obstacle
 		return nil, stoppedError(w.DisplayName(), w.Project+" "+w.Service)
 	}
 	if b.Image != nil {

@@ -137,6 +137,10 @@ func (t *tx) skipStart(c *Deployment) {
 		t.giveUp(c, "", errs.From(err))
 		return
 	}
+	if err := t.state().checkStoppedDissolution(c); err != nil {
+		t.giveUp(c, "", err)
+		return
+	}
 	for _, v := range c.Spec.Container.Volumes {
 		for _, node := range c.Targets {
 			if err := t.state().checkNotLeftBehind(t.state().Project(c.Project), c, v.Name, node); err != nil {

@@ -143,7 +143,7 @@ func (s *State) UpdateOrder(w *Deployment) []string {
 }
 
 // targetMembers makes a replicated workload that is starting run on its group's eligible members. The others get their container
-// once it is live, so that neither a copy nor an unreachable node delays the deployment. Without a group, it starts on one node.
+// once it is live, so that neither a copy nor a member that is down delays the deployment. Without a group, it starts on one node.
 func (t *tx) targetMembers(d *Deployment) {
 	g := t.state().GroupOf(d)
 	if g == nil {
@@ -153,10 +153,19 @@ func (t *tx) targetMembers(d *Deployment) {
 	for _, m := range t.state().reachableCopies(g) { // the standbys replace a primary without data
 		nodes = with(nodes, m.Node)
 	}
+	if live := t.state().ActiveFor(d); len(nodes) == DatabaseGroupSize && live != nil && live.Live() {
+		failing := slices.DeleteFunc(slices.Clone(live.Instances), func(i Instance) bool { return i.Status.Serving() })
+		if len(failing) == 1 && failing[0].Node != g.PrimaryNode() && failing[0].Since != 0 && t.now-failing[0].Since >= failingStandbyAge {
+			nodes = without(nodes, failing[0].Node)
+		}
+	}
 	if len(nodes) > 0 {
 		d.Targets = nodes
 	}
 }
+
+// failingStandbyAge is how long a standby must have been failing for an update to skip it, like one on an unreachable node.
+const failingStandbyAge Time = 60_000
 
 // checkMemberPlacement is CheckVolumePlacement for the workloads that are, or were, replicated. decided is false if the usual
 // rules apply.
@@ -219,6 +228,16 @@ func applyDatabaseDissolve(t *tx, _ Command, b DatabaseDissolve) (any, error) {
 	}
 	t.dropGroup(g)
 	return nil, nil
+}
+
+// checkStoppedDissolution refuses a workload that ends a stopped database's replication, if only standbys may have the data.
+func (s *State) checkStoppedDissolution(w *Deployment) *errs.Error {
+	g := s.ConflictingGroup(w)
+	if g == nil || !s.hasStandby(g) || g.Routed() != nil && s.isReady(g.PrimaryNode()) && slices.Contains(s.Copies(g), *g.Routed()) {
+		return nil
+	}
+	return errs.New(errs.Conflict, "the replication of service %s cannot end while its primary on node %s is unavailable", g.Service, g.PrimaryNode()).
+		WithHint("start the database, so that a standby takes over, and try again: kontiki start %s %s", g.Project, g.Service)
 }
 
 // dissolveGroups dissolves the groups of volumes whose data is about to be replaced or deleted.
@@ -453,7 +472,8 @@ func (s *State) PlanStoppedPromotion(g *DatabaseGroup) (DatabaseAcceptLoss, erro
 	case len(copies) == 0:
 		return DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no eligible member is available").WithHint("%s", LastCopyHint(g.Project, g.PrimaryNode()))
 	case len(copies) > 1 || !g.Synchronous:
-		return DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the database has enough members to start without losing commits").WithHint("start it: kontiki start %s %s", g.Project, g.Service)
+		return DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the database has enough members to start without losing commits").
+			WithHint("start it: kontiki start %s %s. If that fails because a member cannot run, repeat this command during the start", g.Project, g.Service)
 	default:
 		return DatabaseAcceptLoss{Group: g.Ref(), Member: copies[0].Name}, nil
 	}

@@ -487,7 +487,7 @@ const recoveryDeadline Millis = 60 * 60 * 1000
 // MayRecover reports whether w starts a stopped database with unchanged settings. It may have to replay its log first, as after a
 // restore. Failing the deployment would interrupt that, and every further start would repeat it.
 func (s *State) MayRecover(w *Deployment) bool {
-	if !w.RunsDatabase() || !w.HasVolumes() || w.Replicated() {
+	if !w.RunsDatabase() || !w.HasVolumes() {
 		return false
 	}
 	owner, live := s.Owner(w), s.ActiveFor(w)
@@ -497,7 +497,8 @@ func (s *State) MayRecover(w *Deployment) bool {
 // PhaseDeadline returns the time limit of a step in d's current phase, or 0 if there is none.
 func (s *State) PhaseDeadline(d *Deployment) Millis {
 	limit := s.Settings().Deadlines[d.Phase]
-	if limit > 0 && d.Phase == PhaseHealthCheck && s.MayRecover(d) {
+	checks := d.Phase == PhaseHealthCheck || d.Phase == PhaseCopyingFiles && d.Replicated()
+	if limit > 0 && checks && s.MayRecover(d) {
 		return max(limit, recoveryDeadline)
 	}
 	return limit

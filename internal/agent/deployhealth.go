@@ -156,7 +156,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 
 // mayBeRecovering reports whether a failed check of a database can be due to its recovery.
 func (a *Agent) mayBeRecovering(ctx context.Context, d *fsm.Deployment, failed error) bool {
-	if errs.CodeOf(failed) != errs.Unhealthy || d.Supervised() && !isPending(failed) {
+	if errs.CodeOf(failed) != errs.Unhealthy || d.Supervised() && (!isPending(failed) || d.Replicated() && a.memberReport(ctx, d).Damaged != "") {
 		return false
 	}
 	all, err := a.cfg.Apps.Containers.Containers(ctx, d.Project)

@@ -43,7 +43,7 @@ func (o View) replicationAlerts() (out []api.Alert) {
 		if !known {
 			continue
 		}
-		restore := "start the members' nodes and containers; check them with: " + members
+		restore := "start the members' nodes and containers, and free space on full disks; check them with: " + members
 		if copies := o.State.Copies(g); len(copies) == 1 && copies[0].Name == g.Primary && o.State.Node(g.PrimaryNode()).State == fsm.NodeLost {
 			restore = fsm.LastCopyHint(g.Project, g.PrimaryNode())
 		} else if g.Unverified && len(copies) > 0 {

@@ -52,11 +52,29 @@ func (p *planner) dropAbsentMembers(d *fsm.Deployment) bool {
 		m := g.MemberOn(node)
 		return m != nil && m.State != fsm.MemberDiscarded && p.canContinue(d, node)
 	})
+	if i := slices.IndexFunc(targets, func(node string) bool { return p.blocksStart(d, g, node) }); i >= 0 && len(targets) == fsm.DatabaseGroupSize {
+		targets = slices.Delete(targets, i, i+1)
+	}
 	if len(targets) == 0 || len(targets) == len(d.Targets) {
 		return false
 	}
 	p.emit(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: targets[0], Targets: targets, Reason: "a member of the database is unavailable"})
 	return true
+}
+
+// blocksStart reports whether a stopped database's member has failed to start, or keeps the others waiting although they accept writes.
+func (p *planner) blocksStart(d *fsm.Deployment, g *fsm.DatabaseGroup, node string) bool {
+	step := d.Step(d.Phase, node)
+	if live := p.s.ActiveFor(d); live == nil || !live.Stopped || step == nil || step.State == fsm.StepDone {
+		return false
+	}
+	if step.State == fsm.StepFailed {
+		return !step.Failure.Transient || p.attempts(d, step) >= p.settings.MaxAttempts
+	}
+	waiting := p.only(d.Targets, func(other string) bool { s := d.Step(d.Phase, other); return s == nil || s.State != fsm.StepDone })
+	slow := p.o.InStep[StepID{d.ID, step.Phase, node, step.Attempt, step.State}] >= p.settings.NodeLost.Std()
+	// A member that is not eligible may be rewinding, which must not be interrupted.
+	return d.Phase == fsm.PhaseCopyingFiles && slow && len(waiting) == 1 && node != g.PrimaryNode() && g.MemberOn(node).State == fsm.MemberEligible
 }
 
 // groupHealth returns the health of a replicated database: whether it accepts writes, and whether it tolerates the loss of a node.

@@ -79,6 +79,13 @@ func TestTraps(t *testing.T) {
 			a.sql("select pg_promote(false)")
 			c.await("the member is replaced", func(g *fsm.DatabaseGroup) bool { return g.Member(name) == nil })
 		}},
+		{"a standby's control file is corrupt", func(c *cluster, _ uint32, _, a, _ *host) {
+			name := c.group().MemberOn(a.name).Name
+			c.kill(a)
+			must(t, os.WriteFile(a.volumes+"/data/global/pg_control", make([]byte, 8192), 0o600))
+			c.start(a)
+			c.await("the member is replaced", func(g *fsm.DatabaseGroup) bool { return g.Member(name) == nil })
+		}},
 		{"a primary that accepts no connections", func(c *cluster, epoch uint32, p, _, _ *host) {
 			p.signal(syscall.SIGSTOP, "config_file=")
 			c.awaitFailover(epoch)

@@ -247,3 +247,18 @@ func TestNoDeclaredDatabaseIsRestoredIntoAFork(t *testing.T) {
 	s.Must(t, fsm.SnapshotReport{Ref: s.State().VolumeSnapshot("shop", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
 	s.requireRefused(fsm.RestoreStart{ID: fsm.NewID(), Project: "pr7--shop", Source: "shop", Snapshot: 1}, errs.Forbidden, "fork")
 }
+
+func TestAStoppedDatabaseStartsWithoutReplication(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 3)
+	s := shop{r.Log, t}
+	s.add(attach.Options{Replicated: true})
+	s.Must(t, fsm.ProjectStop{Project: "shop"})
+	r.Repair()
+	id := fsm.NewID()
+	s.apply(fsm.DatabaseUpdate{ID: id, Project: "shop", Mode: fsm.PostgresArchived}, id)
+	if db := s.service("db"); db.Replicated() || db.Stopped {
+		t.Errorf("the database is replicated (%t) or stopped", db.Replicated())
+	}
+	s.Must(t, fsm.ProjectStop{Project: "shop"})
+	s.requireRefused(fsm.DatabaseUpdate{ID: fsm.NewID(), Project: "shop", Mode: fsm.PostgresReplicated}, errs.Conflict, "stopped")
+}

@@ -399,7 +399,7 @@ func (v view) join() fsm.Body {
 				continue
 			}
 			// Never give up the only standby that has the recent commits.
-			if old.usable() && !(other.usable() && other.report.Ready && (other.caughtUp() || other.report.Lag <= old.report.Lag)) {
+			if old.usable() && !old.report.Stuck() && !(other.usable() && other.report.Ready && (other.caughtUp() || other.report.Lag <= old.report.Lag)) {
 				continue
 			}
 		}
@@ -419,10 +419,10 @@ func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseA
 	}
 	v := m.view(g, Wishes{}, now)
 	var survivors []peer
-	usable := 0
+	working, starting := 0, false
 	for _, p := range append([]peer{v.primary}, v.standbys...) {
-		if p.usable() {
-			usable++
+		if p.usable() && !p.report.Stuck() {
+			working, starting = working+1, p.report.Position.Timeline == 0
 		}
 		if r := p.report; r.Position.Timeline != 0 && !r.Inconsistent && r.Damaged == "" && r.Refused == "" && (r.Role == Primary || r.Role == Standby) {
 			survivors = append(survivors, p)
@@ -430,13 +430,15 @@ func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseA
 	}
 	reached := slices.ContainsFunc(v.standbys, func(p peer) bool { return p.report.Ready && p.report.Silence < failAfter })
 	switch {
-	case usable > 1 || reached || v.primary.usable() && !g.Synchronous:
+	case working > 1 || reached || v.primary.usable() && !g.Synchronous:
 		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the database has enough members to continue without losing commits").WithHint("check its status")
-	case slices.ContainsFunc(append(v.standbys, v.primary), func(p peer) bool { return p.usable() && p.report.Position.Timeline == 0 }):
+	case starting:
 		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the remaining member is still starting").WithHint("try again in a few seconds")
 	case len(survivors) == 0:
 		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no member with usable data responds").WithHint("%s", fsm.LastCopyHint(g.Project, g.PrimaryNode()))
 	}
-	best := slices.MaxFunc(survivors, func(a, b peer) int { return a.report.Position.Compare(b.report.Position) })
+	best := slices.MaxFunc(survivors, func(a, b peer) int {
+		return cmp.Or(a.report.Position.Compare(b.report.Position), cmp.Compare(v.merit(a), v.merit(b)))
+	})
 	return fsm.DatabaseAcceptLoss{Group: g.Ref(), Member: best.Name}, nil
 }

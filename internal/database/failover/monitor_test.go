@@ -21,6 +21,7 @@ func TestDecisions(t *testing.T) {
 	diverged := &failover.Report{Role: failover.Standby, Diverged: true, Position: at(8)}
 	unconfirmed := &failover.Report{Role: failover.Primary, Position: primary.Position}
 	lagging := &failover.Report{Role: failover.Standby, Ready: true, Lag: 1 << 30}
+	full := &failover.Report{DiskFull: true}
 	confirming := func(g *fsm.DatabaseGroup) { g.Phase = fsm.GroupConfirming }
 	recovered := func(phase fsm.GroupPhase) func(*fsm.DatabaseGroup) {
 		return func(g *fsm.DatabaseGroup) { g.Phase, g.Unverified = phase, true }
@@ -76,6 +77,7 @@ func TestDecisions(t *testing.T) {
 		"a replacement precedes protection": {edit: unprotected, reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
 		"a replacement":                     {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
 		"the only working standby stays":    {reports: [3]*failover.Report{primary, streaming, nil}, wishes: replace},
+		"unless its disk is full":           {reports: [3]*failover.Report{primary, full, full}, wishes: replace, want: "DatabaseJoin"},
 		"rebuilds back off":                 {edit: func(g *fsm.DatabaseGroup) { g.Members[1].State, g.Rebuilds = fsm.MemberDiscarded, 4 }, reports: [3]*failover.Report{primary, nil, streaming}, wishes: replace},
 	} {
 		g := &fsm.DatabaseGroup{ID: "g", Epoch: 5, Phase: fsm.GroupServing, Synchronous: true, Primary: "m1"}
@@ -183,5 +185,35 @@ func TestAForcedPromotionSkipsAnIncompleteRewind(t *testing.T) {
 	m.Observe(g, "n3", report, now)
 	if b, err := m.AcceptLoss(g, now); err != nil || b.Member != "m3" {
 		t.Errorf("got %q, %v", b.Member, err)
+	}
+}
+
+func TestAStuckMemberDoesNotPreventAForcedPromotion(t *testing.T) {
+	fenced := failover.Report{Role: failover.Standby, Fenced: true, Position: fsm.WALPosition{Timeline: 4, LSN: 9}}
+	full := fenced
+	full.DiskFull = true
+	for name, c := range map[string]struct {
+		other failover.Report
+		want  string
+	}{
+		"it is starting":         {},
+		"it works":               {other: fenced},
+		"its disk is full":       {full, "m3"},
+		"it exits on that disk":  {failover.Report{DiskFull: true}, "m3"},
+		"its WAL cannot be read": {failover.Report{Role: failover.Standby, Error: "the WAL of the last checkpoint is missing"}, "m3"},
+	} {
+		g := &fsm.DatabaseGroup{ID: "g", Epoch: 5, Phase: fsm.GroupFencing, Synchronous: true, Primary: "m1"}
+		for _, node := range nodes {
+			g.Members = append(g.Members, fsm.DatabaseMember{Name: "m" + node[1:], Node: node, State: fsm.MemberEligible})
+		}
+		var m failover.Monitor
+		now := time.Unix(1, 0)
+		for node, r := range map[string]failover.Report{"n2": c.other, "n3": fenced} {
+			r.Group, r.Member, r.Epoch = g.ID, g.MemberOn(node).Name, g.Epoch
+			m.Observe(g, node, r, now)
+		}
+		if b, err := m.AcceptLoss(g, now); b.Member != c.want {
+			t.Errorf("%s: got %q and %v, want %q", name, b.Member, err, c.want)
+		}
 	}
 }

@@ -110,6 +110,12 @@ type Report struct {
 	Error string `json:"error,omitempty"`
 }
 
+// Stuck reports whether a member responds, but cannot replicate or take part in a promotion. It stays eligible, because it may
+// recover with every commit.
+func (r Report) Stuck() bool {
+	return !r.Ready && (r.DiskFull || r.Error != "" && r.Position.Timeline == 0)
+}
+
 // Bounded returns the report with its texts limited in length. Reports come from the user's container.
 func (r Report) Bounded() Report {
 	for _, text := range []*string{&r.Damaged, &r.Refused, &r.Unsupported, &r.Error} {

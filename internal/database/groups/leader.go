@@ -36,7 +36,7 @@ func (l *Leader) Lead(ctx context.Context, term uint64) {
 type watch struct {
 	mu       sync.Mutex
 	monitor  failover.Monitor
-	lastSeen map[string]time.Time // by member name; when it last responded, or when this leader first knew it
+	lastSeen map[string]time.Time // by member name; when it last responded and was not a stuck standby, or when this leader first knew it
 	polling  map[string]bool      // by node
 	polledAt map[string]time.Time
 }
@@ -107,7 +107,7 @@ func (w *watch) decide(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[stri
 	seen, absent := map[string]time.Time{}, map[string]time.Duration{}
 	for _, m := range g.Members {
 		at, known := w.lastSeen[m.Name]
-		if _, responds := w.monitor.Report(g, m, now); responds || !known {
+		if r, responds := w.monitor.Report(g, m, now); responds && (m.Name == g.Primary || !r.Stuck()) || !known {
 			at = now
 		}
 		seen[m.Name], absent[m.Name] = at, now.Sub(at)

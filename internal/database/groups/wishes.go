@@ -14,8 +14,8 @@ import (
 // writes briefly, so the limit should outlast a reboot.
 func absenceLimit(s *fsm.State) time.Duration { return 10 * s.Settings().NodeLost.Std() }
 
-// Wishes returns where the cluster wants a group's primary and members. absent holds how long each member has not responded, by
-// name. hosts is called only if a node has to be chosen.
+// Wishes returns where the cluster wants a group's primary and members. absent holds how long each member has not responded or been
+// stuck, by name. hosts is called only if a node has to be chosen.
 func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placement.Host, absent map[string]time.Duration) (w failover.Wishes) {
 	active, next := s.GroupWorkloads(g)
 	if p := s.Project(g.Project); p.Restore.Active() && p.Restore.Preview == 0 && slices.Contains(p.Restore.Volumes, g.Volume) {
@@ -42,10 +42,17 @@ func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placemen
 			w.Reason = fmt.Sprintf("switchover to revert the member on node %s after deployment #%d", g.PrimaryNode(), r.Number)
 		}
 	}
+	// A switchover would restart a new member's copy, and writes depend on the primary's member until that is complete.
+	copying := slices.ContainsFunc(g.Members, func(m fsm.DatabaseMember) bool {
+		return g.Synchronous && m.State == fsm.MemberJoining && absent[m.Name] < s.Settings().NodeLost.Std()
+	})
 	var replace []fsm.DatabaseMember
 	for _, m := range g.Members {
 		n := s.Node(m.Node)
 		unwanted := unsuitable(active, n)
+		if m.Name == g.Primary && copying {
+			continue
+		}
 		if unwanted != "" {
 			if w.Leave = append(w.Leave, m.Node); m.Name == g.Primary {
 				w.Reason = "switchover because node " + m.Node + " " + unwanted
@@ -69,8 +76,14 @@ func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placemen
 	for range fsm.DatabaseGroupSize - len(g.Members) {
 		join("")
 	}
-	// A member that works needs a spare node less urgently than one that does not.
-	slices.SortStableFunc(replace, func(a, b fsm.DatabaseMember) int { return int(absent[b.Name]/time.Second - absent[a.Name]/time.Second) })
+	// Spare nodes go to the members that can be replaced now, and first to those that do not work.
+	urgency := func(m fsm.DatabaseMember) int {
+		if g.CheckJoin(m.Name, "") != nil {
+			return -1
+		}
+		return int(absent[m.Name] / time.Second)
+	}
+	slices.SortStableFunc(replace, func(a, b fsm.DatabaseMember) int { return urgency(b) - urgency(a) })
 	for _, m := range replace {
 		n := s.Node(m.Node)
 		rebuild := m.State == fsm.MemberDiscarded && n != nil && n.State == fsm.NodeReady && placement.Fits(active, n)

@@ -273,7 +273,7 @@ func (s *supervisor) checkSupported() error {
 		return !strings.HasPrefix(name, "kontiki_") && !strings.HasPrefix(name, "pg_basebackup_")
 	}
 	if i := slices.IndexFunc(slots, foreign); i >= 0 && s.mode == fsm.PostgresReplicated {
-		return refuse("the database has the replication slot %q, which would not survive a failover: drop it with pg_drop_replication_slot", slots[i])
+		return refuse("the database has the replication slot %q, which would not survive a failover: drop it with pg_drop_replication_slot, while replication is off if the database does not start", slots[i])
 	}
 	return nil
 }
@@ -291,6 +291,8 @@ type control struct {
 // limitSettings must be at least as high on a standby as on its primary. The values are their names in pg_controldata.
 var limitSettings = map[string]string{"max_connections": "max_connections", "max_worker_processes": "max_worker_processes", "max_wal_senders": "max_wal_senders",
 	"max_prepared_transactions": "max_prepared_xacts", "max_locks_per_transaction": "max_locks_per_xact"}
+
+var errControl = errors.New("PostgreSQL's control file is unreadable")
 
 func (s *supervisor) readControl(ctx context.Context) (control, error) {
 	out, err := s.children.run(ctx, s.program("pg_controldata"), s.data)
@@ -314,7 +316,7 @@ func parseControl(out string) (control, error) {
 		c.limits[name] = int(number(values[label+" setting"]))
 	}
 	if strings.Contains(out, "CRC checksum does not match") || c.systemID == 0 || c.redo.Timeline == 0 || c.segmentSize == 0 || c.segmentSize > 1<<30 {
-		return control{}, errors.New("PostgreSQL's control file is unreadable")
+		return control{}, errControl
 	}
 	return c, nil
 }

@@ -269,7 +269,9 @@ func (m *member) startMember(ctx context.Context, l launch) error {
 		return err
 	}
 	c, err := m.readControl(ctx)
-	if err != nil {
+	if errors.Is(err, errControl) || err != nil && strings.Contains(err.Error(), "global/pg_control") && !m.Updating {
+		return damage{err}
+	} else if err != nil {
 		return err
 	} else if c.systemID != m.SystemID {
 		return m.dataLost("the volume has another database")
