@@ -173,7 +173,7 @@ func describeRecovery(s *fsm.State, self string, kept ...string) Recovery {
 
 // Recover makes a node its cluster's only voter after the quorum is permanently lost. It does not start the node, which then
 // adds the kept nodes to its Raft group like new ones. It copies the log first, and repeats the checks of PreviewRecovery, because
-// other nodes may have been started since.
+// other nodes may have been started since. Once it has begun to change the log, it finishes even if ctx is cancelled.
 func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 	r, lc, err := previewRecovery(ctx, o)
 	if err != nil {
@@ -193,6 +193,10 @@ func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 	if err := fault.Point("recover.copy.after"); err != nil {
 		return r, err
 	}
+	if err := ctx.Err(); err != nil {
+		return r, fmt.Errorf("the recovery was interrupted, and nothing was changed: %w", err)
+	}
+	ctx = context.WithoutCancel(ctx) // stopping halfway would leave a single voter that does not fence the former cluster
 	if err := cluster.Recover(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: cfg.path("raft"), Expect: true, Machine: fsm.New(), Logger: cfg.Logger}, id.clusterAddr()); err != nil {
 		return r, err
 	}

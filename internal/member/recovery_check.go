@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -28,7 +29,7 @@ type Survivor struct {
 }
 
 // Survivors queries all members concurrently and returns those that respond in time. It fails if one of them rejects
-// this node, or if another process runs as this node.
+// this node, if another process runs as this node, or if ctx is done, because a cancelled request does not show that a node is down.
 func Survivors(ctx context.Context, client peer.Client, self string, s *fsm.State) ([]Survivor, error) {
 	type response struct {
 		status cluster.Status
@@ -60,7 +61,7 @@ func Survivors(ctx context.Context, client peer.Client, self string, s *fsm.Stat
 		}
 	}
 	slices.SortFunc(running, func(a, b Survivor) int { return strings.Compare(a.Node, b.Node) })
-	return running, rejected
+	return running, cmp.Or(ctx.Err(), rejected)
 }
 
 // rejection returns an error if err shows that the other node is running and rejects this one, and otherwise nil.

@@ -1,10 +1,14 @@
 package member
 
 import (
+	"context"
+	"errors"
 	"strings"
 	"testing"
 
 	"kontiki/cluster"
+	"kontiki/fsm"
+	"kontiki/internal/peer"
 )
 
 func TestCheckQuorumLost(t *testing.T) {
@@ -35,5 +39,13 @@ func TestCheckQuorumLost(t *testing.T) {
 		if (err == nil) != (tt.message == "") || err != nil && !strings.Contains(err.Error(), tt.message) {
 			t.Errorf("%s: got %v, want %q", tt.name, err, tt.message)
 		}
+	}
+}
+
+func TestCancelledSurveyFails(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := Survivors(ctx, peer.Client{}, "n1", fsm.New().State()); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want the cancellation", err)
 	}
 }
