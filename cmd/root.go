@@ -48,7 +48,7 @@ func Main() int {
 
 // Execute runs a command line, without the program name, and returns its exit code.
 func Execute(ctx context.Context, args []string, env cli.Env) int {
-	a := &cli.App{Env: env}
+	a := &cli.App{Env: env, Interrupted: ctx.Done()}
 	root := newRoot(a)
 	root.SetArgs(args)
 	root.SetIn(env.In)

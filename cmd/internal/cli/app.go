@@ -50,6 +50,8 @@ type App struct {
 	Started bool             // the arguments were valid and a command has started
 	Access  contexts.Context // the values of --server, --token and --ca
 
+	Interrupted <-chan struct{} // closed when the command's context is cancelled; ends a prompt
+
 	ContextFlag    string // the value of --context
 	ContextName    string // the context that was selected when the command started; "" for a file
 	createsContext bool   // the command may create the selected context

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,8 +27,12 @@ func (a *App) Confirm(yes bool, question string) error {
 		fmt.Fprintln(a.Err, target)
 	}
 	fmt.Fprint(a.Err, question, " [y/N] ")
-	answer, _ := bufio.NewReader(a.In).ReadString('\n') // EOF counts as "no"
-	switch strings.ToLower(strings.TrimSpace(answer)) {
+	answer, err := a.awaitInput(a.readLine)
+	if errors.Is(err, errInterrupted) { // any other error counts as "no"
+		fmt.Fprintln(a.Err)
+		return err
+	}
+	switch strings.ToLower(strings.TrimSpace(string(answer))) {
 	case "y", "yes":
 		return nil
 	}
@@ -37,4 +43,32 @@ func (a *App) Confirm(yes bool, question string) error {
 // never with --json.
 func (a *App) ConfirmOnTerminal(yes bool, question string) error {
 	return a.Confirm(yes || !a.Terminal || a.JSON, question)
+}
+
+var errInterrupted = &ExitError{Code: ExitInterrupted, Err: errors.New("interrupted")}
+
+// awaitInput returns the result of read, or errInterrupted. A read of a terminal cannot be cancelled, so it then stays blocked
+// until the process exits.
+func (a *App) awaitInput(read func() ([]byte, error)) ([]byte, error) {
+	var input []byte
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		input, err = read()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return input, err
+	case <-a.Interrupted:
+		return nil, errInterrupted
+	}
+}
+
+func (a *App) readLine() ([]byte, error) {
+	line, err := bufio.NewReader(a.In).ReadBytes('\n')
+	if err == io.EOF {
+		err = nil
+	}
+	return line, err
 }

@@ -1,9 +1,7 @@
 package cli
 
 import (
-	"bufio"
 	"fmt"
-	"io"
 	"os"
 	"strings"
 
@@ -60,12 +58,16 @@ func DecodeSecret(raw []byte, what string, keep bool) (string, error) {
 func (a *App) Prompt(what string) ([]byte, error) {
 	fmt.Fprintf(a.Err, "%s (not shown): ", what)
 	defer fmt.Fprintln(a.Err)
-	if f, ok := a.In.(*os.File); ok {
-		return term.ReadPassword(int(f.Fd()))
+	f, ok := a.In.(*os.File)
+	if !ok {
+		return a.awaitInput(a.readLine)
 	}
-	line, err := bufio.NewReader(a.In).ReadString('\n')
-	if err == io.EOF {
-		err = nil
+	fd := int(f.Fd())
+	state, err := term.GetState(fd)
+	if err != nil {
+		return nil, err
 	}
-	return []byte(line), err
+	// An interrupted ReadPassword does not turn the echo back on. Restore fails only if the terminal is gone.
+	defer func() { _ = term.Restore(fd, state) }()
+	return a.awaitInput(func() ([]byte, error) { return term.ReadPassword(fd) })
 }
