@@ -30,6 +30,10 @@ type DatabaseImport struct {
 	Volumes []string `json:"volumes,omitempty"`
 }
 
+// ImportSnapshotNotice starts the line on an import's stderr that names the snapshot of the previous data and how to restore it. The
+// line is sent before the switch, because the connection may not outlast it.
+const ImportSnapshotNotice = "Saved the current data in snapshot "
+
 // CountContents returns a text such as "3 tables" or "1 key".
 func CountContents(engine fsm.DatabaseEngine, n int64) string {
 	unit := "table"

@@ -100,8 +100,8 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 			if err == nil {
 				snapshot, err = x.cfg.Snapshot(ctx, w, request)
 			}
-			if err == nil { // said now, because the connection may not outlast the switch
-				fmt.Fprintf(server.Log, "Saved the current data in snapshot %d\n", snapshot)
+			if err == nil {
+				fmt.Fprintf(server.Log, "%s%d. To restore it: %s\n", api.ImportSnapshotNotice, snapshot, restoreCommand(w, snapshot))
 			}
 			return snapshotError(err)
 		}
@@ -191,12 +191,14 @@ func withRestoreHint(err error, w *fsm.Deployment, snapshot uint64) error {
 		return err
 	}
 	e := *errs.From(err)
-	hint := strings.TrimPrefix(e.Hint+"; if data is missing, restore it:", "; ")
-	for i, name := range writableVolumes(w) {
-		if i > 0 {
-			hint += " &&"
-		}
-		hint += fmt.Sprintf(" kontiki volume restore %s --snapshot %d --volume %s", w.Project, snapshot, name)
+	return e.WithHint("%s", strings.TrimPrefix(e.Hint+"; if data is missing, restore it: "+restoreCommand(w, snapshot), "; "))
+}
+
+// restoreCommand returns the command line that restores the workload's volumes from a snapshot.
+func restoreCommand(w *fsm.Deployment, snapshot uint64) string {
+	var commands []string
+	for _, name := range writableVolumes(w) {
+		commands = append(commands, fmt.Sprintf("kontiki volume restore %s --snapshot %d --volume %s", w.Project, snapshot, name))
 	}
-	return e.WithHint("%s", hint)
+	return strings.Join(commands, " && ")
 }

@@ -15,6 +15,7 @@ import (
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/iofunc"
 )
 
 type importCmd struct {
@@ -26,8 +27,11 @@ func newImport(a *cli.App) *cobra.Command {
 	i := &importCmd{app: a}
 	c := &cobra.Command{
 		Use: "import <project> [service] <file>", Short: "Replace a database's data with a dump", Args: cobra.RangeArgs(2, 3),
-		Long: `Loads a dump beside the current data, and switches to it once all of it has loaded. After an error or an interruption, the current
-data stays in use. If the database has data, the command asks first, and takes a snapshot before the switch. Clients must reconnect.
+		Long: `Loads a dump beside the current data, and switches to it once all of it has loaded. If the database has data, the command asks first,
+and takes a snapshot before the switch. Clients must reconnect.
+
+After an error or an interruption before the switch, the current data stays in use. A switch that has started finishes even if you
+interrupt the command, so check the data before you retry.
 
 The format is detected: any file from pg_dump, including Heroku's backups; SQL from mariadb-dump or mysqldump; or an RDB file for Redis.
 It may be compressed with gzip, bzip2, xz or zstd. Owners and grants are dropped. To read standard input, use "-".`,
@@ -57,7 +61,14 @@ func (i *importCmd) run(ctx context.Context, c *client.Client, args []string) er
 		dump = f
 	}
 	input := &startNotice{Reader: dump, app: i.app}
-	result, err := c.ImportDatabase(ctx, i.target, i.options, input, notices(i.app))
+	var saved string // the notice of the snapshot
+	log := iofunc.Writer(func(b []byte) (int, error) {
+		if line := strings.TrimSpace(string(b)); strings.HasPrefix(line, api.ImportSnapshotNotice) {
+			saved = line
+		}
+		return notices(i.app).Write(b)
+	})
+	result, err := c.ImportDatabase(ctx, i.target, i.options, input, log)
 	if err != nil && errs.From(err).Field == "replace" {
 		reason := errs.From(err).Message
 		if file == "-" || input.started.Load() {
@@ -71,7 +82,10 @@ func (i *importCmd) run(ctx context.Context, c *client.Client, args []string) er
 			return err
 		}
 		i.options.Replace = true
-		result, err = c.ImportDatabase(ctx, i.target, i.options, input, notices(i.app))
+		result, err = c.ImportDatabase(ctx, i.target, i.options, input, log)
+	}
+	if err != nil && input.started.Load() && (ctx.Err() != nil || errs.CodeOf(err) == errs.Unavailable) {
+		return i.unknownOutcome(err, saved)
 	}
 	if err != nil {
 		return err
@@ -84,6 +98,17 @@ func (i *importCmd) run(ctx context.Context, c *client.Client, args []string) er
 		text += fmt.Sprintf("\n  kontiki volume restore %s --snapshot %d --volume %s", i.target.Project, result.Snapshot, volume)
 	}
 	return i.app.Result(result, "%s", text)
+}
+
+// unknownOutcome returns the error for an import whose result did not arrive. saved is the notice of its snapshot, if any.
+func (i *importCmd) unknownOutcome(err error, saved string) error {
+	hint := "check the data before you retry"
+	if snapshot, ok := strings.CutPrefix(saved, api.ImportSnapshotNotice); ok {
+		hint += ". The previous data is in snapshot " + snapshot
+	} else if !i.options.NoSnapshot {
+		hint += ". If it was replaced, look for a snapshot of the previous data: kontiki volume snapshots " + i.target.Project
+	}
+	return errs.New(errs.Unavailable, "the import was interrupted, but may have completed: %s", errs.From(err).Message).WithHint("%s", hint)
 }
 
 // startNotice announces the upload when the server first asks for input.
