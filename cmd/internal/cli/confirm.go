@@ -42,8 +42,11 @@ func (a *App) Confirm(yes bool, question string) error {
 // ConfirmOnTerminal is like confirm, but for commands that scripts run without --yes. It asks only on a terminal, and
 // never with --json.
 func (a *App) ConfirmOnTerminal(yes bool, question string) error {
-	return a.Confirm(yes || !a.Terminal || a.JSON, question)
+	return a.Confirm(!a.AsksOnTerminal(yes), question)
 }
+
+// AsksOnTerminal reports whether ConfirmOnTerminal shows a prompt.
+func (a *App) AsksOnTerminal(yes bool) bool { return !yes && a.Terminal && !a.JSON }
 
 var errInterrupted = &ExitError{Code: ExitInterrupted, Err: errors.New("interrupted")}
 

@@ -211,14 +211,15 @@ func (d *deployCmd) run(command *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	plan, err := fetchPlan(ctx, c, d.project, &in, content)
+	fetch := func() (api.Plan, error) { return fetchPlan(ctx, c, d.project, &in, content) }
+	plan, err := fetch()
 	if err != nil {
 		return err
 	}
 	if err := d.showPlan(plan, content); err != nil || d.dryRun {
 		return err
 	}
-	if err := d.app.ConfirmOnTerminal(d.yes, fmt.Sprintf("Deploy to project %s?", d.project)); err != nil {
+	if err := confirmPlan(d.app, d.yes, fmt.Sprintf("Deploy to project %s?", d.project), plan, fetch); err != nil {
 		return err
 	}
 	created, err := d.send(ctx, c, content, in)

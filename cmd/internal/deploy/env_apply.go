@@ -47,7 +47,8 @@ func (e *envApplyCmd) run(ctx context.Context, c *client.Client, args []string) 
 	if !e.dryRun {
 		planning = client.WithConsistentReads(ctx)
 	}
-	switch plan, err := c.ApplyEnvPlan(planning, project); {
+	plan, err := c.ApplyEnvPlan(planning, project)
+	switch {
 	case e.dryRun && err != nil:
 		return err
 	case e.dryRun && e.app.JSON:
@@ -56,15 +57,12 @@ func (e *envApplyCmd) run(ctx context.Context, c *client.Client, args []string) 
 		return printPlan(e.app, renderRollback(plan), true)
 	case err == nil:
 		e.app.Say("%s", strings.TrimSuffix(renderRollback(plan), "\n"))
-		removes := slices.ContainsFunc(plan.Changes, func(change api.PlanChange) bool { return change.Action == api.PlanRemove })
-		if err := e.app.ConfirmOnTerminal(e.yes || !removes, "Apply the variables to project "+project+"?"); err != nil {
-			return err
-		}
 	case errs.From(err).Field != "variables":
 		// Older nodes reject the "variables" field in a plan request. Continue without a plan in that case.
 		return err
 	}
-	created, err := c.ApplyEnv(ctx, project)
+	removes := slices.ContainsFunc(plan.Changes, func(change api.PlanChange) bool { return change.Action == api.PlanRemove })
+	created, err := confirmRedeploy(ctx, e.app, c, e.yes || !removes, "Apply the variables to project "+project+"?", project, api.Rollback{Variables: true}, plan.Digest)
 	if err != nil {
 		return err
 	}

@@ -65,10 +65,14 @@ func (p *promoteCmd) run(ctx context.Context, c *client.Client, args []string) e
 	if err != nil || p.dryRun {
 		return err
 	}
-	if err := p.app.ConfirmOnTerminal(p.yes, fmt.Sprintf("Promote %s to %s?", p.in.From, to)); err != nil {
+	p.in.Deployment = plan.From.ID // not one that has gone live since the plan
+	fetch := func() (api.Plan, error) {
+		now, err := c.PlanPromotion(ctx, to, p.in)
+		return now.Plan, err
+	}
+	if err := confirmPlan(p.app, p.yes, fmt.Sprintf("Promote %s to %s?", p.in.From, to), plan.Plan, fetch); err != nil {
 		return err
 	}
-	p.in.Deployment = plan.From.ID // not one that has gone live since the plan
 	created, err := c.Promote(ctx, to, p.in)
 	if err != nil {
 		return err

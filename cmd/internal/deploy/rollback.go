@@ -68,10 +68,8 @@ func (r *rollbackCmd) run(ctx context.Context, c *client.Client, args []string) 
 	if r.dryRun {
 		return nil
 	}
-	if err := r.app.ConfirmOnTerminal(r.yes, fmt.Sprintf("Roll back project %s?", plan.Project)); err != nil {
-		return err
-	}
-	created, err := c.RollbackWith(ctx, plan.Project, api.Rollback{Deployment: plan.Target.ID, ConfirmStateful: r.stateful, KeepVariables: r.keep, ReplaceEnvironment: r.replace})
+	in := api.Rollback{Deployment: plan.Target.ID, ConfirmStateful: r.stateful, KeepVariables: r.keep, ReplaceEnvironment: r.replace}
+	created, err := confirmRedeploy(ctx, r.app, c, r.yes, fmt.Sprintf("Roll back project %s?", plan.Project), plan.Project, in, plan.Digest)
 	if err != nil {
 		return err
 	}
