@@ -16,8 +16,12 @@ import (
 	"kontiki/internal/base/testtier"
 )
 
-// TestMain runs as a helper process that replaces a binary if UPGRADE_TEST_DIR is set.
+// TestMain runs as a helper process that replaces a binary if UPGRADE_TEST_DIR is set. It also reports a version, as kontiki does.
 func TestMain(m *testing.M) {
+	if slices.Contains(os.Args, "--client") {
+		fmt.Println(`{"version":"v1"}`)
+		return
+	}
 	dir := os.Getenv("UPGRADE_TEST_DIR")
 	if dir == "" {
 		os.Exit(m.Run())

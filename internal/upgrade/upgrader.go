@@ -130,7 +130,7 @@ func (u *Upgrader) apply(ctx context.Context, p *Plan, m installation) error {
 	if err := u.ShowPlan(p); err != nil {
 		return err
 	}
-	if !p.OK && !(u.Force && p.onlyNodesDown()) {
+	if u.refuses(p) {
 		return u.abort(p, m)
 	}
 	if !u.Installed || u.resumed {
@@ -140,6 +140,13 @@ func (u *Upgrader) apply(ctx context.Context, p *Plan, m installation) error {
 		}
 		if err := u.Confirm(question); err != nil {
 			return err
+		}
+		now, err := u.plan(ctx, p.Binary, m) // a node may have gone down while the prompt was open
+		if err != nil {
+			return err
+		}
+		if *p = *now; u.refuses(p) {
+			return u.abort(p, m)
 		}
 	}
 	s := u.swap(p, m)
@@ -165,6 +172,9 @@ func (u *Upgrader) apply(ctx context.Context, p *Plan, m installation) error {
 	u.Progress("node %s is ready and runs kontiki %s\n  next: %s", p.Node, p.Binary.Version, p.next())
 	return nil
 }
+
+// refuses reports whether a check has failed that Force does not override.
+func (u *Upgrader) refuses(p *Plan) bool { return !p.OK && !(u.Force && p.onlyNodesDown()) }
 
 // abort ends an upgrade that failed its checks. If an incompatible binary is already installed, the previous binary is
 // restored, so that the node still starts after a reboot.
