@@ -3,6 +3,8 @@ package upgrade
 import (
 	"context"
 	"fmt"
+	"os/signal"
+	"syscall"
 
 	"kontiki/errs"
 	"kontiki/internal/base/fault"
@@ -46,7 +48,10 @@ func (s Swap) Install() error {
 
 // Run installs the new binary, restarts the node and waits until it is ready. If that fails, it restores the previous
 // binary, if allowed, and returns a RolledBackError. If ctx is done while it waits, the new binary stays installed.
+//
+// From then on the process and its children ignore SIGHUP and SIGPIPE, so that a lost SSH session does not prevent the rollback.
 func (s Swap) Run(ctx context.Context) error {
+	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 	if s.New != "" {
 		if err := s.Install(); err != nil {
 			return err

@@ -26,7 +26,12 @@ func TestMain(m *testing.M) {
 	if dir == "" {
 		os.Exit(m.Run())
 	}
-	if err := testSwap(dir, os.Getenv("UPGRADE_TEST_FAILS") != "").Run(context.Background()); err != nil {
+	s := testSwap(dir, os.Getenv("UPGRADE_TEST_FAILS") != "")
+	if os.Getenv("UPGRADE_TEST_HANGUP") != "" {
+		s.Supervisor = "kill -HUP $PPID $$; " + s.Supervisor.(Command)
+		s.Progress = func(format string, _ ...any) { fmt.Println(format) }
+	}
+	if err := s.Run(context.Background()); err != nil {
 		fmt.Println(err)
 		os.Exit(1)
 	}
@@ -129,6 +134,21 @@ func TestFailedUpgradeRestoresThePreviousBinary(t *testing.T) {
 	}
 	if info, err := os.Stat(s.Path); err != nil || info.Mode() != 0o755 {
 		t.Errorf("its mode is %v (%v)", info.Mode(), err)
+	}
+}
+
+func TestLostSessionDoesNotPreventTheRollback(t *testing.T) {
+	dir := folder(t)
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	_ = r.Close() // a write to w now raises SIGPIPE
+	c := exec.Command(os.Args[0])
+	c.Env, c.Stdout = append(os.Environ(), "UPGRADE_TEST_DIR="+dir, "UPGRADE_TEST_FAILS=1", "UPGRADE_TEST_HANGUP=1"), w
+	if err := c.Run(); c.ProcessState.ExitCode() != 1 || content(t, dir, "kontiki") != "old" || content(t, dir, "runs") != "old" {
+		t.Errorf("not rolled back: %v", err)
 	}
 }
 

@@ -116,9 +116,18 @@ func (u *Upgrader) checkReplaceable(ctx context.Context, self Binary, m installa
 		return nil
 	case !Exists(previous):
 		return ErrNothingToReplace
-	case u.wasInterrupted(ctx, self, m):
-		u.Installed, u.resumed, u.Previous = true, true, previous
-		return nil
+	}
+	if m.data != "" {
+		switch now, err := u.Node.Query(ctx, m.data); {
+		case err != nil:
+			u.Progress("%s has this version, but the node does not respond: %s\n  next: check the node's log, and keep the previous binary at %s\n"+
+				"  to roll back, unless the cluster has moved to a higher feature level: stop the node, run mv %s %s, and start the node\n",
+				m.binary, errs.From(err).Message, previous, config.ShellQuote(previous), config.ShellQuote(m.binary))
+			return ErrNothingToReplace
+		case wasInterrupted(self, m, now):
+			u.Installed, u.resumed, u.Previous = true, true, previous
+			return nil
+		}
 	}
 	u.Progress("%s is already up to date. The previous binary is still saved at %s\n  next: if the node has been restarted, delete that file. Otherwise, run: kontiki upgrade --installed --previous %s\n",
 		m.binary, previous, config.ShellQuote(previous))
@@ -234,14 +243,10 @@ func (u *Upgrader) swap(p *Plan, m installation) Swap {
 
 // wasInterrupted reports whether an upgrade was interrupted before the restart: a copy of this program is installed, but the
 // node still runs an older version.
-func (u *Upgrader) wasInterrupted(ctx context.Context, self Binary, m installation) bool {
+func wasInterrupted(self Binary, m installation, now NodeStatus) bool {
 	installed, err := os.Stat(m.binary)
 	from, fromErr := os.Stat(self.Path)
-	if err != nil || fromErr != nil || os.SameFile(installed, from) || m.data == "" {
-		return false
-	}
-	now, err := u.Node.Query(ctx, m.data)
-	return err == nil && now.Version != self.Version
+	return err == nil && fromErr == nil && !os.SameFile(installed, from) && now.Version != self.Version
 }
 
 // howToRestart returns instructions for restarting the node.
