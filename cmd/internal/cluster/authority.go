@@ -94,6 +94,11 @@ func (r *authorityReplaceCmd) run(ctx context.Context, c *client.Client, _ []str
 	if err := r.app.Confirm(r.yes, "Replace the certificate authority?"); err != nil {
 		return err
 	}
+	if !r.yes {
+		if err := checkStillReady(ctx, c, now); err != nil {
+			return err
+		}
+	}
 	if _, err := c.ReplaceAuthority(ctx); err != nil {
 		return err
 	}
@@ -102,6 +107,22 @@ func (r *authorityReplaceCmd) run(ctx context.Context, c *client.Client, _ []str
 		return err
 	}
 	return r.app.Result(done, "the cluster has a new certificate authority\n  fingerprint: %s\n  next: if a node's disk may be compromised, run kontiki secrets rotate", done.Fingerprint)
+}
+
+// checkStillReady returns an error if a node is not ready, unless the plan that was shown has warned of it.
+func checkStillReady(ctx context.Context, c *client.Client, shown api.Authority) error {
+	now, err := c.Authority(client.WithConsistentReads(ctx))
+	if err != nil {
+		return err
+	}
+	for _, n := range now.Nodes {
+		warned := slices.ContainsFunc(shown.Nodes, func(s api.NodeCertifying) bool { return s.ID == n.ID && s.State != fsm.NodeReady })
+		if n.State != fsm.NodeReady && !warned {
+			return errs.New(errs.Conflict, "node %s is now %s, so replacing the certificate authority could lock it out; nothing was changed", n.ID, n.State).
+				WithHint("check the node with kontiki peers, then run the command again")
+		}
+	}
+	return nil
 }
 
 // renderReplacement returns the plan for replacing the CA.
