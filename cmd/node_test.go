@@ -1,6 +1,9 @@
 package cmd
 
 import (
+	"net/http"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"kontiki/api"
@@ -45,4 +48,26 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
 	k.plans = []api.DrainPlan{bound}
 	k.run(cli.ExitOK, "node drain n1 --yes", "shares files with service web, and stays", "volumes on it", ": db, shop/sidecar", "kontiki node undrain n1")
 	k.run(cli.ExitOK, "node undrain n1", "node n1 is ready")
+}
+
+func TestUndrainStopsTheVolumeMoves(t *testing.T) {
+	var moves atomic.Int32
+	env := respondingNode(t, func(r *http.Request) any {
+		switch {
+		case r.URL.Path == "/api/volumes":
+			return api.Volumes{Items: []api.Volume{{Project: "blog", Node: "n1"}, {Project: "shop", Node: "n1"}}}
+		case strings.HasSuffix(r.URL.Path, "/move"):
+			if r.Method == http.MethodPost {
+				moves.Add(1)
+			}
+			return api.VolumeMove{From: "n1", To: "n2", Phase: fsm.RestoreComplete}
+		case strings.HasSuffix(r.URL.Path, "/drain") && moves.Load() == 0: // the node is undrained during the first move
+			return api.DrainPlan{Node: "n1", Drain: fsm.NodeDraining}
+		}
+		return struct{}{}
+	})
+	code, _, messages := cmdline{args: strings.Fields("node drain n1 --move-volumes --yes"), env: env}.run(t)
+	if code != cli.ExitFailed || moves.Load() != 1 || !strings.Contains(messages, "was undrained") {
+		t.Errorf("exit code %d after %d moves:\n%s", code, moves.Load(), messages)
+	}
 }

@@ -192,7 +192,7 @@ func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPl
 		case now.Drain == fsm.NodeDrained, now.Drain != "" && onlyVolumes(now.Moves):
 			return now, nil
 		case now.Drain == "":
-			return now, errs.New(errs.Conflict, "the drain was cancelled: node %q was undrained", first).WithHint("check the nodes: kontiki peers")
+			return now, volume.DrainCancelled(first)
 		case now.State == fsm.NodeLost:
 			return now, errs.New(errs.Unavailable, "node %q is unreachable; the drain will resume when it reconnects", first).
 				WithHint("start the node, or remove it permanently: kontiki peers remove %s", first)

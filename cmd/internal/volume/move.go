@@ -222,9 +222,14 @@ func PlanMoves(ctx context.Context, a *cli.App, c *client.Client, plan api.Drain
 	return moves, nil
 }
 
-// MoveAll runs the moves of a drain, one at a time.
+// MoveAll runs the moves of a drain, one at a time. It starts no further move once the node is undrained.
 func MoveAll(ctx context.Context, a *cli.App, c *client.Client, moves []ProjectMove) error {
 	for _, m := range moves {
+		if plan, err := c.DrainPlan(client.WithConsistentReads(ctx), m.From); err != nil {
+			return err
+		} else if plan.Drain == "" {
+			return DrainCancelled(m.From)
+		}
 		a.Notice("Moving the volumes of %s to node %s", m.Project, m.To)
 		move, err := m.VolumeMove, error(nil)
 		if move.ID == "" { // a planned move has no ID
@@ -239,4 +244,9 @@ func MoveAll(ctx context.Context, a *cli.App, c *client.Client, moves []ProjectM
 		a.Say("%s", movedSummary(m.Project, move))
 	}
 	return nil
+}
+
+// DrainCancelled returns the error of a drain whose node was undrained.
+func DrainCancelled(node string) error {
+	return errs.New(errs.Conflict, "the drain was cancelled: node %q was undrained", node).WithHint("check the nodes: kontiki peers")
 }
