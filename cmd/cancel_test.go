@@ -27,3 +27,16 @@ func TestCancelByProjectName(t *testing.T) {
 		}
 	}
 }
+
+func TestCancelSelectsTheDeploymentBeforeThePrompt(t *testing.T) {
+	first, k := fsm.Deployment{ID: fsm.NewID(), Number: 1}, &fakeCluster{t: t}
+	k.list.Items = []fsm.Deployment{first}
+	_, messages := runAtPrompt(t.Context(), t, k.env(), "cancel shop", func() {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.list.Items = []fsm.Deployment{{ID: fsm.NewID(), Number: 2}}
+	})
+	if !slices.Contains(k.asked, "POST /api/deployments/"+first.ID+"/cancel") || !strings.Contains(messages, "Cancel deployment #1 of project shop?") {
+		t.Errorf("requests %v, output %q", k.asked, messages)
+	}
+}

@@ -34,21 +34,20 @@ one deployment in progress, you can specify the project name instead.`,
 }
 
 func (k *cancelCmd) run(ctx context.Context, id string) error {
-	question, byProject := "Cancel deployment "+id+"?", fsm.CheckProjectName(id) == nil && !fsm.ValidID(id)
-	if byProject {
-		question = "Cancel the in-progress deployment of project " + id + "?"
-	}
-	if err := k.app.Confirm(k.yes, question); err != nil {
-		return err
-	}
 	c, err := k.app.Client()
 	if err != nil {
 		return err
 	}
-	if byProject {
-		if id, err = deploymentInProgress(ctx, c, id); err != nil {
+	question := "Cancel deployment " + id + "?"
+	if fsm.CheckProjectName(id) == nil && !fsm.ValidID(id) {
+		d, err := deploymentInProgress(ctx, c, id)
+		if err != nil {
 			return err
 		}
+		question, id = fmt.Sprintf("Cancel deployment #%d of project %s?", d.Number, id), d.ID
+	}
+	if err := k.app.Confirm(k.yes, question); err != nil {
+		return err
 	}
 	d, err := c.Cancel(ctx, id)
 	if err != nil {
@@ -64,8 +63,8 @@ func (k *cancelCmd) run(ctx context.Context, id string) error {
 	return k.app.Result(d, "deployment %s of project %s is %s", d.ID, d.Project, d.Status)
 }
 
-// deploymentInProgress returns the ID of a project's only queued or running deployment.
-func deploymentInProgress(ctx context.Context, c *client.Client, project string) (string, error) {
+// deploymentInProgress returns a project's only queued or running deployment.
+func deploymentInProgress(ctx context.Context, c *client.Client, project string) (only fsm.Deployment, err error) {
 	var ids, labels []string
 	// Query the queued deployments first, so that a deployment that starts between the two requests is still found.
 	for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning} {
@@ -73,20 +72,21 @@ func deploymentInProgress(ctx context.Context, c *client.Client, project string)
 			return c.Deployments(client.WithConsistentReads(ctx), client.Filter{Project: project, Status: status, List: l})
 		})
 		if err != nil {
-			return "", err
+			return only, err
 		}
 		for _, d := range found {
 			if !slices.Contains(ids, d.ID) {
+				only = d
 				ids, labels = append(ids, d.ID), append(labels, fmt.Sprintf("%s (#%d, %s)", d.ID, d.Number, d.Status))
 			}
 		}
 	}
 	switch len(ids) {
 	case 0:
-		return "", errs.New(errs.NotFound, "no deployment of project %q is in progress", project).WithHint("list the deployments: kontiki deployments")
+		return only, errs.New(errs.NotFound, "no deployment of project %q is in progress", project).WithHint("list the deployments: kontiki deployments")
 	case 1:
-		return ids[0], nil
+		return only, nil
 	}
-	return "", errs.New(errs.Conflict, "%d deployments of project %q are in progress: %s", len(ids), project, strings.Join(labels, ", ")).
+	return only, errs.New(errs.Conflict, "%d deployments of project %q are in progress: %s", len(ids), project, strings.Join(labels, ", ")).
 		WithHint("cancel a deployment by its ID: kontiki cancel <ID>")
 }
