@@ -30,7 +30,8 @@ ingress_tls_addr: ":7443"
 
 # Trusted proxies, such as load balancers in front of the ingress: comma-separated IP addresses or networks. They may
 # pass the client's address, host and scheme to applications with the X-Forwarded-For, -Host, -Proto and -Port headers,
-# or with the PROXY protocol (version 1 or 2). These headers are overwritten in all other requests. Default: none.
+# or with the PROXY protocol (version 1 or 2). These headers are overwritten in all other requests. A trusted proxy must
+# remove the X-Forwarded headers that its clients send, or they can forge their address. Default: none.
 trusted_proxies: ""
 #trusted_proxies: 10.0.0.5, 192.168.0.0/16
 

@@ -1,7 +1,9 @@
 package access
 
 import (
+	"bytes"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,6 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/fsm"
 	"kontiki/systemtest/harness"
 	"kontiki/systemtest/released"
 )
@@ -70,6 +75,43 @@ func TestSystemHAProxySurvivesCAReplacements(t *testing.T) {
 				t.Errorf("replacement %d, curl with %s: %v: %s", i+1, file, err, out)
 			}
 			n.Run(t, "peers", "--server", "https://"+n.APIAddr, "--ca", file, "--token", c.Token)
+		}
+	}
+}
+
+// The access rule sees the same client address as an application does.
+func TestSystemHAProxyReplacesForwardingHeaders(t *testing.T) {
+	t.Parallel()
+	guide, err := os.ReadFile("../../docs/operations/load-balancers.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := harness.StartCluster(t, 1, harness.Options{Env: func(*harness.Node) []string { return []string{"KONTIKI_TRUSTED_PROXIES=127.0.0.0/8"} }})
+	n := c.Nodes[0]
+	in := api.Deploy{Create: true, Spec: api.Spec{Edge: &api.EdgeSpec{Access: &fsm.Access{Networks: []string{"203.0.113.0/24"}}}}}
+	d, err := c.Client(t).DeployUpload(t.Context(), client.Upload{Project: "intranet", Archive: bytes.NewReader(harness.Site(t, "v1")), Deploy: in})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.AwaitStatus(t, d, fsm.StatusActive)
+	proxy := harness.StartHAProxy(t, harness.BackendIn(t, guide)+"  timeout check 10s\n", "/nonexistent", n) // the machine may be busy
+	for _, header := range []string{"X-Forwarded-For", "X-Real-IP"} {
+		// The direct request comes from a trusted address, and shows that the header would grant access.
+		for address, want := range map[string]int{n.IngressAddr: http.StatusOK, proxy.IngressAddr: http.StatusForbidden} {
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+"/", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			req.Host = harness.Host("intranet")
+			req.Header.Set(header, "203.0.113.7")
+			res, err := harness.NoKeepAlive.Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			res.Body.Close()
+			if res.StatusCode != want {
+				t.Errorf("a forged %s sent to %s: status %d, want %d", header, address, res.StatusCode, want)
+			}
 		}
 	}
 }
