@@ -119,6 +119,10 @@ func (s *server) downloadBackup(w http.ResponseWriter, r *http.Request, v *reque
 }
 
 func (v *request) streamBackup(w http.ResponseWriter) error {
+	if !v.ProtoAtLeast(1, 1) { // without chunked encoding, an aborted response looks complete
+		return errs.New(errs.Invalid, "cannot download a backup through a proxy that uses HTTP/1.0: an interrupted download would look complete").
+			WithHint("configure the proxy to use HTTP/1.1 (in nginx: proxy_http_version 1.1), or run kontiki backup")
+	}
 	if err := v.ParseForm(); err != nil {
 		return errs.New(errs.Invalid, "cannot parse the form: %w", err)
 	}

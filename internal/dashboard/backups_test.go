@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"regexp"
 	"strings"
@@ -65,6 +66,19 @@ func TestBackupDownload(t *testing.T) {
 	if !strings.HasPrefix(res.Header.Get("Content-Disposition"), "attachment") || body != "backup with volumes: true" {
 		t.Errorf("the download is %v %q", res.Header, body)
 	}
+}
+
+func TestBackupDownloadRequiresHTTP11(t *testing.T) {
+	c := newClusterWithKeys(t)
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "https://kontiki.example.org/backups/download",
+		strings.NewReader("passphrase=a+long+enough+one&again=a+long+enough+one"))
+	r.Proto, r.ProtoMinor = "HTTP/1.0", 0
+	r.Header.Set("Accept", "text/html")
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	r.AddCookie(c.signIn(t))
+	res, body := c.do(t, r)
+	check(t, "the download", http.StatusBadRequest, res, body)
+	wantText(t, "the download", body, "proxy_http_version 1.1")
 }
 
 // newClusterWithKeys returns a cluster whose API can also create backups and join tokens.
