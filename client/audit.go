@@ -45,11 +45,11 @@ func (c *Client) Audit(ctx context.Context, f AuditFilter) (api.Page[fsm.Audit],
 	return get[api.Page[fsm.Audit]](ctx, c, "/api/audit", f.query())
 }
 
-// ExportAudit writes all matching records as api.FormatCSV or api.FormatJSONLines.
+// ExportAudit writes all matching records as api.FormatCSV or api.FormatJSONLines. After an error, discard what was written.
 func (c *Client) ExportAudit(ctx context.Context, f AuditFilter, format string, to io.Writer) error {
 	v := f.query()
 	v.Set("format", format)
-	a, err := c.roundTrip(ctx, call{method: http.MethodGet, path: "/api/audit", query: v})
+	a, err := c.download(ctx, call{method: http.MethodGet, path: "/api/audit", query: v})
 	if err != nil {
 		return err
 	}

@@ -3,9 +3,13 @@ package httpapi_test
 import (
 	"context"
 	"encoding/csv"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -118,6 +122,34 @@ func TestTheAuditForOtherPrograms(t *testing.T) {
 		t.Errorf("%d lines: %s", n, lines.String())
 	}
 	wantCode(t, c.ExportAudit(t.Context(), client.AuditFilter{}, "xls", &lines), errs.Invalid)
+}
+
+func TestTruncatedAuditExportIsAnError(t *testing.T) {
+	g := newGroup(t, 1, nil)
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	node, err := url.Parse(g.replicas[0].url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := httputil.NewSingleHostReverseProxy(node)
+	proxy.ModifyResponse = func(res *http.Response) error { // like a proxy that uses HTTP/1.0 and loses the node
+		res.Header.Del("Content-Length")
+		res.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.LimitReader(res.Body, 40), res.Body}
+		return nil
+	}
+	server := httptest.NewServer(proxy)
+	defer server.Close()
+	c, err := client.New(client.Config{Addresses: []string{server.URL}, Token: adminSecret})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := c.ExportAudit(t.Context(), client.AuditFilter{}, api.FormatCSV, io.Discard); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("got %v", err)
+	}
 }
 
 // only is a node with nothing but state. Requests to it either concern the state or are refused.

@@ -4,7 +4,7 @@ import (
 	"encoding/csv"
 	"encoding/json"
 	"fmt"
-	"net/http"
+	"io"
 	"regexp"
 	"strconv"
 	"strings"
@@ -113,42 +113,41 @@ func ofCurrentProject(state *fsm.State, a *fsm.Audit) bool {
 
 // exportAudit writes all matching records in one response, newest first, as CSV or JSON lines.
 func (s *Handlers) exportAudit(c *rest.Call, format string, wanted func(*fsm.Audit) bool) error {
-	defer c.TakeLong()()
-	h := c.Writer.Header()
-	write := auditLines(c.Writer)
-	h.Set("Content-Type", api.ContentTypeJSONLines)
+	contentType, encoder := api.ContentTypeJSONLines, auditLines
 	if format == api.FormatCSV {
-		h.Set("Content-Type", api.ContentTypeCSV)
-		write = auditTable(c.Writer)
+		contentType, encoder = api.ContentTypeCSV, auditTable
 	}
-	h.Set("Content-Disposition", `attachment; filename="audit.`+format+`"`)
-	c.Writer.WriteHeader(http.StatusOK)
-	if err := write(nil); err != nil {
-		return fmt.Errorf("failed to send the audit log: %w", err)
-	}
-	for _, a := range c.Node.Audit(allAudit) {
-		if wanted(&a) {
-			if err := write(&a); err != nil {
-				return fmt.Errorf("failed to send the audit log: %w", err)
+	return c.Attach(contentType, "audit."+format, func(w io.Writer) error {
+		write := encoder(w)
+		if err := write(nil); err != nil {
+			return err
+		}
+		for _, a := range c.Node.Audit(allAudit) {
+			if wanted(&a) {
+				if err := write(&a); err != nil {
+					return err
+				}
 			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
-// auditLines returns a function that writes a record as one line of JSON. A nil record (the header) writes nothing.
-func auditLines(w http.ResponseWriter) func(*fsm.Audit) error {
+// auditLines returns a function that writes a record as one line of JSON. A nil record starts the response, which may
+// remain empty.
+func auditLines(w io.Writer) func(*fsm.Audit) error {
 	enc := json.NewEncoder(w)
 	return func(a *fsm.Audit) error {
 		if a == nil {
-			return nil
+			_, err := w.Write(nil)
+			return err
 		}
 		return enc.Encode(a)
 	}
 }
 
 // auditTable returns a function that writes a record as a CSV row. A nil record writes the header.
-func auditTable(w http.ResponseWriter) func(*fsm.Audit) error {
+func auditTable(w io.Writer) func(*fsm.Audit) error {
 	out := csv.NewWriter(w)
 	return func(a *fsm.Audit) error {
 		row := []string{"time", "who", "token", "via", "address", "request", "action", "object", "project", "refused", "entry", "changes"}
