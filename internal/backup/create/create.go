@@ -51,7 +51,7 @@ type Creator struct {
 
 // Backup prepares a backup that includes every change acknowledged before the call, and returns the function that
 // writes the backup. Nothing is written during preparation, so errors and missing content can be reported before any
-// output.
+// output. The prepared content is released when write returns, or when ctx ends before write is called.
 func (c *Creator) Backup(ctx context.Context, in api.Backup) (write func(io.Writer) error, omitted string, err error) {
 	p, err := c.prepare(ctx, in, func() {})
 	if err != nil {
@@ -60,7 +60,13 @@ func (c *Creator) Backup(ctx context.Context, in api.Backup) (write func(io.Writ
 	if p.Incomplete() && !in.AllowIncomplete {
 		return nil, "", errs.Join(api.IncompleteBackup(DescribeMissing(p.Manifest)), p.release())
 	}
-	return func(w io.Writer) error { return errors.Join(p.write(w), p.release()) }, DescribeMissing(p.Manifest), nil
+	keep := context.AfterFunc(ctx, func() { _ = p.release() }) // after a failure, the next start removes the files
+	return func(w io.Writer) error {
+		if !keep() {
+			return ctx.Err()
+		}
+		return errors.Join(p.write(w), p.release())
+	}, DescribeMissing(p.Manifest), nil
 }
 
 // prepared is a backup that is ready to be written. Its blobs are pinned until release is called.

@@ -3,15 +3,22 @@ package create
 import (
 	"context"
 	"io"
+	"io/fs"
+	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/backup"
+	"kontiki/internal/blob"
 	"kontiki/internal/engine"
 	"kontiki/internal/volume/transfer"
+	"kontiki/pki"
 )
 
 // A backup without volume data is valid but reports what it lacks. Otherwise users would only find out when restoring
@@ -121,4 +128,55 @@ func TestUnreadablePreviewVolumesDoNotMakeABackupIncomplete(t *testing.T) {
 	if len(c.DataMissing) != 1 || !strings.HasPrefix(c.DataMissing[0], "project shop ") {
 		t.Errorf("the backup lacks %q, want only the volumes of shop", c.DataMissing)
 	}
+}
+
+type noSecrets struct{ Secrets }
+
+func (noSecrets) Needed(context.Context, *fsm.State) (map[string][]byte, error) { return nil, nil }
+
+type localBlobs struct {
+	Blobs
+	store *blob.Store
+}
+
+func (b localBlobs) Hold() (*blob.Hold, error) { return b.store.Hold() }
+
+// A request can fail between preparing and writing, for example if its audit record cannot be committed.
+func TestABackupThatIsNeverWrittenIsReleased(t *testing.T) {
+	dir := t.TempDir()
+	store, err := blob.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ca, err := pki.NewCA(fsm.NewID())
+	if err != nil {
+		t.Fatal(err)
+	}
+	bundle, err := pki.Issue([]*pki.CA{ca}, "n1", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "127.0.0.1:1"})
+	c := Creator{Replica: log.FSM, CatchUp: func(context.Context) error { return nil }, Term: func() uint64 { return 1 },
+		Bundle: func() *pki.Bundle { return bundle }, Secrets: noSecrets{}, Blobs: localBlobs{store: store}}
+	recipient, _, err := backup.NewKey(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	holds := func() []string {
+		found, _ := fs.Glob(os.DirFS(dir), "*/held-*") // the pattern is valid
+		return found
+	}
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		if _, _, err := c.Backup(ctx, api.Backup{Recipients: []string{recipient}}); err != nil || len(holds()) != 1 {
+			t.Fatalf("holds %v: %v", holds(), err)
+		}
+		cancel()
+		synctest.Wait()
+		if left := holds(); len(left) > 0 {
+			t.Errorf("%v was not released", left)
+		}
+	})
 }
