@@ -98,7 +98,7 @@ func (c *Client) roundTrip(ctx context.Context, k call) (*response, error) {
 	}
 	first := int(c.first.Load())
 	var giveUp time.Time
-	var why error // the last API error if there was one, otherwise the last connection error
+	var why error // the last of the most informative errors
 	for try := 0; ; try++ {
 		at := (first + try) % len(c.nodes)
 		a, err := c.attempt(ctx, k, c.nodes[at])
@@ -110,7 +110,7 @@ func (c *Client) roundTrip(ctx context.Context, k call) (*response, error) {
 		if !errors.As(err, &again) {
 			return nil, err
 		}
-		if isResponse(again) || !isResponse(why) {
+		if rank(again) >= rank(why) {
 			why = again.error
 		}
 		if giveUp.IsZero() {
@@ -127,10 +127,15 @@ func (c *Client) roundTrip(ctx context.Context, k call) (*response, error) {
 	}
 }
 
-// isResponse reports whether err is an API error rather than a connection error.
-func isResponse(err error) bool {
-	var e *errs.Error
-	return errors.As(err, &e)
+// rank orders errors by how informative they are: a node's response, then a proxy's, then a connection error.
+func rank(err error) int {
+	switch {
+	case errors.Is(err, errProxy):
+		return 1
+	case errors.As(err, new(*errs.Error)):
+		return 2
+	}
+	return 0
 }
 
 // finally returns the error to report after the last attempt: an API error, a cancellation, or an error saying that no
@@ -207,7 +212,7 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response,
 	}
 	if res.StatusCode >= 300 {
 		defer done()
-		return nil, refusal(res, node)
+		return nil, refusal(res, k, node)
 	}
 	upgraded, _ := res.Body.(io.ReadWriter)
 	return &response{node: node, header: res.Header, body: iofunc.AfterRead(res.Body, func(int64) { touch() }), close: done, upgraded: upgraded}, nil
@@ -256,15 +261,33 @@ func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func(
 }
 
 // refusal converts an unsuccessful response to an error.
-func refusal(res *http.Response, node *url.URL) error {
+func refusal(res *http.Response, k call, node *url.URL) error {
 	var body api.ErrorBody
 	b, _ := io.ReadAll(io.LimitReader(res.Body, 1<<20)) // a read error leaves a truncated body, which fails to decode below
 	if err := json.Unmarshal(b, &body); err != nil || body.Error.Code == "" {
-		e := errs.New(errs.Unavailable, "%s responded with status %s, and does not look like a Kontiki node", node.Host, res.Status).
-			WithHint("check the address and the port of the node")
-		return maybeRetry(res.StatusCode, e)
+		return foreignError(res, k, node)
 	}
 	return maybeRetry(res.StatusCode, &body.Error.Error)
+}
+
+var errProxy = errors.New("the proxy received no valid response from a node")
+
+// foreignError describes an unsuccessful response that did not come from a node.
+func foreignError(res *http.Response, k call, node *url.URL) error {
+	status, outcome := res.StatusCode, ""
+	if k.header.Get(api.HeaderKey) != "" {
+		outcome = "; the outcome of the request is unknown"
+	}
+	switch {
+	case status == http.StatusRequestEntityTooLarge:
+		return errs.New(errs.TooLarge, "%s responded with status %s: the request exceeds the body size limit of a proxy", node.Host, res.Status).
+			WithHint("increase the proxy's limit (in nginx: client_max_body_size), or connect directly to a node")
+	case status >= http.StatusBadGateway && status <= http.StatusGatewayTimeout, status >= 520 && status <= 524: // 52x is Cloudflare's
+		return retryable{errs.New(errs.Unavailable, "%s responded with status %s: %w%s", node.Host, res.Status, errProxy, outcome).
+			WithHint("check the proxy's log and that the nodes are running, or connect directly to a node")}
+	}
+	return maybeRetry(status, errs.New(errs.Unavailable, "%s responded with status %s, and does not look like a Kontiki node", node.Host, res.Status).
+		WithHint("check the address and the port of the node"))
 }
 
 func maybeRetry(status int, e *errs.Error) error {

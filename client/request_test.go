@@ -1,0 +1,45 @@
+package client
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/errs"
+)
+
+// failingProxy returns the address of a proxy that responds with its own error page.
+func failingProxy(t *testing.T, status int) string {
+	t.Helper()
+	return start(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>", status) })
+}
+
+func TestProxyErrors(t *testing.T) {
+	once := Config{Patience: -1}
+	leaderless := start(t, func(w http.ResponseWriter, _ *http.Request) { refuse(w, errs.NoLeader) })
+	events := start(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "data: {\"type\":\"end\"}\n\n") })
+	write := func(addresses ...string) error {
+		_, err := newClient(t, once, addresses...).CreateProject(t.Context(), api.ProjectCreate{Name: "x"})
+		return err
+	}
+	for _, status := range []int{502, 503, 504, 520, 521, 522, 523, 524} {
+		proxy := failingProxy(t, status)
+		if err := write(proxy, dead(t)); errs.CodeOf(err) != errs.Unavailable || !strings.Contains(err.Error(), "outcome of the request is unknown") {
+			t.Errorf("%d, a write: %v", status, err)
+		}
+		if _, err := newClient(t, once, proxy).Project(t.Context(), "x"); !strings.Contains(err.Error(), "proxy") || strings.Contains(err.Error(), "outcome") {
+			t.Errorf("%d, a read: %v", status, err)
+		}
+		if err := write(leaderless, proxy); errs.CodeOf(err) != errs.NoLeader {
+			t.Errorf("%d after no_leader: %v", status, err)
+		}
+		if err := newClient(t, once, proxy, events).Follow(t.Context(), "d", 0, func(api.Event) error { return nil }); err != nil {
+			t.Errorf("%d, following a deployment: %v", status, err)
+		}
+	}
+	if err := write(failingProxy(t, 413), leaderless); errs.CodeOf(err) != errs.TooLarge || !strings.Contains(err.Error(), "client_max_body_size") {
+		t.Errorf("413: %v", err)
+	}
+}
