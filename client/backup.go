@@ -49,7 +49,7 @@ func (c *Client) Backup(ctx context.Context, in api.Backup, w io.Writer) (size i
 }
 
 func (c *Client) requestBackup(ctx context.Context, in api.Backup) (*response, error) {
-	k := call{method: http.MethodPost, path: "/api/backup", json: in, longer: prepareBackup}
+	k := call{method: http.MethodPost, path: "/api/backup", json: in, longer: prepareBackup, slow: true}
 	if in.Volumes {
 		k.prepare = prepareVolumes
 	}

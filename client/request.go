@@ -37,6 +37,7 @@ type call struct {
 	sent    func(int64)   // optional; called with the number of bytes sent
 	longer  time.Duration // extra time allowed for the response
 	prepare time.Duration // further time allowed until the response begins
+	slow    bool          // a retry restarts lengthy work, so it would exceed a proxy's timeout again
 }
 
 // receive sends the call and returns the decoded response.
@@ -282,6 +283,9 @@ func foreignError(res *http.Response, k call, node *url.URL) error {
 	case status == http.StatusRequestEntityTooLarge:
 		return errs.New(errs.TooLarge, "%s responded with status %s: the request exceeds the body size limit of a proxy", node.Host, res.Status).
 			WithHint("increase the proxy's limit (in nginx: client_max_body_size), or connect directly to a node")
+	case k.slow && (status == http.StatusGatewayTimeout || status == 524):
+		return errs.New(errs.Unavailable, "%s responded with status %s: the proxy timed out while waiting for the node%s", node.Host, res.Status, outcome).
+			WithHint("increase the proxy's response timeout, or connect directly to a node: --server https://<node>:%s", apiPort)
 	case status >= http.StatusBadGateway && status <= http.StatusGatewayTimeout, status >= 520 && status <= 524: // 52x is Cloudflare's
 		return retryable{errs.New(errs.Unavailable, "%s responded with status %s: %w%s", node.Host, res.Status, errProxy, outcome).
 			WithHint("check the proxy's log and that the nodes are running, or connect directly to a node")}
@@ -300,5 +304,5 @@ func maybeRetry(status int, e *errs.Error) error {
 
 // sendLong sends a POST without a body for a slow operation, with a longer timeout.
 func sendLong[T any](ctx context.Context, c *Client, path string) (T, error) {
-	return receive[T](ctx, c, call{method: http.MethodPost, path: path, header: keyHeader(ctx), longer: 2 * time.Minute})
+	return receive[T](ctx, c, call{method: http.MethodPost, path: path, header: keyHeader(ctx), longer: 2 * time.Minute, slow: true})
 }

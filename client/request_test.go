@@ -43,3 +43,18 @@ func TestProxyErrors(t *testing.T) {
 		t.Errorf("413: %v", err)
 	}
 }
+
+func TestSlowRequestIsNotRestartedAfterAProxyTimeout(t *testing.T) {
+	next := start(t, func(w http.ResponseWriter, _ *http.Request) { refuse(w, errs.Conflict) })
+	for status, want := range map[int]errs.Code{504: errs.Unavailable, 524: errs.Unavailable, 503: errs.Conflict} {
+		c := newClient(t, Config{}, failingProxy(t, status), next)
+		_, _, backup := c.Backup(t.Context(), api.Backup{}, io.Discard)
+		_, export := c.ExportVolume(t.Context(), "shop", 1, api.ExportVolume{}, io.Discard)
+		_, rebuild := c.RebuildMirror(t.Context())
+		for _, err := range []error{backup, export, rebuild} {
+			if errs.CodeOf(err) != want || want == errs.Unavailable && !strings.Contains(err.Error(), "response timeout") {
+				t.Errorf("%d: %v", status, err)
+			}
+		}
+	}
+}

@@ -46,6 +46,7 @@ func (c *Client) ExportVolume(ctx context.Context, project string, snapshot uint
 
 // export copies the archive in a response to w, and returns its size.
 func (c *Client) export(ctx context.Context, request call, w io.Writer) (int64, error) {
+	request.slow = true
 	a, err := c.download(ctx, request)
 	if err != nil {
 		return 0, err
