@@ -50,8 +50,9 @@ func (r *replica) OpenSecret(_ context.Context, scope string, sealed fsm.Sealed)
 	return string(scramble(scope, box)), nil
 }
 
-func (r *replica) Rotate(_ context.Context, actor string) (api.SecretsRotated, error) {
-	return api.SecretsRotated{Key: "key-2-by-" + actor, Resealed: 3}, nil
+func (r *replica) Rotate(ctx context.Context, commit func(context.Context, fsm.Body) (fsm.Result, error)) (api.SecretsRotated, error) {
+	_, err := commit(ctx, fsm.SecretKey{Key: fsm.NewID()})
+	return api.SecretsRotated{Key: r.State().Cluster().SecretKey, Resealed: 3}, err
 }
 
 func normalizeImage(reference string) (string, error) {

@@ -58,10 +58,10 @@ type Operations struct {
 	VolumeReader volumes.VolumeReader
 	// CheckRecipients rejects keys that a backup cannot be encrypted to. If nil, all keys are accepted.
 	CheckRecipients func(keys []string) error
-	// Authority describes the cluster CA. ReplaceAuthority replaces the CA with a new one immediately, on behalf of
-	// actor. Both are nil if the node does not manage a CA.
+	// Authority describes the cluster CA. ReplaceAuthority replaces the CA with a new one immediately, and proposes
+	// that with commit. Both are nil if the node does not manage a CA.
 	Authority        func() api.Authority
-	ReplaceAuthority func(ctx context.Context, actor string) error
+	ReplaceAuthority func(ctx context.Context, commit func(fsm.Body) error) error
 	// Mirror accesses the PostgreSQL mirror. It is nil if none is configured.
 	Mirror Mirror
 	// Metrics holds the node's metrics. If nil, the API creates its own.

@@ -1,7 +1,10 @@
 package httpapi_test
 
 import (
+	"context"
+	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -10,6 +13,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/httpapi"
 )
 
 func TestEnvironmentIsWriteOnly(t *testing.T) {
@@ -159,10 +163,43 @@ func TestHookOfAProject(t *testing.T) {
 
 func TestSecretsAreRotated(t *testing.T) {
 	g := newGroup(t, 1, nil)
-	done, err := g.client(t, adminSecret, 0).RotateSecrets(t.Context())
-	if err != nil || done != (api.SecretsRotated{Key: "key-2-by-admin", Resealed: 3}) {
+	c, ctx := g.client(t, adminSecret, 0), client.WithKey(t.Context(), "k")
+	done, err := c.RotateSecrets(ctx)
+	if err != nil || done != (api.SecretsRotated{Key: g.State().Cluster().SecretKey, Resealed: 3}) || g.Audit(1)[0].Actor != "admin" {
 		t.Errorf("%+v, %v", done, err)
 	}
+	if again, err := c.RotateSecrets(ctx); err != nil || again != done {
+		t.Errorf("a retry returned %+v, want %+v: %v", again, done, err)
+	}
+}
+
+func TestRetriedCAReplacementIsNotAppliedAgain(t *testing.T) {
+	var pending atomic.Bool // the node has not adopted the new CA yet
+	g := newGroup(t, 1, func(d *httpapi.Deps) {
+		replica := d.Replica
+		d.Authority = func() api.Authority { return api.Authority{Nodes: []api.NodeCertifying{}} }
+		d.ReplaceAuthority = func(_ context.Context, commit func(fsm.Body) error) error {
+			if pending.Load() {
+				return errs.New(errs.Conflict, "the cluster CA was just replaced")
+			}
+			add := fsm.AuthorityAdd{After: strings.Repeat("0", 64), Fingerprint: fmt.Sprintf("%064x", replica.State().Index), Cert: []byte("cert"), Key: fsm.Sealed{Key: "key-1", Box: []byte("box")}, AtOnce: true}
+			if last := replica.State().Authority(); last != nil {
+				add.After = last.Fingerprint
+			}
+			return commit(add)
+		}
+	})
+	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	c := g.client(t, adminSecret, 0)
+	for _, p := range []bool{false, true, false} {
+		pending.Store(p)
+		if _, err := c.ReplaceAuthority(client.WithKey(t.Context(), "k")); err != nil || len(g.State().Cluster().Authorities) != 1 {
+			t.Fatalf("pending %t: %d CAs, %v", p, len(g.State().Cluster().Authorities), err)
+		}
+	}
+	pending.Store(true)
+	_, err := c.ReplaceAuthority(t.Context())
+	wantCode(t, err, errs.Conflict)
 }
 
 func TestAPIRejectsInvalidSecrets(t *testing.T) {

@@ -70,8 +70,12 @@ func TestCAIsReplacedImmediately(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = fault.Arm("", "") }()
+	commit := func(b fsm.Body) error {
+		_, err := n2.commitAsRoot(t.Context(), b)
+		return err
+	}
 	for range 2 { // before it is committed, and after
-		if err := n2.ca.Replace(t.Context(), "test"); !errors.Is(err, fault.ErrInjected) {
+		if err := n2.ca.Replace(t.Context(), commit); !errors.Is(err, fault.ErrInjected) {
 			t.Fatal(err)
 		}
 	}

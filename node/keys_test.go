@@ -55,7 +55,7 @@ func TestANodeThatJoinsHasTheKeys(t *testing.T) {
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	n1.propose(t, fsm.ProjectCreate{Name: "p"})
-	if _, err := n1.secrets.Rotate(t.Context(), "root"); err != nil {
+	if _, err := n1.secrets.Rotate(t.Context(), n1.commitAsRoot); err != nil {
 		t.Fatal(err)
 	}
 	ids := n1.keys.IDs()
@@ -123,7 +123,7 @@ func TestSystemRotationWithANodeDown(t *testing.T) {
 	if err := n3.stop(); err != nil {
 		t.Fatal(err)
 	}
-	r, err := n2.secrets.Rotate(t.Context(), "root")
+	r, err := n2.secrets.Rotate(t.Context(), n2.commitAsRoot)
 	if err != nil || r.Resealed != 4 {
 		t.Fatalf("%+v %v", r, err)
 	}
@@ -157,7 +157,7 @@ func TestRotationNeedsAMajority(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	if _, err := n1.secrets.Rotate(ctx, "root"); errs.CodeOf(err) != errs.Unavailable || errs.From(err).Hint == "" {
+	if _, err := n1.secrets.Rotate(ctx, n1.commitAsRoot); errs.CodeOf(err) != errs.Unavailable || errs.From(err).Hint == "" {
 		t.Fatal(err)
 	}
 	if n1.fsm.State().Cluster().SecretKey != before {
@@ -195,4 +195,8 @@ func TestSystemRemovedNodeCannotFetchKeys(t *testing.T) {
 	if err := n2.stop(); err != nil && errs.CodeOf(err) != errs.RemovedPeer {
 		t.Fatal(err)
 	}
+}
+
+func (s *started) commitAsRoot(ctx context.Context, b fsm.Body) (fsm.Result, error) {
+	return s.cluster.Propose(ctx, fsm.NewCommand(b, "root"))
 }

@@ -244,14 +244,14 @@ func (r *Rotator) rotateCA(ctx context.Context, term uint64) error {
 		}
 		return r.retireOtherCAs(ctx, last.Fingerprint, term)
 	case latest.Due():
-		return r.addCA(ctx, last, false, fsm.NodeActor(r.Node), term)
+		return r.addCA(ctx, last, false, func(b fsm.Body) error { return r.commit(ctx, b, term) })
 	}
 	return nil
 }
 
 // addCA creates and commits a new CA. last is the newest CA in the state, or nil. It precedes the bundle's newest CA if the
 // cluster was restored from a state that is older than its keys.
-func (r *Rotator) addCA(ctx context.Context, last *fsm.Authority, atOnce bool, actor string, term uint64) error {
+func (r *Rotator) addCA(ctx context.Context, last *fsm.Authority, atOnce bool, commit func(fsm.Body) error) error {
 	latest := r.Bundle().Latest()
 	next, err := latest.Successor()
 	if err != nil {
@@ -268,7 +268,7 @@ func (r *Rotator) addCA(ctx context.Context, last *fsm.Authority, atOnce bool, a
 	if last != nil {
 		body.After = last.Fingerprint
 	}
-	return cmp.Or(r.commit(ctx, body, actor, term), fault.Point("authority.add.after"))
+	return cmp.Or(commit(body), fault.Point("authority.add.after"))
 }
 
 // retireOtherCAs makes the nodes trust only the CA with the given fingerprint.
@@ -276,11 +276,11 @@ func (r *Rotator) retireOtherCAs(ctx context.Context, keep string, term uint64) 
 	if err := fault.Point("authority.alone.before"); err != nil {
 		return err
 	}
-	return cmp.Or(r.commit(ctx, fsm.AuthorityAlone{Fingerprint: keep}, fsm.NodeActor(r.Node), term), fault.Point("authority.alone.after"))
+	return cmp.Or(r.commit(ctx, fsm.AuthorityAlone{Fingerprint: keep}, term), fault.Point("authority.alone.after"))
 }
 
-func (r *Rotator) commit(ctx context.Context, body fsm.Body, actor string, term uint64) error {
-	cmd := fsm.NewCommand(body, actor)
+func (r *Rotator) commit(ctx context.Context, body fsm.Body, term uint64) error {
+	cmd := fsm.NewCommand(body, fsm.NodeActor(r.Node))
 	cmd.Term = term
 	result, err := r.Propose(ctx, cmd)
 	if err == nil && result.Err != nil {
@@ -289,8 +289,8 @@ func (r *Rotator) commit(ctx context.Context, body fsm.Body, actor string, term 
 	return err
 }
 
-// Replace replaces the cluster CA immediately, on behalf of actor.
-func (r *Rotator) Replace(ctx context.Context, actor string) error {
+// Replace replaces the cluster CA immediately. commit proposes the command that adds the new CA.
+func (r *Rotator) Replace(ctx context.Context, commit func(fsm.Body) error) error {
 	if err := r.CatchUp(ctx); err != nil {
 		return err
 	}
@@ -298,7 +298,7 @@ func (r *Rotator) Replace(ctx context.Context, actor string) error {
 	if last != nil && !r.Bundle().Latest().Follows(last.Fingerprint) {
 		return errs.New(errs.Conflict, "the cluster CA was just replaced, and node %q has not adopted the new one yet", r.Node).WithHint("check the progress with: kontiki authority")
 	}
-	return r.addCA(ctx, last, true, actor, 0)
+	return r.addCA(ctx, last, true, commit)
 }
 
 // Status returns the status of the CA and of the nodes' certificates. During a replacement, no node is up to date until

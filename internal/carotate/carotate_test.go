@@ -96,7 +96,7 @@ func newCluster(t *testing.T) (*fsmtest.Log, *Rotator) {
 // replaceCA replaces the CA, and returns the bundles before and after the old CA is revoked.
 func replaceCA(t *testing.T, r *Rotator) (both, alone *pki.Bundle) {
 	t.Helper()
-	must(t, r.Replace(t.Context(), "test"))
+	must(t, r.Replace(t.Context(), func(b fsm.Body) error { return r.commit(t.Context(), b, 0) }))
 	must(t, r.renew(t.Context()))
 	both = r.Bundle()
 	must(t, r.rotateCA(t.Context(), 0))
@@ -138,7 +138,7 @@ func TestNoNodeIsUpToDateUntilTheOldCAIsRevoked(t *testing.T) {
 		}
 	}
 	want(true, "before the replacement")
-	must(t, r.Replace(t.Context(), "test"))
+	must(t, r.Replace(t.Context(), func(b fsm.Body) error { return r.commit(t.Context(), b, 0) }))
 	must(t, r.renew(t.Context()))
 	want(false, "with a new certificate")
 	must(t, r.rotateCA(t.Context(), 0))

@@ -50,7 +50,7 @@ func (x sealer) SealEnv(ctx context.Context, env map[string]string) (map[string]
 	return out, nil
 }
 
-func (sealer) Rotate(context.Context, string) (api.SecretsRotated, error) {
+func (sealer) Rotate(context.Context, func(context.Context, fsm.Body) (fsm.Result, error)) (api.SecretsRotated, error) {
 	return api.SecretsRotated{Key: "key-2"}, nil
 }
 

@@ -125,11 +125,14 @@ func neededKeys(s *fsm.State) map[string]bool {
 	return needed
 }
 
-// Rotate generates a key, sends it to a majority of the nodes, activates it and re-encrypts the state with it, on
-// behalf of actor. The leader retries any remaining values within a minute. Nodes delete the old key once it has been
+// Rotate generates a key, sends it to a majority of the nodes, activates it and re-encrypts the state with it.
+// The leader retries any remaining values within a minute. Nodes delete the old key once it has been
 // unused for an hour. errs.Unavailable means that too few nodes received the key and nothing has changed.
-func (s *Sealer) Rotate(ctx context.Context, actor string) (api.SecretsRotated, error) {
-	id, err := s.newKey(ctx, actor)
+//
+// commit proposes the command that activates the key. If it replays an earlier result, which this node must then have
+// applied, Rotate continues with the current key.
+func (s *Sealer) Rotate(ctx context.Context, commit func(context.Context, fsm.Body) (fsm.Result, error)) (api.SecretsRotated, error) {
+	id, err := s.newKey(ctx, commit)
 	if err != nil {
 		return api.SecretsRotated{}, fmt.Errorf("failed to rotate the key: %w", err)
 	}
@@ -141,7 +144,7 @@ func (s *Sealer) Rotate(ctx context.Context, actor string) (api.SecretsRotated, 
 }
 
 // newKey generates, distributes and activates a key. If it fails halfway, the unused key is deleted later.
-func (s *Sealer) newKey(ctx context.Context, actor string) (string, error) {
+func (s *Sealer) newKey(ctx context.Context, commit func(context.Context, fsm.Body) (fsm.Result, error)) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, rotateTimeout)
 	defer cancel()
 	id, err := s.cfg.Keys.Generate()
@@ -154,10 +157,19 @@ func (s *Sealer) newKey(ctx context.Context, actor string) (string, error) {
 	if err := fault.Point("secret.rotate.before"); err != nil {
 		return "", err
 	}
-	if _, err := s.cfg.Propose(ctx, fsm.NewCommand(fsm.SecretKey{Key: id}, actor)); err != nil {
+	result, err := commit(ctx, fsm.SecretKey{Key: id})
+	if err != nil {
 		return "", err
 	}
+	if result.Replayed {
+		id = s.cfg.State().Cluster().SecretKey
+	}
 	return id, fault.Point("secret.rotate.after")
+}
+
+// commit proposes a command on behalf of this node.
+func (s *Sealer) commit(ctx context.Context, b fsm.Body) (fsm.Result, error) {
+	return s.cfg.Propose(ctx, fsm.NewCommand(b, fsm.NodeActor(s.cfg.Node)))
 }
 
 // Lead runs on the leader. It creates the first key if the cluster was set up before Kontiki supported encryption. It
@@ -177,7 +189,7 @@ func (s *Sealer) leadOnce(ctx context.Context, term uint64) error {
 		return nil
 	}
 	if c.SecretKey == "" {
-		_, err := s.newKey(ctx, fsm.NodeActor(s.cfg.Node))
+		_, err := s.newKey(ctx, s.commit)
 		return err
 	}
 	count, err := s.resealAll(ctx, c.SecretKey, term)

@@ -23,9 +23,19 @@ func TestRotationResealsThePreviewsVariables(t *testing.T) {
 	l := newLone(t, true)
 	secrettest.Plant(t, l, somewhere, func(b ...fsm.Body) { l.f.Must(t, b...) })
 	l.f.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.PreviewsEnv{Project: "hello", Set: l.f.State().Project("hello").Env})
-	r, err := l.Rotate(t.Context(), "root")
+	r, err := l.Rotate(t.Context(), l.commit)
 	if keys := secrettest.Check(t, l, l.f.State(), somewhere); err != nil || !slices.Equal(keys, []string{r.Key}) {
 		t.Fatalf("encrypted with %v instead of %s: %v", keys, r.Key, err)
+	}
+}
+
+func TestReplayedRotationKeepsTheCurrentKey(t *testing.T) {
+	l := newLone(t, true)
+	secrettest.Plant(t, l, somewhere, func(b ...fsm.Body) { l.f.Must(t, b...) })
+	current := l.f.State().Cluster().SecretKey
+	r, err := l.Rotate(t.Context(), func(context.Context, fsm.Body) (fsm.Result, error) { return fsm.Result{Replayed: true}, nil })
+	if keys := secrettest.Check(t, l, l.f.State(), somewhere); err != nil || r.Key != current || !slices.Equal(keys, []string{current}) {
+		t.Errorf("returned %s and encrypted with %v instead of %s: %v", r.Key, keys, current, err)
 	}
 }
 
@@ -41,7 +51,7 @@ func TestRotationResealsTheSecretsInTheTrash(t *testing.T) {
 	}
 	l.f.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.ProjectCreate{Name: "p"}, fsm.ProjectEnv{Project: "p", Set: env}, fsm.SnapshotKey{Project: "p", Key: key},
 		fsm.TrashAdd{Project: "p", Name: "data", Node: "n1", Index: 1 << 40, Reason: "test"}, fsm.ProjectDelete{Name: "p"})
-	r, err := l.Rotate(t.Context(), "root")
+	r, err := l.Rotate(t.Context(), l.commit)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +76,7 @@ func TestRotationResealsAReplicationPassword(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.f.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.ProjectCreate{Name: "p"}, fsm.DatabaseGroupCreate{Project: "p", Service: "db", Volume: "data", Node: "n1", Secret: sealed})
-	r, err := l.Rotate(t.Context(), "root")
+	r, err := l.Rotate(t.Context(), l.commit)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +95,7 @@ func TestRotationResealsAllAndRemovesTheOldKey(t *testing.T) {
 	if keys := secrettest.Check(t, l, l.f.State(), somewhere); !slices.Equal(keys, []string{first}) {
 		t.Fatalf("sealed with %v", keys)
 	}
-	r, err := l.Rotate(t.Context(), "root")
+	r, err := l.Rotate(t.Context(), l.commit)
 	if err != nil || r.Resealed != 6 || r.Key == first || l.currentID() != r.Key {
 		t.Fatalf("%+v %v", r, err)
 	}
@@ -118,7 +128,7 @@ func TestInFlightValueIsResealed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := l.Rotate(t.Context(), "root")
+	r, err := l.Rotate(t.Context(), l.commit)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +167,7 @@ func TestResealingContinuesPastDamage(t *testing.T) {
 	env["A"] = fsm.Sealed{Key: env["A"].Key, Box: env["B"].Box}
 	l.f.Must(t, fsm.ProjectEnv{Project: "p", Set: env}, fsm.ProjectEnv{Project: "q", Set: map[string]fsm.Sealed{"B": env["B"]}})
 	before := l.currentID()
-	r, err := l.Rotate(t.Context(), "root")
+	r, err := l.Rotate(t.Context(), l.commit)
 	if err != nil || r.Resealed != 2 {
 		t.Fatalf("%+v %v", r, err)
 	}
@@ -197,7 +207,7 @@ func TestResealingIsBounded(t *testing.T) {
 		mu.Unlock()
 		return l.f.Propose(ctx, cmd)
 	}
-	r, err := l.Rotate(t.Context(), "root")
+	r, err := l.Rotate(t.Context(), l.commit)
 	if err != nil || r.Resealed != 8+3*resealBatch-1 {
 		t.Fatalf("%+v %v", r, err)
 	}
@@ -228,7 +238,7 @@ func TestRotationInterruptedAtEveryPoint(t *testing.T) {
 				if _, err := l.Credential(t.Context(), "forge"); !errors.Is(err, fault.ErrInjected) {
 					t.Fatal(err)
 				}
-			} else if _, err := l.Rotate(t.Context(), "root"); (err == nil) != strings.Contains(point, "reseal") {
+			} else if _, err := l.Rotate(t.Context(), l.commit); (err == nil) != strings.Contains(point, "reseal") {
 				t.Fatalf("the leader goes on with resealing, nothing else: %v", err)
 			}
 			if _, err := os.Stat(filepath.Join(marks, point+".fired")); err != nil {

@@ -32,7 +32,7 @@ type Handlers struct {
 	Backup           func(context.Context, api.Backup) (write func(io.Writer) error, lacks string, err error)
 	CheckRecipients  func(keys []string) error
 	Authority        func() api.Authority
-	ReplaceAuthority func(ctx context.Context, actor string) error
+	ReplaceAuthority func(ctx context.Context, commit func(fsm.Body) error) error
 	Collectable      func(*fsm.State) []fsm.DeploymentCollect
 	Unneeded         func(*fsm.State) []*fsm.Blob
 }

@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"context"
 	"net/http"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
 )
 
@@ -18,7 +20,14 @@ func (s *Handlers) RotateAuthority(c *rest.Call) error {
 	if s.ReplaceAuthority == nil {
 		return noAuthority()
 	}
-	if err := s.ReplaceAuthority(c.Request.Context(), c.Actor()); err != nil {
+	err := s.ReplaceAuthority(c.Request.Context(), func(b fsm.Body) error {
+		_, err := c.Propose(b, nil)
+		return err
+	})
+	if errs.CodeOf(err) == errs.Conflict { // the replacement in progress may be an earlier attempt of this request
+		_, err = c.ReplayOr(err, nil)
+	}
+	if err != nil {
 		return err
 	}
 	c.Stamp(c.Replica.State().Index)
@@ -35,7 +44,7 @@ func (s *Handlers) RotateSecrets(c *rest.Call) error {
 		return rest.NotConfigured("secrets")
 	}
 	defer c.TakeLong()()
-	done, err := c.Secrets.Rotate(c.Request.Context(), c.Actor())
+	done, err := c.Secrets.Rotate(c.Request.Context(), func(_ context.Context, b fsm.Body) (fsm.Result, error) { return c.Propose(b, nil) })
 	if err != nil {
 		return err
 	}

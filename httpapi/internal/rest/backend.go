@@ -76,8 +76,8 @@ type Secrets interface {
 	// scope to decrypt it.
 	SealSecret(ctx context.Context, scope, value string) (fsm.Sealed, error)
 	OpenSecret(ctx context.Context, scope string, sealed fsm.Sealed) (string, error)
-	// Rotate creates a new key and re-encrypts every secret in the state with it, on behalf of actor.
-	Rotate(ctx context.Context, actor string) (api.SecretsRotated, error)
+	// Rotate creates a new key and re-encrypts every secret in the state with it. It activates the key with commit.
+	Rotate(ctx context.Context, commit func(context.Context, fsm.Body) (fsm.Result, error)) (api.SecretsRotated, error)
 }
 
 // Fenced returns an error if this node is fenced.
