@@ -3,6 +3,7 @@ package upload
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -26,6 +27,8 @@ type Progress struct {
 // Send uploads a scanned folder or an archive and queues its deployment. For a large folder, it sends only the chunks
 // that the cluster does not already store for the project.
 func (c Content) Send(ctx context.Context, to *client.Client, project string, in api.Deploy, progress func(Progress)) (fsm.Deployment, error) {
+	// One key for all attempts: a node may lack a chunk after another node has already created the deployment.
+	ctx = client.WithKey(ctx, "c-"+rand.Text())
 	u := client.Upload{Project: project, Deploy: in}
 	if c.Archive || !source.Chunked(c.Files, c.Bytes) {
 		return c.sendArchive(ctx, to, u, progress)
