@@ -95,6 +95,9 @@ func (st *step) buildSource(ctx context.Context, archive Blob) (fsm.StepReport, 
 	if err != nil {
 		return fsm.StepReport{}, err
 	}
+	if found.Kind == fsm.ArtifactImage {
+		report.Metadata[MetadataGenerated] = fmt.Sprint(found.Generated != nil)
+	}
 	if found.WatchDigest != "" {
 		report.Metadata[fsm.MetadataWatch] = found.WatchDigest
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kontiki/fsm"
+	"kontiki/internal/agent"
 	"kontiki/internal/config/compose"
 	"kontiki/internal/detect"
 	"kontiki/internal/source"
@@ -15,11 +16,36 @@ func (a application) liveShape() fsm.Shape {
 	if a.state == nil {
 		return a.live
 	}
-	state := a.state()
+	return a.state().Shape(a.previous())
+}
+
+// previous returns the deployment that is rebuilt or live, or nil. For a pull request's preview, that is the parent project's.
+func (a application) previous() *fsm.Deployment {
+	state, project := a.state(), a.d.Project
 	if a.d.Rebuilds != "" {
-		return state.Shape(state.Deployment(a.d.Rebuilds))
+		return state.Deployment(a.d.Rebuilds)
 	}
-	return state.LiveShape(a.d.Project)
+	if fsm.IsPreviewName(project) {
+		project = fsm.ParentProject(project)
+	}
+	return state.ActiveOf(state.Project(project))
+}
+
+// wasGenerated reports whether the previous deployment has a generated build. known is false if that is not recorded.
+func (a application) wasGenerated() (generated, known bool) {
+	if built := a.liveShape().Kind == fsm.ShapeBuilt; !built || a.state == nil {
+		return built, true
+	}
+	d := a.previous()
+	if d.ServiceNames() != nil || !d.IsImage() || d.Source.Type == fsm.SourceImage {
+		return d.Source.Type != fsm.SourceImage, true
+	}
+	for ; d != nil; d = a.state().Deployment(d.RollbackOf) {
+		if value, ok := d.PhaseMetadata[agent.MetadataGenerated]; ok {
+			return value == "true", true
+		}
+	}
+	return false, false
 }
 
 func (a application) files(ctx context.Context) source.Files {

@@ -161,8 +161,12 @@ func (a application) inspect(ctx context.Context, found agent.Inspection) (agent
 	}
 	if kind == source.KindImage {
 		found.Kind, found.Requires = fsm.ArtifactImage, requiredLevel(survey.Later())
+		moved, err := a.checkVolumePaths(ctx)
+		if err != nil {
+			return agent.Inspection{}, err
+		}
 		procfile, err := a.unusedProcfile(ctx)
-		found.Warnings = slices.Concat(s.removals(found, d), lfsWarnings(survey, nil, d), found.Warnings, procfile)
+		found.Warnings = slices.Concat(moved, s.removals(found, d), lfsWarnings(survey, nil, d), found.Warnings, procfile)
 		return found, err
 	}
 	site, err := survey.Site(ctx, build.Output)

@@ -1,0 +1,84 @@
+package build
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/agent"
+)
+
+func railsTree(more map[string]string) map[string]string {
+	tree := map[string]string{"Gemfile": "gem 'rails'\ngem 'sqlite3'", "config/application.rb": "", "config.ru": "", "storage/.keep": "",
+		"config/database.yml": "production:\n  database: storage/production.sqlite3"}
+	maps.Copy(tree, more)
+	return tree
+}
+
+// deployBuilt deploys a single container that is built from source. generated is its agent.MetadataGenerated, if any.
+func deployBuilt(t *testing.T, log *fsmtest.Log, spec fsm.Spec, generated string, imageVolumes ...string) {
+	t.Helper()
+	id := fsm.NewID()
+	log.Must(t, fsm.DeploymentCreate{ID: id, Project: "p", Create: true, Spec: spec, Nodes: []string{"n1"},
+		Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("1", 64), Size: 5, Format: "tar"}})
+	log.Run(t, id, "n1", func(_ *fsm.Deployment, r *fsm.StepReport) {
+		if r.Artifact != nil {
+			r.Artifact.Image.Declares, r.Metadata = fsm.Declared(imageVolumes), map[string]string{agent.MetadataGenerated: generated}
+		}
+	})
+}
+
+func withStorage() fsm.Spec {
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "storage", Path: "/app/storage"}}
+	return spec
+}
+
+// inspectPush returns how a tree is deployed, followed by the warnings and notes, or the error and its hint.
+func inspectPush(t *testing.T, log *fsmtest.Log, tree map[string]string, requested api.Spec) string {
+	t.Helper()
+	found, err := NewSources(t.TempDir(), log.State).Inspect(t.Context(), treeOf(t, tree), uploadOf(t, "", &requested))
+	kind := "Dockerfile"
+	switch {
+	case err != nil:
+		return "error: " + errs.From(err).Message + "; " + errs.From(err).Hint
+	case found.Declare != nil:
+		kind = "services"
+	case found.Generated != nil:
+		kind = "generated"
+	}
+	return fmt.Sprint(kind, ": ", found.Warnings, found.Notes)
+}
+
+func wantInspection(t *testing.T, name, got, kind, says string) {
+	t.Helper()
+	if !strings.HasPrefix(got, kind+": ") || !strings.Contains(got, says) {
+		t.Errorf("%s: got %s; want %s with %q", name, got, kind, says)
+	}
+}
+
+func TestADockerfileDoesNotLeaveAVolumeBehind(t *testing.T) {
+	const rails, nothing = "FROM ruby AS base\nWORKDIR /rails\nFROM base\nUSER 1000:1000\n", "[] []"
+	for name, tt := range map[string]struct{ generated, dockerfile, path, kind, says string }{
+		"moved":          {"true", rails, "/app/storage", "error", `["storage:/rails/storage"]. The files of a generated build belong to 10001`},
+		"new path":       {"true", rails, "/rails/storage", "Dockerfile", nothing},
+		"confirmed":      {"true", rails + "VOLUME /app/storage", "/app/storage", "Dockerfile", nothing},
+		"in a variable":  {"true", rails + "ENV DB=sqlite3:///app/storage/a.db", "/app/storage", "Dockerfile", nothing},
+		"same directory": {"true", "FROM ruby\nWORKDIR /app", "/app/storage", "Dockerfile", nothing},
+		"uncertain":      {"true", "FROM ruby\nWORKDIR $HOME", "/app/storage", "Dockerfile", "may start without"},
+		"not generated":  {"false", rails, "/app/storage", "Dockerfile", nothing},
+		"not recorded":   {"", rails, "/app/storage", "Dockerfile", "may start without"},
+	} {
+		log, restart := composeCluster(t), fsm.NewID()
+		deployBuilt(t, log, withStorage(), tt.generated)
+		log.Must(t, fsm.ProjectRestart{ID: restart, Project: "p"})
+		log.Run(t, restart, "n1", nil)
+		tree := railsTree(map[string]string{"Dockerfile": tt.dockerfile, "kontiki.yaml": `volumes: ["storage:` + tt.path + `"]`})
+		wantInspection(t, name, inspectPush(t, log, tree, api.Spec{}), tt.kind, tt.says)
+	}
+}
