@@ -269,7 +269,8 @@ func (a application) removedFromServices(state *fsm.State, app *compose.App) []s
 		uses = append(uses, state.WithEdits(a.d, s.Service).VolumeUses()...)
 	}
 	live := state.ActiveOf(state.Project(a.d.Project))
-	return deploy.Warnings(append(deploy.WithServices(state, nil, live, app.Names()), deploy.ServiceVolumes(state, live, uses, app.Names())...))
+	return deploy.Warnings(slices.Concat(deploy.WithServices(state, nil, live, app.Names()), deploy.ServiceVolumes(state, live, uses, app.Names()),
+		deploy.UnusedVolumes(state, live, a.spec, uses)))
 }
 
 // applyProjectSettings copies the settings of kontiki.yaml that apply to individual services.

@@ -2,8 +2,10 @@ package build
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 
+	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	"kontiki/internal/config/compose"
@@ -87,8 +89,21 @@ func (a application) doubt(ctx context.Context) (*detect.Doubt, error) {
 		if app, _ := compose.Load(tree, compose.Options{Project: a.d.Project, Partial: true, URL: compose.ExampleURL}); app.OnlyImages {
 			return detect.ComposeDoubt(tree, a.spec, a.survey.ComposeFiles()[0]), nil
 		}
+		if generated, known := a.wasGenerated(); generated || !known {
+			doubt := detect.ReplacementDoubt(tree, a.spec, a.survey.ComposeFiles()[0])
+			if doubt != nil && (!known || a.packedForCompose()) {
+				return nil, doubt.Err()
+			}
+			return doubt, nil
+		}
 	}
 	return nil, nil
+}
+
+// packedForCompose reports whether the CLI has uploaded only the files that the compose file uses, and has shown a plan of its services.
+func (a application) packedForCompose() bool {
+	var requested api.Spec
+	return json.Unmarshal(a.d.Requested, &requested) == nil && requested.Compose != nil
 }
 
 // unusedProcfile returns a warning if a source with a Dockerfile also has a Procfile.

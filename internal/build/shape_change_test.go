@@ -82,3 +82,28 @@ func TestADockerfileDoesNotLeaveAVolumeBehind(t *testing.T) {
 		wantInspection(t, name, inspectPush(t, log, tree, api.Spec{}), tt.kind, tt.says)
 	}
 }
+
+func TestAComposeFileReplacesAGeneratedBuildOnlyOnRequest(t *testing.T) {
+	tree := railsTree(map[string]string{"compose.yaml": "services: {web: {image: ruby, volumes: ['.:/app']}}", "kontiki.yaml": `volumes: ["storage:/app/storage"]`})
+	selected := api.Spec{Compose: &fsm.ComposeOptions{Files: []string{"compose.yaml"}}}
+	for name, tt := range map[string]struct {
+		generated  string
+		requested  api.Spec
+		kind, says string
+	}{
+		"push":            {"true", api.Spec{}, "generated", "-f compose.yaml"},
+		"packed by a CLI": {"true", api.Spec{Compose: &fsm.ComposeOptions{}}, "error", "-f compose.yaml"},
+		"not recorded":    {"", api.Spec{}, "error", "build.auto"},
+		"selected":        {"true", selected, "services", ""},
+		"was Dockerfile":  {"false", api.Spec{}, "services", ""},
+	} {
+		log := composeCluster(t)
+		deployBuilt(t, log, withStorage(), tt.generated)
+		wantInspection(t, name, inspectPush(t, log, tree, tt.requested), tt.kind, tt.says)
+	}
+	log := composeCluster(t)
+	deployBuilt(t, log, withStorage(), "true")
+	if got := fmt.Sprint(declareIn(t, log, uploadOf(t, "", &selected), tree, nil).Warnings); !strings.Contains(got, "unmount volume storage") {
+		t.Errorf("the services warn of %s", got)
+	}
+}

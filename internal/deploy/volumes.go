@@ -47,6 +47,18 @@ func ServiceVolumes(s *fsm.State, live *fsm.Deployment, after []fsm.VolumeUse, s
 	return changes
 }
 
+// UnusedVolumes warns about the volumes of a live single container that spec still lists, but that none of the services in after mounts.
+// Diff reports those that spec no longer lists. live may be nil.
+func UnusedVolumes(s *fsm.State, live *fsm.Deployment, spec fsm.Spec, after []fsm.VolumeUse) []api.PlanChange {
+	old, _ := volumesOf(s.VolumeUses(live), "", "")
+	var d diff
+	d.volumes(slices.DeleteFunc(old.NamedVolumes(), func(v fsm.Volume) bool {
+		return !slices.ContainsFunc(spec.Container.Volumes, func(o fsm.Volume) bool { return o.Name == v.Name }) ||
+			slices.ContainsFunc(after, func(u fsm.VolumeUse) bool { return u.Name == v.Name })
+	}), nil)
+	return d.changes
+}
+
 // volumesOf returns a container with the volumes that a service uses, and the service's kind, or fallback if it uses none.
 func volumesOf(uses []fsm.VolumeUse, service string, fallback fsm.VolumeUserKind) (c fsm.Container, kind fsm.VolumeUserKind) {
 	kind = fallback

@@ -49,13 +49,22 @@ func Defaults(spec fsm.Spec) bool {
 // ComposeDoubt returns a doubt if tree holds an application. The caller has found that the compose file runs only images, which
 // is typical of a file that is meant for development.
 func ComposeDoubt(tree fs.FS, spec fsm.Spec, file string) *Doubt {
+	return composeDoubt(tree, spec, file, "the %s does not run, because no service in %s builds or mounts it")
+}
+
+// ReplacementDoubt is like ComposeDoubt for any compose file, in a project whose live deployment has a generated build.
+func ReplacementDoubt(tree fs.FS, spec fsm.Spec, file string) *Doubt {
+	return composeDoubt(tree, spec, file, "the live %s would be replaced by the services in %s, which may be meant for development")
+}
+
+func composeDoubt(tree fs.FS, spec fsm.Spec, file, finding string) *Doubt {
 	application := "application" // it may need a setting before it can be built
 	if plan, err := Detect(tree, spec); err == nil {
 		application += " (" + plan.Stack + ")"
 	} else if errs.CodeOf(err) != errs.NoIndex || errors.Is(err, ErrUnrecognized) || errors.Is(err, errNoStart) {
 		return nil
 	}
-	return &Doubt{fsm.ShapeCompose, fmt.Sprintf("the %s does not run, because no service in %s builds or mounts it", application, file),
+	return &Doubt{fsm.ShapeCompose, fmt.Sprintf(finding, application, file),
 		fmt.Sprintf("to deploy the application without those services, %s. To deploy only the services, pass -f %s or set compose in kontiki.yaml", useAuto, file)}
 }
 
