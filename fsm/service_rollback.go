@@ -164,6 +164,13 @@ func (s *State) CheckAutomatic(d *Deployment) error {
 			return errs.New(errs.Conflict, "the rollback would run %s without the data in %s", old.DisplayName(), join(left))
 		}
 	}
+	// Between a single container and named services, the main service has another name.
+	if live, target := s.ActiveOf(s.Project(d.Project)), s.Deployment(cmp.Or(d.RollbackOf, d.Reverts)); live != nil && target != nil && live.hasNamedServices() != target.hasNamedServices() {
+		kept := s.ownVolumes(target)
+		if left := slices.DeleteFunc(s.ownVolumes(s.Workload(live, live.mainService())), func(name string) bool { return slices.Contains(kept, name) }); len(left) > 0 {
+			return errs.New(errs.Conflict, "the rollback would run %s without the data in %s", target.DisplayName(), join(left))
+		}
+	}
 	return s.CheckStateful(d)
 }
 

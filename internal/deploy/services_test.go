@@ -177,6 +177,34 @@ func TestAnAutomaticRollbackDoesNotTakeAServicesVolume(t *testing.T) {
 	}
 }
 
+func TestAnAutomaticRollbackToAnotherShapeKeepsTheVolume(t *testing.T) {
+	spec, web, db := fsm.DefaultSpec(), fsmtest.Service("web", "1", fsm.Route{}), fsmtest.Service("db", "1")
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	stateful := web
+	stateful.Spec, db.Spec = spec, spec
+	for name, tt := range map[string]struct {
+		service fsm.Service
+		other   []fsm.Service
+		refused bool
+	}{"to a container": {stateful, nil, true}, "to services": {web, nil, true}, "without a new database": {web, []fsm.Service{db}, false}} {
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+		log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+		log.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+		log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), append(tt.other, tt.service)...)
+		if name == "to services" {
+			log.DeployImage(t, "shop", "n1", spec)
+		}
+		s := log.State()
+		next, err := s.Redeployment(s.Project("shop"), fsm.DeploymentRollback{Automatic: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.CheckAutomatic(next); (err != nil) != tt.refused || err != nil && !strings.Contains(err.Error(), "without the data in data") {
+			t.Errorf("%s: an automatic rollback gets %v", name, err)
+		}
+	}
+}
+
 func TestChangingTheReplicasOfAContainerWithAVolumeWarns(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
 	spec := fsm.DefaultSpec()
