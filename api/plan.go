@@ -108,6 +108,8 @@ type PlanSource struct {
 	// LeavesData lists the VOLUME paths whose data is not passed on to the new deployment. The data stays on its node until
 	// the project is deleted.
 	LeavesData []string `json:"leaves_data,omitempty"`
+	// UnmountedData lists the VOLUME paths whose data the project still has, although the live deployment does not mount it.
+	UnmountedData []string `json:"unmounted_data,omitempty"`
 	// Release lists the release commands that run before the new containers start.
 	Release []fsm.ReleaseCommand `json:"release,omitempty"`
 	// DownAtMost is the maximum downtime caused by StopFirst. It is 0 if containers on other nodes keep serving.

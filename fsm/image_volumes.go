@@ -79,6 +79,16 @@ func (c Container) ImageData() []Volume {
 	return slices.DeleteFunc(slices.Clone(c.Volumes), func(v Volume) bool { return !v.OfImage() })
 }
 
+// UnmountedImageData returns the VOLUME paths of a single container whose volumes the project has, but does not mount. p may be nil.
+func (s *State) UnmountedImageData(p *Project) (paths []string) {
+	for _, r := range s.Volumes(p) {
+		if imageVolumeAt("", r.Path).Name == r.Name && !slices.ContainsFunc(s.ActiveWorkloads(p), func(w *Deployment) bool { return w.mounts(r.Name) }) {
+			paths = with(paths, r.Path)
+		}
+	}
+	return paths
+}
+
 // KeepsImageData reports whether data at the image's VOLUME paths, if it has any, outlives the containers.
 func (d *Deployment) KeepsImageData() bool {
 	one := d.Spec.Replicas == 1 || d.Spec.Replicas == ReplicasAuto

@@ -80,7 +80,7 @@ func (a application) replacing(plan *detect.Plan) *detect.Plan {
 	if old == nil || old.OnlyDatabases() {
 		return plan
 	}
-	live := detect.Live{Project: a.d.Project}
+	live := detect.Live{Project: a.d.Project, Unmounted: state.UnmountedImageData(state.Project(a.d.Project))}
 	for _, v := range old.Spec.Container.ImageData() {
 		live.ImageVolumes = append(live.ImageVolumes, v.Path)
 	}
@@ -112,6 +112,11 @@ func (a application) replacesCompose() bool {
 // inspectDetected completes the inspection of a source that is built with a generated Dockerfile.
 func (a application) inspectDetected(found agent.Inspection, plan *detect.Plan) agent.Inspection {
 	found.Notes, found.Requires = plan.Summary(), agent.RequiredLevel{What: "builds without a Dockerfile", Level: fsm.Level8}
+	if plan.Output != "" {
+		found.Kind = fsm.ArtifactStatic
+	} else if !plan.HasServices() {
+		found.Kind = fsm.ArtifactImage
+	}
 	found.Warnings = slices.Concat(a.removals(found, a.d), lfsWarnings(a.survey, nil, a.d), plan.Warnings)
 	if plan.HasServices() {
 		found.Declare = func(ctx context.Context, variables map[string]string, secrets agent.Secrets, _ func(context.Context, io.Reader) (fsm.Held, error)) (agent.Declaration, error) {
@@ -119,10 +124,7 @@ func (a application) inspectDetected(found agent.Inspection, plan *detect.Plan) 
 		}
 		return found
 	}
-	found.Kind, found.Generated = fsm.ArtifactImage, a.generated(plan)
-	if plan.Output != "" {
-		found.Kind = fsm.ArtifactStatic
-	}
+	found.Generated = a.generated(plan)
 	if plan.Release != "" && len(a.spec.Container.Release) == 0 {
 		spec, setBy := a.spec, fsm.SetBy{}
 		if found.Spec == nil {

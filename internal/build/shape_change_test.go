@@ -107,3 +107,15 @@ func TestAComposeFileReplacesAGeneratedBuildOnlyOnRequest(t *testing.T) {
 		t.Errorf("the services warn of %s", got)
 	}
 }
+
+func TestAnAutomaticVolumeIsMountedAgain(t *testing.T) {
+	log, fresh := composeCluster(t), fsm.DefaultSpec()
+	deployBuilt(t, log, fsm.DefaultSpec(), "true", "/app/storage")
+	for _, setting := range []string{"replicas: 2", "image_volumes: fresh"} {
+		wantInspection(t, setting, inspectPush(t, log, railsTree(map[string]string{"kontiki.yaml": setting}), api.Spec{}), "generated", "unmount the image volume at /app/storage")
+	}
+	wantInspection(t, "unchanged", inspectPush(t, log, railsTree(nil), api.Spec{}), "generated", ": [] [")
+	fresh.Container.ImageVolumes = fsm.ImageVolumesFresh
+	deployBuilt(t, log, fresh, "true")
+	wantInspection(t, "reverted", inspectPush(t, log, railsTree(nil), api.Spec{}), "generated", "a volume keeps the SQLite database")
+}

@@ -249,7 +249,7 @@ func (s Sources) removals(found agent.Inspection, d *fsm.Deployment, unknown ...
 		next.Spec = *found.Spec
 		next.Spec.Env, _ = d.MergeFileEnv(file, nil)
 	}
-	changes := deploy.Changes(s.state(), &next, unknown...)
+	changes := deploy.Draft{Next: &next, Kind: found.Kind, Unread: unknown}.Changes(s.state())
 	// List these warnings first, because the deployment stores only the beginning of a long list.
 	urgent := []api.ChangeKind{api.ChangeVolume, api.ChangeAccess}
 	slices.SortStableFunc(changes, func(a, b api.PlanChange) int { return slices.Index(urgent, b.Kind) - slices.Index(urgent, a.Kind) })

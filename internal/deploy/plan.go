@@ -21,7 +21,7 @@ func (in Draft) Plan(state *fsm.State, hosts map[string]placement.Host) api.Plan
 		Host: d.Project + "." + state.Settings().BaseDomain, Live: new(state.LiveShape(d.Project)),
 		PlanSource: api.PlanSource{Source: d.Source.Type, Kind: in.Kind, Preview: d.Preview, Unread: in.Unread != nil}}
 	if project != nil && !d.Preview {
-		plan.Variables = slices.Sorted(maps.Keys(project.Env))
+		plan.Variables, plan.UnmountedData = slices.Sorted(maps.Keys(project.Env)), state.UnmountedImageData(project)
 		for _, db := range state.AttachedDatabases(d.Project) {
 			plan.Variables = append(plan.Variables, db.Variable())
 		}

@@ -88,6 +88,7 @@ func within(name, dir string) bool { return strings.HasPrefix(name+"/", path.Cle
 type Live struct {
 	Project      string
 	ImageVolumes []string // the VOLUME paths whose data it keeps
+	Unmounted    []string // the VOLUME paths whose data the project still has from earlier deployments
 }
 
 // Replacing returns the plan for a project that is live. Such a project gets no new volume, because that would change where and
@@ -141,6 +142,11 @@ func (p *Plan) placeData() {
 		case slices.ContainsFunc(p.volumes, covers):
 		case single && p.liveVolume(s) != "":
 			p.volumes = append(p.volumes, p.liveVolume(s))
+		case single && p.live != nil && slices.ContainsFunc(p.live.Unmounted, covers):
+			dir := p.live.Unmounted[slices.IndexFunc(p.live.Unmounted, covers)]
+			p.volumes = append(p.volumes, dir)
+			p.Warnings = append(p.Warnings, fmt.Sprintf("the volume at %s is mounted again with its earlier data, and without the files that the live containers have written there. "+
+				"To leave it unmounted, set image_volumes: fresh in kontiki.yaml", dir))
 		case single && p.live == nil && !s.hasCode && !s.guessed:
 			p.volumes = append(p.volumes, s.dir)
 		default:

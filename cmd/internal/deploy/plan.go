@@ -61,7 +61,7 @@ func renderPlan(plan api.Plan, content upload.Content) string {
 		content.Detected = content.Detected.WithVariables(plan.Variables)
 	}
 	if content.Detected != nil && plan.Replaces != nil && !plan.Replaces.OnlyDatabases && !plan.Preview {
-		content.Detected = content.Detected.Replacing(detect.Live{Project: plan.Project, ImageVolumes: slices.Concat(plan.ImageData, plan.LeavesData)})
+		content.Detected = content.Detected.Replacing(detect.Live{Project: plan.Project, ImageVolumes: slices.Concat(plan.ImageData, plan.LeavesData), Unmounted: plan.UnmountedData})
 	}
 	return planLines(plan.Project, plantext.Deployment(plan, describeContent(content)))
 }
