@@ -145,11 +145,41 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 		return err.WithHint("#%d is still live. Keep one replica or, if the service does not need that data, run `kontiki volume accept-change %s` and deploy again", active.Number, p.Name)
 	}
 	if s.Has(feature.ReplacedData) && !live.RunsDatabase() {
-		return err.WithHint("#%d is still live. Either keep its image and volume paths, or run `kontiki volume accept-change %s`, redeploy, and move the files with "+
-			"`kontiki volume export` and `kontiki volume import`. The old volume is kept; see `kontiki volume list %[2]s`", active.Number, p.Name)
+		choice, release := "Either keep its image and volume paths, or run", ""
+		if dropped := droppedImageData(live, d); dropped != nil {
+			choice = "Add a volume at the application's data directory and deploy, which fails once more. Then run"
+			if live.Service == d.Service { // an image's volume belongs to one service
+				choice = "If the application still stores its data there, add `VOLUME " + strings.Join(dropped, " ") + "` to the Dockerfile. " +
+					"Otherwise add a volume at its new data directory and deploy, which fails once more. Then run"
+			}
+		}
+		if len(d.Spec.Container.Release) > 0 {
+			release = ". Then " + RepeatRelease(d.Service != "")
+		}
+		return err.WithHint("#%d is still live. %s `kontiki volume accept-change %s`, redeploy, and move the files with "+
+			"`kontiki volume export` and `kontiki volume import`%s. The old volume is kept; see `kontiki volume list %[3]s`", active.Number, choice, p.Name, release)
 	}
 	return err.WithHint("#%d is still live. Either keep its image and volume paths, or migrate the data: export it (for example with pg_dumpall), run "+
 		"`kontiki volume accept-change %s`, redeploy, and import it. The old volume is kept for rollbacks", active.Number, p.Name)
+}
+
+// droppedImageData returns the paths of the image volumes of live that next lacks, if next has no new volume to import their data into.
+func droppedImageData(live, next *Deployment) []string {
+	live = live.Keeping()
+	dropped := slices.DeleteFunc(live.Spec.Container.ImageData(), func(v Volume) bool { return next.mounts(v.Name) })
+	if len(dropped) == 0 || next.HasUnmanagedData() || slices.ContainsFunc(next.Spec.Container.Volumes, func(v Volume) bool { return !live.mounts(v.Name) }) {
+		return nil
+	}
+	return pathsOf(dropped)
+}
+
+// RepeatRelease returns the last step of moving data into a new volume, for a project with a release command. A deployment skips
+// named services that are unchanged.
+func RepeatRelease(services bool) string {
+	if services {
+		return "deploy again with a changed source or build.no_cache, because the release command ran on the empty volume"
+	}
+	return "deploy again, because the release command ran on the empty volume"
 }
 
 // DataChange is like VolumeChange, and also covers host paths, driver volumes, a database's options, and a service that gets

@@ -174,10 +174,18 @@ func (p *Plan) CheckSharedData() error {
 		dir, c := p.liveVolume(s), p.spec.Container
 		if dir != "" && c.ImageVolumes != fsm.ImageVolumesFresh && !slices.ContainsFunc(c.NamedVolumes(), func(v fsm.Volume) bool { return v.Path == dir }) {
 			return errs.New(errs.Conflict, "the deployment would start without the existing data: the processes of a Procfile cannot share the image's volume at %s", dir).WithField("volumes").
-				WithHint("add volumes: [\"%s:%s\"] to kontiki.yaml, and move the data with kontiki volume export and kontiki volume import", volumeName(dir), dir)
+				WithHint("add volumes: [\"%s:%s\"] to kontiki.yaml, and move the data with kontiki volume export and kontiki volume import%s", volumeName(dir), dir, p.repeatRelease(". Then "))
 		}
 	}
 	return nil
+}
+
+// repeatRelease returns the prefix and the step that follows an import, or "" if there is no release command.
+func (p *Plan) repeatRelease(prefix string) string {
+	if p.Release == "" && len(p.spec.Container.Release) == 0 {
+		return ""
+	}
+	return prefix + fsm.RepeatRelease(p.HasServices())
 }
 
 // volumeName suggests a name for a volume at dir.
@@ -221,7 +229,7 @@ func (p *Plan) dataWarning(s store) string {
 	archive := s.archive(project)
 	if !s.hasCode {
 		return problem + fmt.Sprintf("(1) before you deploy, run (set -C && kontiki exec %[1]s -- tar -cC %[2]s . >%[6]s); (2) %[4]s and deploy; (3) run kontiki volume import %[5]s %[3]s %[6]s",
-			container, s.dir, name, add(name, s.dir), project, archive)
+			container, s.dir, name, add(name, s.dir), project, archive) + p.repeatRelease("; (4) ")
 	}
 	save, unpack := fmt.Sprintf("sh -c 'cd %s && tar -c %s*'", s.dir, s.file), "tar -xC /data" // the pattern includes the write-ahead log
 	if s.file == "" {

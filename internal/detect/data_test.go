@@ -145,6 +145,18 @@ func TestLiveProjectKeepsItsVolumes(t *testing.T) {
 	}
 }
 
+func TestAReleaseCommandRunsAgainAfterAnImport(t *testing.T) {
+	for procfile, want := range map[string]string{"web: puma": ".tar", "web: puma\nrelease: rails db:migrate": "(4) deploy again, because the release command ran on the empty volume"} {
+		if got := detectCase(t, railsSQLite+files("Procfile", procfile), fsm.DefaultSpec()).Replacing(Live{Project: "shop"}).Warnings; len(got) != 1 || !strings.HasSuffix(got[0], want) {
+			t.Errorf("the warnings are %q, want one that ends with %q", got, want)
+		}
+	}
+	workers := detectCase(t, railsSQLite+files("Procfile", "web: puma\nworker: sidekiq\nrelease: rails db:migrate"), fsm.DefaultSpec())
+	if hint := errs.From(workers.Replacing(Live{ImageVolumes: []string{"/app/storage"}}).CheckSharedData()).Hint; !strings.Contains(hint, "Then deploy again with") {
+		t.Errorf("the hint is %s", hint)
+	}
+}
+
 func TestRepeatingTheFirstStepKeepsTheArchive(t *testing.T) {
 	for _, input := range []string{railsSQLite, djangoWith(`BASE_DIR / "db.sqlite3"`, "")} {
 		_, command, _ := strings.Cut(strings.Join(detectCase(t, input, fsm.DefaultSpec()).Replacing(Live{Project: "shop"}).Warnings, "\n"), "(1) before you deploy, run ")
