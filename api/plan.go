@@ -9,7 +9,7 @@ type PlanRequest struct {
 	Kind fsm.ArtifactKind `json:"kind,omitempty"` // "" if unknown
 	// File is the content of the upload's project file, if the caller has read the file and Deploy.Complete is false.
 	File *Spec `json:"file,omitempty"`
-	// Services names the services in the source's compose file, if the caller has read it.
+	// Services names the services and jobs of the source, if the caller knows them. A single container is the service "".
 	Services []string `json:"services,omitempty"`
 	// VolumeUses lists the volumes that those services mount. It is null if they are unknown.
 	VolumeUses []fsm.VolumeUse `json:"volume_uses,omitzero"`

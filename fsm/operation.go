@@ -407,6 +407,9 @@ func (s *State) keepOperations(d, c *Deployment) {
 		if from := s.Deployment(d.Rebuilds); from != nil && s.KeepsEdits(d) && d.Reverts == "" && !d.Preview && !c.OneShot {
 			s.keepScaleOf(from.Member(c.Service), d, c)
 		}
+		if s.Has(feature.ProcfileServices) && c.Spec.Build.Auto && slices.Contains(d.Member(c.Service).Routes, Route{}) {
+			s.keepScaleOf(s.scaledContainer(d), d, c)
+		}
 		return
 	}
 	if d.Operation != "" {
@@ -424,6 +427,15 @@ func (s *State) keepOperations(d, c *Deployment) {
 		c.Stopped = live.Stopped
 	}
 	s.keepScaleOf(scaled, d, c)
+}
+
+// scaledContainer describes the live single container as a member if it has been scaled and d inherits its replica count. Otherwise it returns nil.
+func (s *State) scaledContainer(d *Deployment) *Member {
+	live := s.ActiveOf(s.Project(d.Project))
+	if w := s.Workload(live, ""); w == nil || !w.IsImage() || !s.KeepsScale(d) || s.ReplicasOf(live, "") <= 1 {
+		return nil
+	}
+	return &Member{ScaledFrom: 1, Replicas: make([]string, s.ReplicasOf(live, "")-1)}
 }
 
 // keepScaleOf copies the replica count of the member scaled, which may be nil, to the child c of d; see keepOperations.

@@ -119,3 +119,12 @@ func TestAnAutomaticVolumeIsMountedAgain(t *testing.T) {
 	deployBuilt(t, log, fresh, "true")
 	wantInspection(t, "reverted", inspectPush(t, log, railsTree(nil), api.Spec{}), "generated", "a volume keeps the SQLite database")
 }
+
+func TestAPushWarnsOfTheProcessesThatItRemoves(t *testing.T) {
+	log, web, worker := composeCluster(t), fsmtest.Service("web", "1"), fsmtest.Service("worker", "1")
+	web.Spec.Build.Auto, worker.Spec.Build.Auto = true, true
+	log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), web, worker)
+	wantInspection(t, "one container", inspectPush(t, log, flaskTree(nil), api.Spec{}), "generated", "remove service worker")
+	tree := map[string]string{"kontiki.yaml": "build: api", "api/index.php": "x", "Procfile": "worker: php work.php"}
+	wantInspection(t, "subfolder", inspectPush(t, log, tree, api.Spec{}), "generated", "the Procfile in the root is ignored")
+}

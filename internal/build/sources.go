@@ -250,6 +250,13 @@ func (s Sources) removals(found agent.Inspection, d *fsm.Deployment, unknown ...
 		next.Spec.Env, _ = d.MergeFileEnv(file, nil)
 	}
 	changes := deploy.Draft{Next: &next, Kind: found.Kind, Unread: unknown}.Changes(s.state())
+	if found.Kind != "" && !d.Preview { // a single container or a site
+		kept := []string{""}
+		for _, job := range next.Spec.Jobs {
+			kept = append(kept, job.Name)
+		}
+		changes = deploy.WithServices(s.state(), changes, s.state().ActiveOf(s.state().Project(d.Project)), kept)
+	}
 	// List these warnings first, because the deployment stores only the beginning of a long list.
 	urgent := []api.ChangeKind{api.ChangeVolume, api.ChangeAccess}
 	slices.SortStableFunc(changes, func(a, b api.PlanChange) int { return slices.Index(urgent, b.Kind) - slices.Index(urgent, a.Kind) })

@@ -295,6 +295,21 @@ func (p *Plan) HasServices() bool {
 	return slices.ContainsFunc(p.Processes, func(process Process) bool { return process.Name != Web })
 }
 
+// Services returns the names of the services and jobs. A single container or a site is the service "".
+func (p *Plan) Services() []string {
+	names := []string{""}
+	if p.HasServices() {
+		names = nil
+		for _, process := range p.Processes {
+			names = append(names, process.Name)
+		}
+	}
+	for _, job := range p.spec.Jobs {
+		names = append(names, job.Name)
+	}
+	return names
+}
+
 // Dockerignore returns the patterns that follow those of the tree's .dockerignore. They include the files that the Dockerfile
 // copies by name, and exclude those that must never enter a build.
 func (p *Plan) Dockerignore() (patterns []string) {

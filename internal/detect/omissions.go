@@ -30,6 +30,9 @@ func (p *project) reportOmissions(s stack, undecided project) {
 	if p.has("Containerfile") && !p.settings.Auto {
 		p.because("Containerfile is not used; to build it instead, set build.dockerfile in kontiki.yaml to it")
 	}
+	if _, err := fs.Stat(p.tree, "Procfile"); err == nil && p.dir != "." && p.output == "" && !p.has("Procfile") {
+		p.warn("the Procfile in the root is ignored, because it is outside build.context. Put this application's Procfile in %s", p.dir)
+	}
 	p.reportAppJSON()
 	p.reportPlatforms(nil, `add "%s: %s" to a Procfile that also has a web process`)
 	for _, program := range findAll(`(?:^|[;&][ \t]*)(?:\./)?([\w/-]+\.sh|bin/start-[\w-]+)(?:[ \t]|$)`, p.commands()) {

@@ -50,15 +50,12 @@ type Content struct {
 // IsFolder reports whether the content is a local folder.
 func (c Content) IsFolder() bool { return c.Path != "" && !c.Archive }
 
-// Services returns the names of the services, if the content has any and they are known.
-func (c Content) Services() (names []string) {
-	if c.Detected == nil || !c.Detected.HasServices() {
+// Services returns the names of the services and jobs, if they are known; see api.PlanRequest.
+func (c Content) Services() []string {
+	if c.Detected == nil {
 		return c.App.Names()
 	}
-	for _, p := range c.Detected.Processes {
-		names = append(names, p.Name)
-	}
-	return names
+	return c.Detected.Services()
 }
 
 // SourceType returns how the cluster obtains the content.

@@ -53,3 +53,12 @@ func TestDetectionSeesTheVariablesOfTheRequest(t *testing.T) {
 		}
 	}
 }
+
+func TestAGeneratedBuildListsItsServicesAndJobs(t *testing.T) {
+	for procfile, want := range map[string]string{"web: a": ",report", "web: a\nworker: b": "web,worker,report"} {
+		c := Content{Path: folderOf(t, map[string]string{"requirements.txt": "flask", "Procfile": procfile})}
+		if err := c.ScanFolder("p", &api.Spec{Jobs: []fsm.JobSpec{{Name: "report"}}}); err != nil || strings.Join(c.Services(), ",") != want {
+			t.Errorf("the services are %q, want %s: %v", c.Services(), want, err)
+		}
+	}
+}

@@ -22,7 +22,15 @@ import (
 // that the node neither accepts nor needs.
 func fetchPlan(ctx context.Context, c *client.Client, project string, in *api.Deploy, content upload.Content) (api.Plan, error) {
 	request := api.PlanRequest{Deploy: *in, Kind: content.Kind, Services: content.Services(), VolumeUses: content.App.VolumeUses()}
+	single := slices.Contains(request.Services, "")
+	if single { // nodes take a list of services to require that feature, so it is sent only if it may remove some
+		request.Services = nil
+	}
 	plan, err := c.PlanDeployWithValues(ctx, project, request)
+	if single && !plan.Preview && slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return c.Kind == api.ChangeService }) {
+		request.Services = content.Services()
+		return c.PlanDeployWithValues(ctx, project, request)
+	}
 	if errs.CodeOf(err) == errs.UnknownField {
 		if policy := in.Spec.Snapshots; policy != nil { // earlier versions have no default schedule
 			policy.Off = false
