@@ -103,7 +103,7 @@ func (t *tx) learnSpec(d *Deployment, spec Spec, setBy SetBy) error {
 	if !t.has(feature.InheritedSettings) {
 		setBy = nil
 	}
-	if err := cmp.Or(spec.checkPreview(d.Preview), setBy.check()); err != nil {
+	if err := cmp.Or(t.state().checkUnbuiltPreview(d.Project, d.Source, spec, d.Preview), setBy.check()); err != nil {
 		return err
 	}
 	if err := spec.validateAt(t.level()); err != nil {
@@ -135,6 +135,9 @@ func (d *Deployment) resolve(r Resolved) {
 func (t *tx) fixTargets(d *Deployment) *errs.Error {
 	if d.Artifact == nil {
 		return nil
+	}
+	if err := d.Spec.checkPreview(d.Preview && !d.IsChild()); err != nil && t.has(feature.ProcfileServices) {
+		return errs.From(err)
 	}
 	if err := d.checkTreeMounts(); err != nil {
 		return err

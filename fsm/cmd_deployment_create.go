@@ -82,7 +82,7 @@ func (b DeploymentCreate) check(s *State) error {
 	if b.Inherits != "" && !ValidID(b.Inherits) {
 		return errs.New(errs.BadCommand, "%q is not a deployment ID", clip(b.Inherits))
 	}
-	if err := cmp.Or(b.SetBy.check(), b.Spec.checkPreview(b.Preview)); err != nil {
+	if err := cmp.Or(b.SetBy.check(), s.checkUnbuiltPreview(b.Project, b.Source, b.Spec, b.Preview)); err != nil {
 		return err
 	}
 	return b.Spec.validateAt(s.Level())

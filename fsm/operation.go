@@ -293,7 +293,7 @@ func (s *State) updated(live *Deployment, u ServiceUpdate) (Spec, error) {
 		return Spec{}, invalid("services", "project %q is a static site and has no container to configure", w.Project).WithHint("only the replica count and health check of a static site can be changed")
 	}
 	if u.Replicas != nil {
-		if err := checkScale(next, *u.Replicas); err != nil {
+		if err := s.checkScale(next, *u.Replicas); err != nil {
 			return Spec{}, err
 		}
 		next.Spec.Replicas = *u.Replicas
@@ -310,7 +310,7 @@ func (s *State) updated(live *Deployment, u ServiceUpdate) (Spec, error) {
 }
 
 // checkScale returns an error if the service that w runs cannot have n replicas.
-func checkScale(w *Deployment, n Replicas) error {
+func (s *State) checkScale(w *Deployment, n Replicas) error {
 	data := w.Spec.Container.ImageData()
 	switch {
 	case n == w.Spec.Replicas:
@@ -325,8 +325,11 @@ func checkScale(w *Deployment, n Replicas) error {
 		return invalid("replicas", "%s cannot have several replicas: it stores data in the image's volume at %s", w.DisplayName(), data[0].Path).
 			WithHint("use one replica to keep the data. If the data does not need to persist, set the replica count in the project's configuration and redeploy")
 	case w.Spec.Exclusive() && w.Service != "":
-		return invalid("replicas", "%s cannot have several replicas: it requires exclusive use of its volumes or host ports", w.DisplayName()).
-			WithHint("if several containers can safely share the volumes and ports, set deploy.update_config.order to start-first in the compose file")
+		err := invalid("replicas", "%s cannot have several replicas: it requires exclusive use of its volumes or host ports", w.DisplayName())
+		if s.Has(feature.ProcfileServices) && w.Spec.Build.Auto {
+			return err.WithHint("if several containers can safely share the volumes and ports, set overlap: true in kontiki.yaml and deploy")
+		}
+		return err.WithHint("if several containers can safely share the volumes and ports, set deploy.update_config.order to start-first in the compose file")
 	}
 	return nil
 }
@@ -440,7 +443,7 @@ func (s *State) scaledContainer(d *Deployment) *Member {
 
 // keepScaleOf copies the replica count of the member scaled, which may be nil, to the child c of d; see keepOperations.
 func (s *State) keepScaleOf(scaled *Member, d, c *Deployment) {
-	if m := d.Member(c.Service); scaled != nil && scaled.ScaledFrom > 0 && (c.Scale == 0 || d.RollbackOf != "" || s.KeepsEdits(d) && c.Scale == scaled.ScaledFrom) && c.Spec.Replicas != ReplicasAll && checkScale(c, Replicas(1+len(scaled.Replicas))) == nil {
+	if m := d.Member(c.Service); scaled != nil && scaled.ScaledFrom > 0 && (c.Scale == 0 || d.RollbackOf != "" || s.KeepsEdits(d) && c.Scale == scaled.ScaledFrom) && c.Spec.Replicas != ReplicasAll && s.checkScale(c, Replicas(1+len(scaled.Replicas))) == nil {
 		m.ScaledFrom = cmp.Or(m.ScaledFrom, max(c.Scale, 1))
 		c.setScale(1 + len(scaled.Replicas))
 	}
@@ -450,7 +453,7 @@ func (s *State) keepScaleOf(scaled *Member, d, c *Deployment) {
 func (s *State) RollbackKeepsScale(d *Deployment, service string) bool {
 	w, live := s.Workload(d, service), s.ActiveOf(s.Project(d.Project))
 	// A service that had several replicas may share its volumes again; see startRollback.
-	return len(d.Member(service).Replicas) > 0 || w.Spec.Replicas != ReplicasAll && checkScale(w, s.ReplicasOf(live, service)) == nil
+	return len(d.Member(service).Replicas) > 0 || w.Spec.Replicas != ReplicasAll && s.checkScale(w, s.ReplicasOf(live, service)) == nil
 }
 
 // KeepsScale reports whether d, a deployment without Compose services, inherits the replica count that a user set by

@@ -1,7 +1,10 @@
 package fsm
 
 import (
+	"strings"
 	"testing"
+
+	"kontiki/errs"
 )
 
 // processes returns the services of a Procfile with a worker.
@@ -26,6 +29,42 @@ func TestAddingAWorkerKeepsTheReplicaCount(t *testing.T) {
 			if web, worker := m.state().ReplicasOf(d, "web"), m.state().ReplicasOf(d, "worker"); web != want || worker != 1 {
 				t.Errorf("level %d, #%d: web has %d replicas and worker %d", level, n, web, worker)
 			}
+		}
+	}
+}
+
+func TestProcessesWithAVolumeCanBePreviewed(t *testing.T) {
+	volume := Volume{Name: "data", Path: "/data"}
+	preview := func(n int) DeploymentCreate {
+		b := creation(n, "shop")
+		b.Preview, b.Spec.Container.Volumes = true, []Volume{volume}
+		return b
+	}
+	m := atLevel(t, Level8)
+	m.deployServices(1, processes(volume))
+	m.finishAllRepairs()
+	m.refuse(errs.Invalid, preview(2))
+	m.ok(ClusterLevel{Level: Level9})
+	id := m.declare(preview(2), processes(volume)[:1])
+	m.runServices(id)
+	if got := mounts(m.member(id, "web")); m.deployment(id).Status != StatusPreview || got != "preview.2.data:/data" || len(m.member(nth(1), "web").Instances) != 1 {
+		t.Errorf("the preview is %s, and mounts %s", m.deployment(id).Status, got)
+	}
+
+	single := m.begin(preview(3), "n1")
+	m.until(single, PhaseBuilding)
+	m.ok(m.report(single, "n1"))
+	if d := m.deployment(single); d.Failure == nil || !strings.Contains(d.Failure.Message, "overlap") {
+		t.Errorf("a single container's preview is %s: %+v", d.Status, d.Failure)
+	}
+}
+
+func TestTheHintForScalingAProcessNamesTheProjectFile(t *testing.T) {
+	for level, want := range map[Level]string{Level8: "compose file", Level9: "overlap: true in kontiki.yaml"} {
+		m := atLevel(t, level)
+		id := m.deployServices(1, processes(Volume{Name: "data", Path: "/data"}))
+		if hint := errs.From(m.state().checkScale(m.member(id, "worker"), 2)).Hint; !strings.Contains(hint, want) {
+			t.Errorf("at level %d, the hint is %s", level, hint)
 		}
 	}
 }

@@ -249,7 +249,7 @@ func (s *State) Unchanged(c *Deployment) *Deployment {
 		return nil
 	case s.Has(feature.SourceFolders) && changesDiscardWrites(live, c):
 		return nil
-	case live.Scale != c.Scale && checkScale(live, Replicas(max(c.Scale, 1))) != nil:
+	case live.Scale != c.Scale && s.checkScale(live, Replicas(max(c.Scale, 1))) != nil:
 		// The live replica cannot be scaled to the new count, so it must be replaced.
 		return nil
 	case c.Source.Image == nil: // built from source: the same Input means the same image

@@ -87,7 +87,7 @@ func (s *State) keepEdits(d, c *Deployment) error {
 	c.Spec, c.Edits, c.Input = edits.Update.Over(c.Spec), &ServiceEdits{Input: c.Input, Update: edits.Update}, input
 	var err error
 	if m := s.Deployment(d.Rebuilds).Member(c.Service); c.Scale > 1 && c.Scale != m.ScaledFrom { // the file's replica count applies
-		err = checkScale(c, Replicas(c.Scale))
+		err = s.checkScale(c, Replicas(c.Scale))
 	}
 	return cmp.Or(err, c.Spec.validateAt(s.Level()))
 }

@@ -380,6 +380,15 @@ func (s Spec) checkPreview(preview bool) error {
 	return nil
 }
 
+// checkUnbuiltPreview is like checkPreview before the build. If the project has named services, the source probably has too, and their
+// preview gets its own volumes. fixTargets then checks a source that turns out to be a single container.
+func (s *State) checkUnbuiltPreview(project string, source Source, spec Spec, preview bool) error {
+	if s.Has(feature.ProcfileServices) && source.Type != SourceImage && s.ActiveOf(s.Project(project)).ServiceNames() != nil {
+		return nil
+	}
+	return spec.checkPreview(preview)
+}
+
 // sorted returns the spec with volumes and domains in canonical order, so that equal specs encode to equal bytes.
 func (s Spec) sorted() Spec {
 	s.Container.Volumes = slices.Clone(s.Container.Volumes)
