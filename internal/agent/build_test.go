@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 )
 
 // A build sends the credential named in its spec (or the project file) to the registry of its base images, and never
@@ -192,4 +194,18 @@ func TestForkBuildsAreMarked(t *testing.T) {
 			t.Error("an unknown pull request is trusted")
 		}
 	})
+}
+
+func TestABuildRecordsWhetherItIsGenerated(t *testing.T) {
+	for want, generated := range map[string]*Generated{"false": nil, "true": {Configure: func(context.Context, *engine.Build) {}}} {
+		onStage(t, nil, func(s *stage) {
+			s.disk.set(func() { s.disk.found = Inspection{Kind: fsm.ArtifactImage, Generated: generated} })
+			s.must(fsm.DeploymentCreate{ID: id(1), Project: "shop", Create: true, Spec: appSpec(), Source: ofGit()})
+			s.must(fsm.DeploymentStart{ID: id(1), Builder: "n1", Targets: []string{"n1"}})
+			pass(time.Second)
+			if got := s.want(1, fsm.StatusActive).PhaseMetadata[MetadataGenerated]; got != want {
+				t.Errorf("got %q, want %s", got, want)
+			}
+		})
+	}
 }

@@ -23,7 +23,7 @@ import (
 func fetchPlan(ctx context.Context, c *client.Client, project string, in *api.Deploy, content upload.Content) (api.Plan, error) {
 	request := api.PlanRequest{Deploy: *in, Kind: content.Kind, Services: content.Services(), VolumeUses: content.App.VolumeUses()}
 	single := slices.Contains(request.Services, "")
-	if single { // nodes take a list of services to require that feature, so it is sent only if it may remove some
+	if single { // a cluster below Level8 rejects a list of services, so it is sent only if the project has some
 		request.Services = nil
 	}
 	plan, err := c.PlanDeployWithValues(ctx, project, request)

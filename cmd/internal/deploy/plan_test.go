@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -13,6 +14,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/detect"
 	"kontiki/internal/upload"
 )
 
@@ -189,5 +191,35 @@ func TestAnEarlierNodeAcceptsAHookWithoutASchedule(t *testing.T) {
 	plan, err := fetchPlan(t.Context(), c, "shop", &in, upload.Content{})
 	if err != nil || plan.Number != 2 || *in.Spec.Snapshots != (fsm.SnapshotPolicy{Hook: hook}) {
 		t.Errorf("plan %+v, policy %+v, error %v", plan, in.Spec.Snapshots, err)
+	}
+}
+
+// planNode answers requests for a plan without a network.
+type planNode func(api.PlanRequest) api.Plan
+
+func (n planNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	var in api.PlanRequest
+	if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
+		return nil, err
+	}
+	w := httptest.NewRecorder()
+	w.Header().Set("Content-Type", "application/json")
+	err := json.NewEncoder(w).Encode(n(in))
+	return w.Result(), err
+}
+
+func TestASingleContainerIsComparedOnlyWithLiveServices(t *testing.T) {
+	for want, changes := range map[int][]api.PlanChange{0: nil, 1: {{Kind: api.ChangeService}}} {
+		var sent []string
+		c, err := client.New(client.Config{Addresses: []string{"https://node.invalid"}, HTTPClient: &http.Client{Transport: planNode(func(in api.PlanRequest) api.Plan {
+			sent = in.Services
+			return api.Plan{Changes: changes}
+		})}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := fetchPlan(t.Context(), c, "shop", &api.Deploy{}, upload.Content{Detected: &detect.Plan{}}); err != nil || len(sent) != want {
+			t.Errorf("with the changes %v, the request has the services %q: %v", changes, sent, err)
+		}
 	}
 }
