@@ -309,12 +309,14 @@ func (b DatabaseUpdate) Derive(s *State) (*Deployment, error) {
 	}
 	live, change := s.ActiveOf(s.Project(b.Project)), DatabaseChange{Service: w.Service, Image: b.Image}
 	change.Spec.Container.Postgres = cmp.Or(b.Mode, w.Spec.Container.Postgres)
+	g := s.GroupOf(w)
+	unreplicates := b.Image == nil && w.Replicated() && (g == nil || !s.hasStandby(g)) // replication may refuse restored data
 	switch {
 	case b.Mode != "" && w.Attached != EnginePostgres:
 		return nil, invalid("replicated", "only PostgreSQL can be replicated, and service %s runs %s", w.Service, w.Attached).WithHint("omit the setting")
 	case b.Image == nil && change.Spec.Container.Postgres == w.Spec.Container.Postgres:
 		return live, nil
-	case w.Stopped && (b.Image != nil || !w.Replicated()): // ending replication starts it, as that may be the obstacle
+	case w.Stopped && !unreplicates:
 		return nil, stoppedError(w.DisplayName(), w.Project+" "+w.Service)
 	}
 	if b.Image != nil {

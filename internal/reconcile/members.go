@@ -55,6 +55,12 @@ func (p *planner) dropAbsentMembers(d *fsm.Deployment) bool {
 	if i := slices.IndexFunc(targets, func(node string) bool { return p.blocksStart(d, g, node) }); i >= 0 && len(targets) == fsm.DatabaseGroupSize {
 		targets = slices.Delete(targets, i, i+1)
 	}
+	if live := p.s.ActiveFor(d); len(targets) == 1 && g.Synchronous && live != nil && live.Stopped && !isDone(d, targets[0]) {
+		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Code: errs.Unavailable,
+			Message: fmt.Sprintf("%s cannot start: it requires two members, and only the one on node %s is left", d.DisplayName(), targets[0]),
+			Hint:    "start the other members' nodes, and try again"}})
+		return true
+	}
 	if len(targets) == 0 || len(targets) == len(d.Targets) {
 		return false
 	}
@@ -62,19 +68,26 @@ func (p *planner) dropAbsentMembers(d *fsm.Deployment) bool {
 	return true
 }
 
-// blocksStart reports whether a stopped database's member has failed to start, or keeps the others waiting although they accept writes.
+// isDone reports whether a node has completed the deployment's current phase.
+func isDone(d *fsm.Deployment, node string) bool {
+	step := d.Step(d.Phase, node)
+	return step != nil && step.State == fsm.StepDone
+}
+
+// blocksStart reports whether a stopped database's standby has failed to start, or keeps the others waiting although they accept writes.
+// The primary is never skipped, because only it runs the service's own health check.
 func (p *planner) blocksStart(d *fsm.Deployment, g *fsm.DatabaseGroup, node string) bool {
 	step := d.Step(d.Phase, node)
-	if live := p.s.ActiveFor(d); live == nil || !live.Stopped || step == nil || step.State == fsm.StepDone {
+	if live := p.s.ActiveFor(d); live == nil || !live.Stopped || step == nil || step.State == fsm.StepDone || node == g.PrimaryNode() {
 		return false
 	}
 	if step.State == fsm.StepFailed {
 		return !step.Failure.Transient || p.attempts(d, step) >= p.settings.MaxAttempts
 	}
-	waiting := p.only(d.Targets, func(other string) bool { s := d.Step(d.Phase, other); return s == nil || s.State != fsm.StepDone })
+	waiting := p.only(d.Targets, func(other string) bool { return !isDone(d, other) })
 	slow := p.o.InStep[StepID{d.ID, step.Phase, node, step.Attempt, step.State}] >= p.settings.NodeLost.Std()
 	// A member that is not eligible may be rewinding, which must not be interrupted.
-	return d.Phase == fsm.PhaseCopyingFiles && slow && len(waiting) == 1 && node != g.PrimaryNode() && g.MemberOn(node).State == fsm.MemberEligible
+	return d.Phase == fsm.PhaseCopyingFiles && slow && len(waiting) == 1 && g.MemberOn(node).State == fsm.MemberEligible
 }
 
 // groupHealth returns the health of a replicated database: whether it accepts writes, and whether it tolerates the loss of a node.

@@ -37,6 +37,10 @@ type Wishes struct {
 	Reason string
 	// Join lists the members to add or replace. A discarded member is replaced only if it is listed here.
 	Join []Join
+	// Absent lists the members that have not worked for so long that they are given up.
+	Absent []string
+	// CanWait is set if the switchover is not urgent.
+	CanWait bool
 }
 
 // Join describes a new member, as fsm.DatabaseJoin does.
@@ -372,6 +376,10 @@ func (v view) switchOver() fsm.Body {
 	default:
 		return nil
 	}
+	// A switchover would restart a new member's copy, and writes depend on the primary's member until that is complete.
+	if v.wishes.CanWait && !v.primary.report.DiskFull && slices.ContainsFunc(v.standbys, v.isCopying) {
+		return nil
+	}
 	// The reason is the same if the last switchover has ended on this node again.
 	if v.Reason == reason && v.elapsed < 30*time.Second {
 		return nil
@@ -382,6 +390,12 @@ func (v view) switchOver() fsm.Body {
 		}
 	}
 	return nil
+}
+
+// isCopying reports whether a new member is getting the primary's data, or is about to.
+func (v view) isCopying(p peer) bool {
+	r := p.report
+	return p.State == fsm.MemberJoining && (p.responds || v.elapsed < stableAfter) && r.Error+r.Refused+r.Damaged == "" && r.Silence < isolatedAfter
 }
 
 func (v view) join() fsm.Body {
@@ -399,7 +413,7 @@ func (v view) join() fsm.Body {
 				continue
 			}
 			// Never give up the only standby that has the recent commits.
-			if old.usable() && !old.report.Stuck() && !(other.usable() && other.report.Ready && (other.caughtUp() || other.report.Lag <= old.report.Lag)) {
+			if old.usable() && !slices.Contains(v.wishes.Absent, old.Name) && !(other.usable() && other.report.Ready && (other.caughtUp() || other.report.Lag <= old.report.Lag)) {
 				continue
 			}
 		}
@@ -421,8 +435,9 @@ func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseA
 	var survivors []peer
 	working, starting := 0, false
 	for _, p := range append([]peer{v.primary}, v.standbys...) {
-		if p.usable() && !p.report.Stuck() {
-			working, starting = working+1, p.report.Position.Timeline == 0
+		replaying := p.report.Position.Timeline == 0 && p.report.Error == "" // even on a full disk, it may report the newest commits
+		if p.usable() && (replaying || !p.report.Stuck()) {
+			working, starting = working+1, starting || p.report.Position.Timeline == 0
 		}
 		if r := p.report; r.Position.Timeline != 0 && !r.Inconsistent && r.Damaged == "" && r.Refused == "" && (r.Role == Primary || r.Role == Standby) {
 			survivors = append(survivors, p)
@@ -440,5 +455,9 @@ func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseA
 	best := slices.MaxFunc(survivors, func(a, b peer) int {
 		return cmp.Or(a.report.Position.Compare(b.report.Position), cmp.Compare(v.merit(a), v.merit(b)))
 	})
+	if best.report.Stuck() && working > 0 {
+		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "member %s has the newest commits, but its disk is almost full", best.Name).
+			WithHint("free disk space on node %s; writes then resume without a loss", best.Node)
+	}
 	return fsm.DatabaseAcceptLoss{Group: g.Ref(), Member: best.Name}, nil
 }

@@ -22,6 +22,8 @@ func TestDecisions(t *testing.T) {
 	unconfirmed := &failover.Report{Role: failover.Primary, Position: primary.Position}
 	lagging := &failover.Report{Role: failover.Standby, Ready: true, Lag: 1 << 30}
 	full := &failover.Report{DiskFull: true}
+	joins := func(g *fsm.DatabaseGroup) { g.Members[2].State = fsm.MemberJoining }
+	patient := failover.Wishes{Leave: []string{"n1"}, CanWait: true}
 	confirming := func(g *fsm.DatabaseGroup) { g.Phase = fsm.GroupConfirming }
 	recovered := func(phase fsm.GroupPhase) func(*fsm.DatabaseGroup) {
 		return func(g *fsm.DatabaseGroup) { g.Phase, g.Unverified = phase, true }
@@ -77,7 +79,10 @@ func TestDecisions(t *testing.T) {
 		"a replacement precedes protection": {edit: unprotected, reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
 		"a replacement":                     {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
 		"the only working standby stays":    {reports: [3]*failover.Report{primary, streaming, nil}, wishes: replace},
-		"unless its disk is full":           {reports: [3]*failover.Report{primary, full, full}, wishes: replace, want: "DatabaseJoin"},
+		"even on a full disk":               {reports: [3]*failover.Report{primary, full, full}, wishes: replace},
+		"a drain waits for a copy":          {edit: joins, reports: [3]*failover.Report{primary, streaming, {Role: failover.Copying}}, wishes: patient, elapsed: time.Hour},
+		"but not for one that fails":        {edit: joins, reports: [3]*failover.Report{primary, streaming, {Role: failover.Copying, Error: "no room"}}, wishes: patient, want: "DatabaseSwitchover m2"},
+		"unless that has lasted":            {reports: [3]*failover.Report{primary, full, full}, wishes: failover.Wishes{Join: replace.Join, Absent: []string{"m2"}}, want: "DatabaseJoin"},
 		"rebuilds back off":                 {edit: func(g *fsm.DatabaseGroup) { g.Members[1].State, g.Rebuilds = fsm.MemberDiscarded, 4 }, reports: [3]*failover.Report{primary, nil, streaming}, wishes: replace},
 	} {
 		g := &fsm.DatabaseGroup{ID: "g", Epoch: 5, Phase: fsm.GroupServing, Synchronous: true, Primary: "m1"}
@@ -196,11 +201,13 @@ func TestAStuckMemberDoesNotPreventAForcedPromotion(t *testing.T) {
 		other failover.Report
 		want  string
 	}{
-		"it is starting":         {},
-		"it works":               {other: fenced},
-		"its disk is full":       {full, "m3"},
-		"it exits on that disk":  {failover.Report{DiskFull: true}, "m3"},
-		"its WAL cannot be read": {failover.Report{Role: failover.Standby, Error: "the WAL of the last checkpoint is missing"}, "m3"},
+		"it is starting":           {},
+		"it works":                 {other: fenced},
+		"its disk is full":         {full, "m3"},
+		"it exits on that disk":    {failover.Report{DiskFull: true, Error: "PostgreSQL has exited"}, "m3"},
+		"it replays on that disk":  {other: failover.Report{Role: failover.Standby, DiskFull: true}},
+		"it is ahead on that disk": {other: failover.Report{Role: failover.Standby, DiskFull: true, Position: fsm.WALPosition{Timeline: 4, LSN: 10}}},
+		"its WAL cannot be read":   {failover.Report{Role: failover.Standby, Error: "the WAL of the last checkpoint is missing"}, "m3"},
 	} {
 		g := &fsm.DatabaseGroup{ID: "g", Epoch: 5, Phase: fsm.GroupFencing, Synchronous: true, Primary: "m1"}
 		for _, node := range nodes {

@@ -107,7 +107,9 @@ func (w *watch) decide(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[stri
 	seen, absent := map[string]time.Time{}, map[string]time.Duration{}
 	for _, m := range g.Members {
 		at, known := w.lastSeen[m.Name]
-		if r, responds := w.monitor.Report(g, m, now); responds && (m.Name == g.Primary || !r.Stuck()) || !known {
+		r, responds := w.monitor.Report(g, m, now)
+		stuck := r.Stuck() && m.Name != g.Primary && m.State != fsm.MemberJoining // the next new member would fare no better
+		if responds && !stuck || !known {
 			at = now
 		}
 		seen[m.Name], absent[m.Name] = at, now.Sub(at)

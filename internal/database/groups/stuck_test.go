@@ -109,12 +109,19 @@ func TestASpareNodeGoesToAMemberThatCanBeReplaced(t *testing.T) {
 	c.wantWishes(map[string]time.Duration{"m1": 2 * time.Hour, "m4": time.Hour}, "{[] [{m4 n5 0}]}")
 }
 
-func TestASwitchoverWaitsForANewMembersCopy(t *testing.T) {
-	c := failedOver(t, 4)
-	c.Must(t, fsm.DatabaseJoin{Group: c.Group().Ref(), Replaces: "m3", Node: "n4"}, fsm.NodeDrain{ID: "n2"})
-	c.Promote("n2")
-	c.wantWishes(nil, "{[] []}")
-	c.wantWishes(map[string]time.Duration{"m4": time.Minute}, "{[n2] [{m2 n3 0}]}")
+func TestAStartFailsWithoutItsPrimaryOrASecondMember(t *testing.T) {
+	for _, cause := range []string{"the primary's check", "two nodes"} {
+		c := failedOver(t, 3)
+		c.stop()
+		if w := c.beginStart(); cause == "two nodes" {
+			c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway}, fsm.NodeStatus{ID: "n3", State: fsm.NodeAway})
+		} else {
+			c.endStep(w, "n2", &fsm.Failure{Phase: w.Phase, Code: errs.Unhealthy, Message: "the health check failed"})
+		}
+		if len(plan[fsm.DeploymentFail](c)) != 1 {
+			t.Errorf("the start continues without %s", cause)
+		}
+	}
 }
 
 func TestAStoppedDatabaseKeepsReplicationWithoutItsPrimary(t *testing.T) {

@@ -42,23 +42,19 @@ func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placemen
 			w.Reason = fmt.Sprintf("switchover to revert the member on node %s after deployment #%d", g.PrimaryNode(), r.Number)
 		}
 	}
-	// A switchover would restart a new member's copy, and writes depend on the primary's member until that is complete.
-	copying := slices.ContainsFunc(g.Members, func(m fsm.DatabaseMember) bool {
-		return g.Synchronous && m.State == fsm.MemberJoining && absent[m.Name] < s.Settings().NodeLost.Std()
-	})
 	var replace []fsm.DatabaseMember
 	for _, m := range g.Members {
 		n := s.Node(m.Node)
 		unwanted := unsuitable(active, n)
-		if m.Name == g.Primary && copying {
-			continue
-		}
 		if unwanted != "" {
 			if w.Leave = append(w.Leave, m.Node); m.Name == g.Primary {
-				w.Reason = "switchover because node " + m.Node + " " + unwanted
+				w.CanWait, w.Reason = w.Reason == "", "switchover because node "+m.Node+" "+unwanted
 			}
 		}
-		if unwanted != "" || m.State == fsm.MemberDiscarded || absent[m.Name] >= absenceLimit(s) {
+		if absent[m.Name] >= absenceLimit(s) {
+			w.Absent = append(w.Absent, m.Name)
+		}
+		if unwanted != "" || m.State == fsm.MemberDiscarded || slices.Contains(w.Absent, m.Name) {
 			replace = append(replace, m)
 		}
 	}

@@ -74,6 +74,7 @@ type member struct {
 
 	crashes   int // of servers that did not run for long
 	nextStart time.Time
+	copyErr   error     // of the last copy of the primary that failed
 	failingAt time.Time // since when a running standby has not responded to SQL
 	progress  progress
 }
@@ -269,7 +270,7 @@ func (m *member) startMember(ctx context.Context, l launch) error {
 		return err
 	}
 	c, err := m.readControl(ctx)
-	if errors.Is(err, errControl) || err != nil && strings.Contains(err.Error(), "global/pg_control") && !m.Updating {
+	if err != nil && !m.Updating && (errors.Is(err, errControl) || strings.Contains(err.Error(), "global/pg_control")) {
 		return damage{err}
 	} else if err != nil {
 		return err

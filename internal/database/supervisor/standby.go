@@ -240,7 +240,10 @@ func (m *member) copyPrimary(ctx context.Context) error {
 		return nil
 	}
 	p := m.upstream.lastProbe()
-	if p.ownSlot == 0 || m.upstream.silence() > time.Second || time.Now().Before(m.nextStart) {
+	if time.Now().Before(m.nextStart) {
+		return m.copyErr
+	}
+	if p.ownSlot == 0 || m.upstream.silence() > time.Second {
 		return nil
 	}
 	if err := errors.Join(m.writePassword(), m.save(func(st *state) { st.Changing = failover.Copying })); err != nil {
@@ -261,7 +264,7 @@ func (m *member) copyPrimary(ctx context.Context) error {
 	}
 	if err != nil {
 		if ctx.Err() == nil {
-			m.crashes++
+			m.crashes, m.copyErr = m.crashes+1, err
 			m.nextStart = time.Now().Add(min(time.Second<<min(m.crashes-1, 8), 5*time.Minute))
 		}
 		return errors.Join(err, removeMatching(m.data, func(string) bool { return true })) // it may have filled the disk
