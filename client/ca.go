@@ -13,5 +13,5 @@ func (c *Client) Authority(ctx context.Context) (api.Authority, error) {
 
 // ReplaceAuthority replaces the cluster's internal CA immediately.
 func (c *Client) ReplaceAuthority(ctx context.Context) (api.Authority, error) {
-	return sendLong[api.Authority](ctx, c, "/api/authority")
+	return receive[api.Authority](ctx, c, longCall(ctx, "/api/authority"))
 }

@@ -304,5 +304,12 @@ func maybeRetry(status int, e *errs.Error) error {
 
 // sendLong sends a POST without a body for a slow operation, with a longer timeout.
 func sendLong[T any](ctx context.Context, c *Client, path string) (T, error) {
-	return receive[T](ctx, c, call{method: http.MethodPost, path: path, header: keyHeader(ctx), longer: 2 * time.Minute, slow: true})
+	k := longCall(ctx, path)
+	k.slow = true
+	return receive[T](ctx, c, k)
+}
+
+// longCall is sendLong's request. It is retried after a proxy's timeout, which suits an operation whose result a node replays.
+func longCall(ctx context.Context, path string) call {
+	return call{method: http.MethodPost, path: path, header: keyHeader(ctx), longer: 2 * time.Minute}
 }

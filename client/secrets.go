@@ -8,5 +8,5 @@ import (
 
 // RotateSecrets creates a new key and re-encrypts all secrets with it.
 func (c *Client) RotateSecrets(ctx context.Context) (api.SecretsRotated, error) {
-	return sendLong[api.SecretsRotated](ctx, c, "/api/secrets/rotate")
+	return receive[api.SecretsRotated](ctx, c, longCall(ctx, "/api/secrets/rotate"))
 }

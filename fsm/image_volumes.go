@@ -79,10 +79,14 @@ func (c Container) ImageData() []Volume {
 	return slices.DeleteFunc(slices.Clone(c.Volumes), func(v Volume) bool { return !v.OfImage() })
 }
 
-// UnmountedImageData returns the VOLUME paths of a single container whose volumes the project has, but does not mount. p may be nil.
+// UnmountedImageData returns the VOLUME paths of a single container whose volumes the project has, but does not mount because of
+// its replicas or image_volumes. p may be nil.
 func (s *State) UnmountedImageData(p *Project) (paths []string) {
+	if !slices.ContainsFunc(s.ActiveWorkloads(p), func(w *Deployment) bool { return w.Service == "" && !w.KeepsImageData() }) {
+		return nil
+	}
 	for _, r := range s.Volumes(p) {
-		if imageVolumeAt("", r.Path).Name == r.Name && !slices.ContainsFunc(s.ActiveWorkloads(p), func(w *Deployment) bool { return w.mounts(r.Name) }) {
+		if r.Missing == "" && imageVolumeAt("", r.Path).Name == r.Name && !slices.ContainsFunc(s.ActiveWorkloads(p), func(w *Deployment) bool { return w.mounts(r.Name) }) {
 			paths = with(paths, r.Path)
 		}
 	}

@@ -80,7 +80,10 @@ func (a application) replacing(plan *detect.Plan) *detect.Plan {
 	if old == nil || old.OnlyDatabases() {
 		return plan
 	}
-	live := detect.Live{Project: a.d.Project, Unmounted: state.UnmountedImageData(state.Project(a.d.Project))}
+	live := detect.Live{Project: a.d.Project}
+	if !a.d.Preview && !state.KeepsScale(a.d) {
+		live.Unmounted = state.UnmountedImageData(state.Project(a.d.Project))
+	}
 	for _, v := range old.Spec.Container.ImageData() {
 		live.ImageVolumes = append(live.ImageVolumes, v.Path)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"strconv"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -43,8 +44,8 @@ func (a application) wasGenerated() (generated, known bool) {
 		return d.Source.Type != fsm.SourceImage, true
 	}
 	for ; d != nil; d = a.state().Deployment(d.RollbackOf) {
-		if value, ok := d.PhaseMetadata[agent.MetadataGenerated]; ok {
-			return value == "true", true
+		if generated, err := strconv.ParseBool(d.PhaseMetadata[agent.MetadataGenerated]); err == nil { // it is masked if a secret equals it
+			return generated, true
 		}
 	}
 	return false, false

@@ -142,11 +142,10 @@ func (p *Plan) placeData() {
 		case slices.ContainsFunc(p.volumes, covers):
 		case single && p.liveVolume(s) != "":
 			p.volumes = append(p.volumes, p.liveVolume(s))
-		case single && p.live != nil && slices.ContainsFunc(p.live.Unmounted, covers):
-			dir := p.live.Unmounted[slices.IndexFunc(p.live.Unmounted, covers)]
-			p.volumes = append(p.volumes, dir)
+		case single && p.live != nil && !s.hasCode && !s.guessed && slices.Contains(p.live.Unmounted, s.dir):
+			p.volumes = append(p.volumes, s.dir)
 			p.Warnings = append(p.Warnings, fmt.Sprintf("the volume at %s is mounted again with its earlier data, and without the files that the live containers have written there. "+
-				"To leave it unmounted, set image_volumes: fresh in kontiki.yaml", dir))
+				"To leave it unmounted, set image_volumes: fresh in kontiki.yaml", s.dir))
 		case single && p.live == nil && !s.hasCode && !s.guessed:
 			p.volumes = append(p.volumes, s.dir)
 		default:

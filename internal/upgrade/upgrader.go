@@ -119,6 +119,7 @@ func (u *Upgrader) checkReplaceable(ctx context.Context, self Binary, m installa
 	}
 	if m.data != "" {
 		switch now, err := u.Node.Query(ctx, m.data); {
+		case errors.Is(err, os.ErrPermission): // the node may well be running
 		case err != nil:
 			u.Progress("%s has this version, but the node does not respond: %s\n  next: check the node's log, and keep the previous binary at %s\n"+
 				"  to roll back, unless the cluster has moved to a higher feature level: stop the node, run mv %s %s, and start the node\n",

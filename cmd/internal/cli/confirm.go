@@ -53,6 +53,11 @@ var errInterrupted = &ExitError{Code: ExitInterrupted, Err: errors.New("interrup
 // awaitInput returns the result of read, or errInterrupted. A read of a terminal cannot be cancelled, so it then stays blocked
 // until the process exits.
 func (a *App) awaitInput(read func() ([]byte, error)) ([]byte, error) {
+	select {
+	case <-a.Interrupted: // read could turn off the terminal's echo after the caller has restored it
+		return nil, errInterrupted
+	default:
+	}
 	var input []byte
 	done := make(chan error, 1)
 	go func() {

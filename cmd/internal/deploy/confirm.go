@@ -34,7 +34,7 @@ func effects(plan api.Plan) (all []string) {
 		all = append(all, "create")
 	}
 	if plan.Replaces != nil {
-		all = append(all, "replace "+plan.Replaces.ID)
+		all = append(all, plan.Replaces.ID)
 	}
 	for _, d := range slices.Concat(plan.Waits, plan.Cancels) {
 		all = append(all, d.ID)
