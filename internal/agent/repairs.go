@@ -76,7 +76,7 @@ func (a *Agent) repair(ctx context.Context, r *fsm.Repair, log *stepLog, report 
 
 // place makes this node serve a live deployment, using the same steps as the deployment's phases. If the node already
 // serves the deployment, place also fixes the current symlink. Otherwise the symlink is switched after the report is
-// committed. If the deployment has been replaced in the meantime, or a failover is no longer needed, place removes what
+// committed. If the deployment has been replaced in the meantime, or the repair is no longer needed, place removes what
 // earlier attempts created.
 func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *fsm.RepairReport) error {
 	slots := a.slotsFor(ctx, r.Deployment)
@@ -85,7 +85,7 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 		return err
 	}
 	d := a.cfg.Replica.State().Deployment(r.Deployment) // read under the lock, because a removal may have run first
-	if ended := d == nil || !d.Live(); ended || a.placementObsolete(r, d) {
+	if ended := d == nil || !d.Live(); ended || a.placementObsolete(r, d) || a.endsForDrain(r, d) {
 		unlock()
 		if report.Message = "the deployment is no longer live"; !ended {
 			report.Message = "no longer needed: another replica is reachable"

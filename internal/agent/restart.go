@@ -24,6 +24,10 @@ func (a *Agent) restart(ctx context.Context, r *fsm.Repair, log *stepLog, report
 		report.Message = "not restarted: the deployment no longer runs on this node"
 		return nil
 	}
+	if a.endsForDrain(r, d) {
+		report.Message = "not restarted: the node is being drained, and another replica is reachable"
+		return nil
+	}
 	if d.IsImage() {
 		if err := a.stopUnhealthy(ctx, d, log); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -75,5 +76,35 @@ func TestFailedRebalancingIsAbandonedOnceTheLeaderHasFinished(t *testing.T) {
 				t.Errorf("rebalancing has finished: %t, and the replica was placed: %t", finished, placed)
 			}
 		})
+	}
+}
+
+func TestFailedRepairEndsOnADrainingNode(t *testing.T) {
+	for _, kind := range []fsm.RepairKind{fsm.RepairPlace, fsm.RepairRestart} {
+		for _, tt := range []struct {
+			drain bool
+			other fsm.NodeState
+			ended bool
+		}{{true, fsm.NodeReady, true}, {true, fsm.NodeAway, false}, {false, fsm.NodeReady, false}} {
+			onStage(t, nil, func(s *stage) {
+				s.elsewhere(1, "blog")
+				s.wantDone(s.order(fsm.RepairOrder{Repair: fsm.RepairPlace, Project: "blog", Deployment: id(1)}))
+				s.stop()
+				s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+				if tt.drain {
+					s.must(fsm.NodeDrain{ID: "n1"})
+				}
+				s.must(fsm.NodeStatus{ID: "n2", State: tt.other})
+				r := s.orderOf("n1", fsm.RepairOrder{Repair: kind, Project: "blog", Deployment: id(1)})
+				s.must(fsm.RepairReport{ID: r.ID, Node: "n1", Attempt: 1, Failed: true})
+				s.start()
+				time.Sleep(time.Minute) // fake time, for the retry's backoff
+				synctest.Wait()
+				s.wantDone(r)
+				if message := s.repair(r.ID).Message; strings.Contains(message, "another replica is reachable") != tt.ended {
+					t.Errorf("%s, %+v: the result is %q", kind, tt, message)
+				}
+			})
+		}
 	}
 }

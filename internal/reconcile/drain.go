@@ -18,7 +18,9 @@ func (p *planner) planDrains(r *removals) {
 		for _, d := range slices.Concat(p.actives(), p.ownHostOnly()) {
 			if d.Serves(n.ID) {
 				left = true
-				p.move(n, d, p.desired(d), r)
+				if p.canRetire(n, d) {
+					p.retire(d, n.ID, "the node is being drained", r)
+				}
 			}
 		}
 		if !left && n.Drain == fsm.NodeDraining && !p.isBusy(n.ID) {
@@ -124,15 +126,13 @@ func (p *planner) replicas(d *fsm.Deployment) int {
 	return have
 }
 
-// move retires the deployment from a draining node once all possible replacements are serving. An instance with volumes
-// stays on the node, and so do those that share source files with it.
-func (p *planner) move(n *fsm.Node, d *fsm.Deployment, want int, r *removals) {
+// canRetire reports whether the deployment can leave a draining node, because all possible replacements are serving. An
+// instance with volumes stays on the node, and so do those that share source files with it.
+func (p *planner) canRetire(n *fsm.Node, d *fsm.Deployment) bool {
 	if p.stays(d, n) || p.displaced(d) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
-		return
+		return false
 	}
-	if p.replicas(d) >= want || len(p.placing(d)) == 0 && len(p.free(d)) == 0 {
-		p.retire(d, n.ID, "the node is being drained", r)
-	}
+	return p.replicas(d) >= p.desired(d) || len(p.placing(d)) == 0 && len(p.free(d)) == 0
 }
 
 // servedElsewhere reports whether another schedulable node serves the deployment. It ignores nodes that are repairing

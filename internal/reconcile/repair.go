@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
@@ -145,6 +146,9 @@ func (p *planner) repair(n *fsm.Node, r *inventory.Report, h *inventory.Holding)
 	d := p.heldDeployment(n, h)
 	if d == nil || d.Health.Finished() || p.repairing(n.ID, d.ID) {
 		return
+	}
+	if n.Drain != "" && !placement.MayHaveData(d) && p.canRetire(n, d) {
+		return // planDrains retires the instance, and a repair would start it again
 	}
 	if v.repair == fsm.RepairRestart && p.o.InWindow[d.ID] && p.rollbackTarget(d) != nil {
 		// Let the automatic rollback handle the failure. A restart would reset the container's start period and hide
