@@ -132,7 +132,15 @@ func (p *planner) canRetire(n *fsm.Node, d *fsm.Deployment) bool {
 	if p.stays(d, n) || p.displaced(d) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
 		return false
 	}
-	return p.replicas(d) >= p.desired(d) || len(p.placing(d)) == 0 && len(p.free(d)) == 0
+	return p.replicas(d) >= p.desired(d) || len(p.placing(d)) == 0 && len(p.free(d)) == 0 && !p.awaitsReplacement(d)
+}
+
+// awaitsReplacement reports whether a node is still trying to start a missing replica, however often it has failed. A
+// deployment that runs on every node gets no replacements.
+func (p *planner) awaitsReplacement(d *fsm.Deployment) bool {
+	return d.Spec.Replicas > 0 && !placement.MayHaveData(d) && slices.ContainsFunc(p.nodes, func(n *fsm.Node) bool {
+		return n.TakesWork() && p.counts(n) && !d.Serves(n.ID) && p.open(n.ID, fsm.RepairPlace, d.ID, "")
+	})
 }
 
 // servedElsewhere reports whether another schedulable node serves the deployment. It ignores nodes that are repairing

@@ -38,3 +38,29 @@ func TestDrainRetiresABrokenReplicaInsteadOfRepairingIt(t *testing.T) {
 	f.work()
 	want(fsm.RepairRetire)
 }
+
+// failRepairs reports more than manyAttempts failures of a node's pending repairs.
+func (f *fleet) failRepairs(node, message string) {
+	for range manyAttempts + 1 {
+		for r := range f.f.State().PendingRepairs(node) {
+			f.must(fsm.RepairReport{ID: r.ID, Node: node, Attempt: r.Attempt, Failed: true, Message: message})
+		}
+	}
+}
+
+func TestDrainKeepsAReplicaWhileItsReplacementFails(t *testing.T) {
+	f := newFleet(t, fsm.LevelNewest, 3)
+	f.container("app", false, func(s *fsm.Spec) { s.Replicas = 2 })
+	f.settle()
+	before := f.nodesOf("app")
+	spare := slices.DeleteFunc(f.nodes(), func(n string) bool { return slices.Contains(before, n) })[0]
+	f.must(fsm.NodeDrain{ID: before[0]})
+	f.pass()
+	f.failRepairs(spare, "docker_error: failed to start the container")
+	if f.pass(); !slices.Equal(f.nodesOf("app"), before) {
+		t.Fatalf("the replicas are on %v, want %v", f.nodesOf("app"), before)
+	}
+	if f.settle(); slices.Contains(f.nodesOf("app"), before[0]) {
+		t.Error("the replica was not retired after its replacement started")
+	}
+}
