@@ -97,8 +97,9 @@ func (p *planner) waiting(d *fsm.Deployment) uint64 {
 	return d.Waits()
 }
 
-// pickBuilder chooses a builder with a free build slot, or returns "" if there is none. It prefers a node that will run
-// the pulled image, then one with space on Docker's disk, one that has the source, the one with the lowest load, and the first by name.
+// pickBuilder chooses a builder with a free build slot, or returns "" if there is none. It avoids the node that failed the
+// project's last build. It then prefers a node that will run the pulled image, one with space on Docker's disk, one that
+// has the source, the one with the lowest load, and the first by name.
 func (p *planner) pickBuilder(d *fsm.Deployment, targets []string) string {
 	var runs, held []string
 	if d.IsImage() {
@@ -111,7 +112,9 @@ func (p *planner) pickBuilder(d *fsm.Deployment, targets []string) string {
 		return ""
 	}
 	hasSpace := placement.Prefer(func(n *fsm.Node) bool { return !p.o.Hosts[n.ID].DockerFull() })
-	placement.Rank(room, placement.In(runs), hasSpace, placement.In(held), func(n *fsm.Node) uint64 { return uint64(p.load[n.ID]) })
+	failed := p.scheduler().FailedBuilder(d)
+	works := placement.Prefer(func(n *fsm.Node) bool { return n.ID != failed })
+	placement.Rank(room, works, placement.In(runs), hasSpace, placement.In(held), func(n *fsm.Node) uint64 { return uint64(p.load[n.ID]) })
 	return room[0].ID
 }
 

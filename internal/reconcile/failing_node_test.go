@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/inventory"
 )
@@ -62,5 +63,45 @@ func TestDrainKeepsAReplicaWhileItsReplacementFails(t *testing.T) {
 	}
 	if f.settle(); slices.Contains(f.nodesOf("app"), before[0]) {
 		t.Error("the replica was not retired after its replacement started")
+	}
+}
+
+func withVolume(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} }
+
+// failIn advances a deployment to a phase, fails it with the code, and returns the node on which it failed.
+func (f *fleet) failIn(id string, phase fsm.Phase, code errs.Code) string {
+	for range 20 {
+		f.pass()
+		if d := f.f.State().Deployment(id); d.Phase == phase {
+			node := d.Steps[len(d.Steps)-1].Node
+			f.must(fsm.DeploymentFail{ID: id, Phase: phase, Failure: fsm.Failure{Phase: phase, Node: node, Code: code, Message: "failed"}})
+			f.settle()
+			return node
+		}
+		f.work()
+	}
+	f.fail.Fatalf("the deployment does not reach %s", phase)
+	return ""
+}
+
+func TestNextDeploymentAvoidsAFailedBuilder(t *testing.T) {
+	for _, tt := range []struct {
+		phase fsm.Phase
+		code  errs.Code
+		spec  []func(*fsm.Spec)
+		moves bool
+	}{
+		{fsm.PhasePullingSource, errs.GitFailed, nil, true},
+		{fsm.PhaseBuilding, errs.Unavailable, nil, true},
+		{fsm.PhaseBuilding, errs.BuildFailed, nil, false},
+		{fsm.PhaseBuilding, errs.Unavailable, []func(*fsm.Spec){withVolume}, false},
+	} {
+		f := newFleet(t, fsm.LevelNewest, 2)
+		failed := f.failIn(f.container("app", true, tt.spec...), tt.phase, tt.code)
+		next := f.container("app", true, tt.spec...)
+		f.pass()
+		if builder := f.f.State().Deployment(next).Builder; builder == "" || (builder != failed) != tt.moves {
+			t.Errorf("%+v: it failed on %s, and the next builder is %q", tt, failed, builder)
+		}
 	}
 }
