@@ -105,3 +105,38 @@ func TestNextDeploymentAvoidsAFailedBuilder(t *testing.T) {
 		}
 	}
 }
+
+func TestNextDeploymentAvoidsAFailedEngine(t *testing.T) {
+	for _, tt := range []struct {
+		code  errs.Code
+		spec  []func(*fsm.Spec)
+		moves bool
+	}{
+		{errs.DockerError, nil, true},
+		{errs.DockerTimeout, nil, true},
+		{errs.Unhealthy, nil, false},
+		{errs.DockerError, []func(*fsm.Spec){withVolume}, false},
+	} {
+		for _, inRepair := range []bool{false, true} {
+			f := newFleet(t, fsm.LevelNewest, 2)
+			live := f.container("app", true, tt.spec...)
+			f.settle()
+			node := f.nodesOf("app")[0]
+			if inRepair {
+				f.must(fsm.RepairOrder{Repair: fsm.RepairRestart, Node: node, Project: "app", Deployment: live})
+				f.failRepairs(node, string(tt.code)+": failed")
+				f.must(fsm.ProjectRestart{ID: f.nextID(), Project: "app"})
+				for range 3 { // place the deployment before the repair can succeed
+					f.pass()
+				}
+			} else {
+				f.failIn(f.container("app", true, tt.spec...), fsm.PhaseCopyingFiles, tt.code)
+				f.container("app", true, tt.spec...)
+			}
+			f.settle()
+			if now := f.nodesOf("app"); len(now) != 1 || (now[0] != node) != tt.moves {
+				t.Errorf("%+v, in a repair: %t: it failed on %s, and now runs on %v", tt, inRepair, node, now)
+			}
+		}
+	}
+}

@@ -62,9 +62,7 @@ func (p *planner) open(node string, kind fsm.RepairKind, deployment, object stri
 	return p.orders().orders[order{node, kind, deployment, object}] > 0
 }
 
-// manyAttempts is the number of attempts after which the leader stops waiting for a repair. With the nodes' backoff,
-// that many attempts take at least half a minute.
-const manyAttempts = 8
+const manyAttempts = placement.ManyAttempts
 
 // repairExpected reports whether a matching repair is pending and likely to succeed. A repair is unlikely to succeed if
 // the node's disk is full or the repair has failed repeatedly. Such a repair stays pending, and if it does succeed

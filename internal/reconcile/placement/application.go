@@ -90,7 +90,7 @@ func (a *application) criteria(group []*fsm.Deployment, candidates []*fsm.Node, 
 	if len(w.Spec.SharedFiles()) > 0 {
 		sharing = slices.DeleteFunc(a.State.Workloads(a.State.Owner(w)), func(o *fsm.Deployment) bool { return o.ID == w.ID || !o.Spec.SharesFiles(w.Spec) })
 	}
-	stores := a.State.VolumeNodes(w)
+	stores, failed := a.State.VolumeNodes(w), a.failedEngines(group)
 	return []criterion{
 		{"the node runs a service that mounts the same files", Prefer(func(n *fsm.Node) bool {
 			return slices.ContainsFunc(sharing, func(o *fsm.Deployment) bool { return a.replicas[serviceOn{o.Service, n.ID}] > 0 })
@@ -99,6 +99,7 @@ func (a *application) criteria(group []*fsm.Deployment, candidates []*fsm.Node, 
 		{"the node has the fewest replicas of the service", func(n *fsm.Node) uint64 { return uint64(a.replicas[serviceOn{w.Service, n.ID}]) }},
 		{"the node stores the service's volumes", In(stores)},
 		{"the node stores the service's volumes", In(a.State.OriginalNodes(w, stores))},
+		{"Docker failed to run the project on another node", Prefer(func(n *fsm.Node) bool { return !slices.Contains(failed, n.ID) })},
 		{"the service already runs on this node", Prefer(vacated)},
 		{"the service already runs on this node", Prefer(func(n *fsm.Node) bool { return vacated(n) && own(n) })},
 		{"all members of a replicated database need one architecture", Prefer(func(n *fsm.Node) bool {

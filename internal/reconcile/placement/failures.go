@@ -2,10 +2,15 @@ package placement
 
 import (
 	"slices"
+	"strings"
 
 	"kontiki/errs"
 	"kontiki/fsm"
 )
+
+// ManyAttempts is the number of attempts after which the leader stops waiting for a repair. With the nodes' backoff,
+// that many attempts take at least half a minute.
+const ManyAttempts = 8
 
 // lastFailure returns the failure of the project's most recent deployment that has run, or the zero value.
 func (s *Scheduler) lastFailure(project string) fsm.Failure {
@@ -31,4 +36,42 @@ func (s *Scheduler) FailedBuilder(d *fsm.Deployment) string {
 		return ""
 	}
 	return f.Node
+}
+
+// failedEngines returns the nodes whose engine failed to run the project's most recent deployment, or keeps failing to
+// repair the service that the group replaces. It returns none if moving the group could leave data behind.
+func (s *Scheduler) failedEngines(group []*fsm.Deployment) (nodes []string) {
+	w, live := group[0], s.State.ActiveFor(group[0])
+	fixed := func(d *fsm.Deployment) bool { return !d.IsImage() || !movable(d) || MayHaveData(d) }
+	if slices.ContainsFunc(group, fixed) || live != nil && live.IsImage() && fixed(live) {
+		return nil
+	}
+	if f := s.lastFailure(w.Project); isEngineError(f.Code) && f.Phase.Order() > fsm.PhaseBuilding.Order() {
+		nodes = append(nodes, f.Node)
+	}
+	if live == nil {
+		return nodes
+	}
+	if live.ID != w.ID { // a live workload is never placed on a node that is repairing it
+		nodes = append(nodes, s.failingRepairs(live)...)
+	}
+	return slices.DeleteFunc(nodes, func(n string) bool { return s.Hosts[n].Databases[live.ID] != "" })
+}
+
+// failingRepairs returns the nodes on which a place or restart repair of the workload keeps failing with an engine error.
+func (s *Scheduler) failingRepairs(w *fsm.Deployment) (nodes []string) {
+	for _, n := range s.Nodes {
+		for r := range s.State.PendingRepairs(n.ID) {
+			code, _, _ := strings.Cut(r.Message, ": ") // nodes prefix the message with the error's code
+			starts := r.Kind == fsm.RepairPlace || r.Kind == fsm.RepairRestart
+			if starts && r.Deployment == w.ID && r.Attempt > ManyAttempts && isEngineError(errs.Code(code)) {
+				nodes = append(nodes, n.ID)
+			}
+		}
+	}
+	return nodes
+}
+
+func isEngineError(code errs.Code) bool {
+	return code == errs.DockerError || code == errs.DockerTimeout
 }
