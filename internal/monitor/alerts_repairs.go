@@ -22,7 +22,8 @@ func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
 	for r := range o.State.Repairs() {
 		if r.State == fsm.StepPending && r.Attempt > rules.RepairAttempts {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "repair_failing", Object: r.ID, Project: r.Project,
-				Message: fmt.Sprintf("node %s cannot %s: %s (attempted %s)", r.Node, plantext.Repair(o.State.WithDeployment(r)), cmp.Or(withoutCode(r.Message), r.Reason), times(r.Attempt-1)), Hint: "the repair is retried automatically; for details, check the log of node " + r.Node})
+				Message: fmt.Sprintf("node %s cannot %s: %s (attempted %s)", r.Node, plantext.Repair(o.State.WithDeployment(r)), cmp.Or(withoutCode(r.Message), r.Reason), times(r.Attempt-1)), Hint: "the repair is retried automatically; for details, check the log of node " + r.Node +
+					". If the node is at fault, move its replicas with kontiki node drain " + r.Node})
 		}
 		restarts := r.Kind == fsm.RepairRestart || r.Kind == fsm.RepairPlace
 		if restarts && r.State != fsm.StepAbandoned && o.now()-r.OrderedAt <= fsm.Time(rules.RestartsWithin) && o.State.RevertedBy(r) == nil {

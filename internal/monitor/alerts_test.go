@@ -234,7 +234,8 @@ func TestIneffectiveRepairsRaiseAlerts(t *testing.T) {
 		l.do(fsm.Time(2*rules.RestartsWithin), fsm.RepairReport{ID: open.ID, Node: "n2", Attempt: attempt, Failed: true, Message: "disk_full: no room"})
 	}
 	got := l.look().Alerts()
-	if !cmp.Equal(kinds(got), []string{"warning repair_failing " + open.ID}) || !strings.Contains(got[0].Message, "n2 cannot run hello: no room (attempted 5 times)") {
+	if !cmp.Equal(kinds(got), []string{"warning repair_failing " + open.ID}) || !strings.Contains(got[0].Message, "n2 cannot run hello: no room (attempted 5 times)") ||
+		!strings.Contains(got[0].Hint, "kontiki node drain n2") {
 		t.Error(fmt.Sprint(got))
 	}
 }
