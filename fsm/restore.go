@@ -144,7 +144,7 @@ func (r *Restore) uses(snapshot uint64) bool {
 
 // ReplacedAfter reports whether the restore has replaced the data of a volume of w since w was created. r may be nil.
 func (r *Restore) ReplacedAfter(w *Deployment) bool {
-	return r != nil && r.Phase == RestoreComplete && r.Move == nil && r.Preview == 0 && r.CreatedAt > w.CreatedAt && w.mountsAny(r.Volumes)
+	return r != nil && r.Phase == RestoreComplete && r.Move == nil && r.Preview == 0 && r.CreatedAt >= w.CreatedAt && w.mountsAny(r.Volumes)
 }
 
 // restoredElsewhere reports whether another project is being restored from a snapshot.
