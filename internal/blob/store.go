@@ -469,17 +469,18 @@ func (s *Store) RemoveOlder(digest string, minAge time.Duration) error {
 
 // List returns all blobs, sorted by digest. It ignores files with other names, and the blobs that Unreadable returns.
 func (s *Store) List() ([]Ref, error) {
-	refs, _, err := s.list()
+	refs, _, err := s.list(s.Stat)
 	return refs, err
 }
 
-// Unreadable returns the digests of the chunked blobs that have lost their index.
+// Unreadable returns the digests of the chunked blobs that have lost their index, and of the blobs whose metadata the disk
+// reports as damaged.
 func (s *Store) Unreadable() ([]string, error) {
-	_, digests, err := s.list()
+	_, digests, err := s.list(s.Stat)
 	return digests, err
 }
 
-func (s *Store) list() (refs []Ref, unreadable []string, err error) {
+func (s *Store) list(stat func(digest string) (Ref, error)) (refs []Ref, unreadable []string, err error) {
 	folders, err := os.ReadDir(filepath.Join(s.dir, algorithm))
 	if err != nil {
 		return nil, nil, fmt.Errorf("failed to list blobs: %w", err)
@@ -496,13 +497,13 @@ func (s *Store) list() (refs []Ref, unreadable []string, err error) {
 			if !strings.HasPrefix(e.Name(), folder.Name()) {
 				continue
 			}
-			ref, err := s.Stat(prefix + e.Name())
-			switch errs.CodeOf(err) {
-			case "":
+			ref, err := stat(prefix + e.Name())
+			switch code := errs.CodeOf(err); {
+			case err == nil:
 				refs = append(refs, ref)
-			case errs.Digest:
+			case code == errs.Digest, disk.IsDamaged(err):
 				unreadable = append(unreadable, prefix+e.Name())
-			case errs.Invalid, errs.NotFound, errs.StateCorrupt: // not a blob, or just removed
+			case code == errs.Invalid, code == errs.NotFound, code == errs.StateCorrupt: // not a blob, or just removed
 			default:
 				return nil, nil, err
 			}

@@ -8,13 +8,22 @@ import (
 	"net/http"
 
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/iofunc"
 )
 
-// Verify reads a blob and returns a Digest error if its content does not match its digest. pace, if not nil, is called
-// with the size of each read and may block to limit the rate.
+// Verify reads a blob and returns a Digest error if its content does not match its digest, or if the disk reports it as
+// damaged. pace, if not nil, is called with the size of each read and may block to limit the rate.
 func (s *Store) Verify(ctx context.Context, digest string, pace func(ctx context.Context, bytes int) error) error {
+	err := s.verify(ctx, digest, pace)
+	if disk.IsDamaged(err) {
+		return damaged(digest, err)
+	}
+	return err
+}
+
+func (s *Store) verify(ctx context.Context, digest string, pace func(ctx context.Context, bytes int) error) error {
 	f, err := s.Get(digest)
 	if err != nil {
 		return err

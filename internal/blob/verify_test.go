@@ -5,7 +5,9 @@ import (
 	"errors"
 	"net/http/httptest"
 	"os"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"kontiki/errs"
@@ -52,5 +54,24 @@ func TestRefetch(t *testing.T) {
 	}
 	if err := here.Verify(t.Context(), ref.Digest, nil); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestIOErrorsAreDamage(t *testing.T) {
+	s := openStore(t)
+	bad, good := mustPut(t, s, "bad"), mustPut(t, s, "good")
+	for errno, want := range map[syscall.Errno]bool{syscall.EIO: true, syscall.EBADMSG: true, syscall.EMFILE: false} {
+		if err := s.Verify(t.Context(), bad.Digest, func(context.Context, int) error { return errno }); (errs.CodeOf(err) == errs.Digest) != want {
+			t.Errorf("Verify with %v: %v", errno, err)
+		}
+		refs, unreadable, err := s.list(func(digest string) (Ref, error) {
+			if digest == bad.Digest {
+				return Ref{}, absent(errno, digest)
+			}
+			return s.Stat(digest)
+		})
+		if (err == nil) != want || want && (!slices.Equal(refs, []Ref{good}) || !slices.Equal(unreadable, []string{bad.Digest})) {
+			t.Errorf("list with %v: %v, unreadable %v: %v", errno, refs, unreadable, err)
+		}
 	}
 }

@@ -1,7 +1,10 @@
 package disk
 
 import (
+	"errors"
 	"fmt"
+	"runtime"
+	"syscall"
 
 	"kontiki/errs"
 )
@@ -13,4 +16,10 @@ func Error(err error, format string, args ...any) error {
 		return errs.New(errs.DiskFull, "failed to %s: %w", action, err).WithHint("free up space on the disk that holds the data directory")
 	}
 	return fmt.Errorf("failed to %s: %w", action, err)
+}
+
+// IsDamaged reports whether err is how a disk or a file system reports a damaged file.
+func IsDamaged(err error) bool {
+	const euclean = syscall.Errno(117) // only Linux defines it
+	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG) || runtime.GOOS == "linux" && errors.Is(err, euclean)
 }

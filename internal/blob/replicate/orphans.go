@@ -48,7 +48,7 @@ func (b *Store) removeUnreadable() error {
 		return err
 	}
 	for _, digest := range digests {
-		if b.recorded(digest) {
+		if _, err := b.Local.Stat(digest); errs.CodeOf(err) != errs.Digest || b.recorded(digest) { // an I/O error may be temporary
 			continue
 		}
 		// The minimum age protects a blob that was stored again after it was listed.
