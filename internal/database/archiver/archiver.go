@@ -221,9 +221,15 @@ func (a *Archiver) Serve(mux *http.ServeMux) {
 		defer closeSession(conn)
 		return a.flush(r.Context(), conn)
 	}))
-	mux.HandleFunc("GET /wal/{file}", a.withFile(http.ServeFile))
-	mux.HandleFunc("DELETE /wal/{file}", a.withFile(func(w http.ResponseWriter, _ *http.Request, path string) {
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	mux.HandleFunc("GET /wal/{file}", a.withFile(func(w http.ResponseWriter, r *http.Request, f spool.File) {
+		if err := a.Spool.CheckReadable(f); err != nil { // ServeFile ignores read errors
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		} else {
+			http.ServeFile(w, r, a.Spool.Path(f))
+		}
+	}))
+	mux.HandleFunc("DELETE /wal/{file}", a.withFile(func(w http.ResponseWriter, _ *http.Request, f spool.File) {
+		if err := os.Remove(a.Spool.Path(f)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
 	}))
@@ -249,12 +255,12 @@ func (a *Archiver) report() (Status, error) {
 	return s, err
 }
 
-func (a *Archiver) withFile(serve func(w http.ResponseWriter, r *http.Request, path string)) http.HandlerFunc {
+func (a *Archiver) withFile(serve func(w http.ResponseWriter, r *http.Request, f spool.File)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if f, err := spool.ParseFile(r.PathValue("file")); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 		} else {
-			serve(w, r, a.Spool.Path(f))
+			serve(w, r, f)
 		}
 	}
 }

@@ -29,6 +29,9 @@ const (
 	minCost = 64 << 10 // what a file counts for at least, which limits the number of files
 	// gapFile says why a file was last dropped. Its modification time says when.
 	gapFile = "gap"
+	// A file that cannot be read is renamed with damagedSuffix, and removed at the age of keepDamaged.
+	damagedSuffix = ".damaged"
+	keepDamaged   = 7 * 24 * time.Hour
 )
 
 // Spool is a directory of compressed WAL files.
@@ -48,8 +51,25 @@ type Gap struct {
 func (s Spool) Archive(archive, path string) error {
 	err := s.add(archive, path)
 	if err != nil {
-		recorded := os.WriteFile(filepath.Join(s.Dir, gapFile), []byte(err.Error()), 0o600)
-		err = errors.Join(fmt.Errorf("dropped %s from the WAL archive: %w", filepath.Base(path), err), recorded)
+		err = errors.Join(fmt.Errorf("dropped %s from the WAL archive: %w", filepath.Base(path), err), s.recordGap(err))
+	}
+	return err
+}
+
+func (s Spool) recordGap(reason error) error {
+	return os.WriteFile(filepath.Join(s.Dir, gapFile), []byte(reason.Error()), 0o600)
+}
+
+// CheckReadable returns an error if a file cannot be read. If the disk reports it as damaged, CheckReadable also sets it aside and
+// records a gap, so that it does not block later files.
+func (s Spool) CheckReadable(f File) error {
+	in, err := os.Open(s.Path(f))
+	if err == nil {
+		defer in.Close()
+		_, err = io.Copy(io.Discard, in)
+	}
+	if disk.IsDamaged(err) {
+		return errors.Join(err, os.Rename(s.Path(f), s.Path(f)+damagedSuffix), s.recordGap(err))
 	}
 	return err
 }
@@ -114,9 +134,11 @@ func (s Spool) checkRoom() error {
 	}
 	var used int64
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), disk.NewPrefix) { // PostgreSQL runs one command at a time
+		info, err := e.Info()
+		expired := err == nil && strings.HasSuffix(e.Name(), damagedSuffix) && time.Since(info.ModTime()) > keepDamaged
+		if expired || strings.HasPrefix(e.Name(), disk.NewPrefix) { // PostgreSQL runs one command at a time
 			_ = os.Remove(filepath.Join(s.Dir, e.Name())) // the next command tries again
-		} else if info, err := e.Info(); err == nil && e.Name() != gapFile { // the node may just have collected it
+		} else if err == nil && e.Name() != gapFile { // the node may just have collected it
 			used += max(info.Size(), minCost)
 		}
 	}
@@ -194,6 +216,21 @@ func (s Spool) Read(f File, read func(io.Reader) error) error {
 		return err
 	}
 	defer in.Close()
+	return decompress(in, read)
+}
+
+// Verify returns an error unless content is an intact file of a spool. It uses bounded memory and time, whatever the content.
+func Verify(content []byte) error {
+	return decompress(bytes.NewReader(content), func(r io.Reader) error {
+		n, err := io.Copy(io.Discard, r)
+		if err == nil && (n == 0 || n > MaxSegment) {
+			return errors.New("the content is empty or too large")
+		}
+		return err
+	})
+}
+
+func decompress(in io.Reader, read func(io.Reader) error) error {
 	r, err := zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
 	if err != nil {
 		return err
