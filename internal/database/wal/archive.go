@@ -67,6 +67,7 @@ type project struct {
 	stoppedAt atomic.Uint64 // local.changes when a primary last stopped here; the node sends those files as if it still ran
 
 	state     sync.Mutex
+	gap       spool.Gap            // the last damaged file that was dropped from a spool
 	servers   map[string]server    // by workload
 	targets   map[store]*target    // by destination
 	failures  map[string]failure   // by what fails, such as a destination
@@ -204,7 +205,7 @@ func (a *Archive) maintain(ctx context.Context, s *fsm.State, p *fsm.Project) {
 		attempt(w.ID, func() error { return a.drain(ctx, own, w) })
 	}
 	for _, to := range destinations {
-		attempt(to.String(), func() error { return own.send(ctx, s, p, to, leaving) })
+		attempt(to.String(), func() error { return a.send(ctx, own, s, p, to, leaving) })
 	}
 	if len(destinations) == 0 && own.isSource() && len(slices.Collect(s.Nodes())) > 1 {
 		attempt("peers", func() error { return errs.New(errs.Unavailable, "no other node is ready to store WAL") })
@@ -235,6 +236,9 @@ func (p *project) review(node string, current map[string]bool, destinations []st
 		if f := p.failures[what]; time.Since(f.since) >= reportAfter {
 			problem.Failing = describe(f.err.Error())
 		}
+	}
+	if time.Since(p.gap.Time) < gapAlert {
+		problem.Gap = describe(p.gap.Reason)
 	}
 	for _, workload := range slices.Sorted(maps.Keys(p.servers)) {
 		if gap := p.servers[workload].Gap; gap != nil && time.Since(gap.Time) < gapAlert {

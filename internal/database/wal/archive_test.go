@@ -21,6 +21,7 @@ import (
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
+	"github.com/klauspost/compress/zstd"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -44,12 +45,13 @@ func clientOf(server *httptest.Server) archiver.Client {
 // cluster has the project "shop", whose database on n1 is a spool in memory.
 type cluster struct {
 	*fsmtest.Log
-	t      *testing.T
-	nodes  map[string]*Archive
-	down   sync.Map // the IDs of the nodes that do not respond, and "S3"
-	puts   atomic.Int64
-	keys   *secret.Keyring
-	bucket *s3mem.Backend // set by useS3
+	t       *testing.T
+	nodes   map[string]*Archive
+	down    sync.Map // the IDs of the nodes that do not respond, and "S3"
+	spoiled sync.Map // by spool.File, the bytes that the spool has instead of its content
+	puts    atomic.Int64
+	keys    *secret.Keyring
+	bucket  *s3mem.Backend // set by useS3
 
 	mu     sync.Mutex
 	status archiver.Status
@@ -59,7 +61,13 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-func content(f spool.File) []byte { return []byte("the content of " + f.String()) }
+var encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<10))
+
+func content(f spool.File) []byte {
+	return encoder.EncodeAll([]byte("the content of "+f.String()), nil)
+}
+
+func sealedContent(f spool.File) []byte { return snapshot.Key{1}.Seal(f.String(), content(f)) }
 
 func newCluster(t *testing.T, ids ...string) *cluster {
 	var nodes []fsm.Node
@@ -101,7 +109,8 @@ func newCluster(t *testing.T, ids ...string) *cluster {
 				s.Files = slices.DeleteFunc(s.Files, func(o spool.File) bool { return o == f })
 			})
 		default:
-			_, _ = w.Write(content(f))
+			b, _ := c.spoiled.LoadOrStore(f, content(f))
+			_, _ = w.Write(b.([]byte))
 		}
 	})
 	server := httptest.NewServer(database)
@@ -312,9 +321,9 @@ func TestLeavingNodeReportsUnsentWAL(t *testing.T) {
 
 	// n2 has no primary, so it would keep its new files until its next listing.
 	files := segments(first, 1, 1, 2)
-	must(t, c.own("n2").put(files[0], content(files[0])))
+	must(t, c.own("n2").put(files[0], sealedContent(files[0])))
 	want("n2", false)
-	must(t, c.own("n2").put(files[1], content(files[1])))
+	must(t, c.own("n2").put(files[1], sealedContent(files[1])))
 	c.down.Store("n1", true)
 	c.down.Store("n3", true)
 	want("n2", false)

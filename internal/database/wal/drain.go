@@ -107,6 +107,8 @@ func (a *Archive) healthy(w *fsm.Deployment) bool {
 	return w != nil && slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool { return i.Node == a.Node && i.Status == fsm.HealthHealthy })
 }
 
+// collectFile stores a file of a spool on this node. For a damaged one, it records a gap instead and succeeds: once sealed, that file
+// would be taken for an intact copy everywhere.
 func (a *Archive) collectFile(ctx context.Context, own *project, client archiver.Client, project string, f spool.File) error {
 	key, err := a.Key(ctx, project)
 	if err != nil {
@@ -115,6 +117,13 @@ func (a *Archive) collectFile(ctx context.Context, own *project, client archiver
 	content, err := client.Read(ctx, f)
 	if err != nil {
 		return err
+	}
+	if err := spool.Verify(content); err != nil {
+		a.Logger.Warn("dropping a damaged WAL file", "project", project, "file", f.String(), "error", err)
+		own.state.Lock()
+		defer own.state.Unlock()
+		own.gap = spool.Gap{Time: time.Now(), Reason: fmt.Sprintf("WAL file %s is damaged: %v", f.PostgresName(), err)}
+		return nil
 	}
 	if err := own.put(f, key.Seal(f.String(), content)); err != nil {
 		return err

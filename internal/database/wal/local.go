@@ -37,6 +37,7 @@ type local struct {
 
 	mu      sync.Mutex
 	sizes   map[spool.File]int64 // nil until the directory has been read
+	hidden  map[spool.File]bool  // see hide
 	read    time.Time            // when the directory was last read
 	used    int64
 	limit   int64       // as of the last new file
@@ -83,7 +84,29 @@ func (l *local) list() (files []spool.File, evicted *spool.File, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	err = l.load()
-	return slices.SortedFunc(maps.Keys(l.sizes), spool.Compare), l.evicted, err
+	files = slices.SortedFunc(maps.Keys(l.sizes), spool.Compare)
+	return slices.DeleteFunc(files, func(f spool.File) bool { return l.hidden[f] }), l.evicted, err
+}
+
+// hide omits a damaged file from list, so that it counts as missing and put replaces it. The file stays on disk, because the error
+// may be temporary, or the file may have a later format.
+func (l *local) hide(f spool.File) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.hidden == nil {
+		l.hidden = map[spool.File]bool{}
+	}
+	l.hidden[f] = true
+}
+
+// unhide makes the hidden files count as new, so that sending them is retried. It returns all files, sorted.
+func (l *local) unhide() ([]spool.File, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.version += uint64(len(l.hidden))
+	clear(l.hidden)
+	err := l.load()
+	return slices.SortedFunc(maps.Keys(l.sizes), spool.Compare), err
 }
 
 // overReserve reports whether a database's files take more than its share of the space that evict reserves, here or in a
@@ -123,7 +146,7 @@ func (l *local) path(f spool.File) string { return filepath.Join(l.dir, f.String
 func (l *local) put(f spool.File, sealed []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.load(); err != nil || l.sizes[f] > 0 {
+	if err := l.load(); err != nil || l.sizes[f] > 0 && !l.hidden[f] {
 		return err
 	}
 	if f.History() && (len(sealed) > maxHistory || l.histories()+cost(int64(len(sealed))) > maxHistories) {
@@ -147,6 +170,8 @@ func (l *local) put(f spool.File, sealed []byte) error {
 	if err := disk.Replace(l.path(f), sealed); err != nil {
 		return err
 	}
+	delete(l.hidden, f)
+	l.used -= l.sizes[f]
 	l.sizes[f] = cost(int64(len(sealed)))
 	l.used, l.version = l.used+l.sizes[f], l.version+1
 	if l.used > l.limit {

@@ -13,6 +13,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/database/spool"
 	"kontiki/internal/volume/remote"
@@ -39,7 +40,7 @@ type target struct {
 }
 
 // send copies the files that a destination lacks. A leaving node sends them at once, like the primary's.
-func (p *project) send(ctx context.Context, s *fsm.State, of *fsm.Project, to store, leaving bool) error {
+func (a *Archive) send(ctx context.Context, p *project, s *fsm.State, of *fsm.Project, to store, leaving bool) error {
 	p.state.Lock()
 	if p.targets[to] == nil {
 		p.targets[to] = &target{}
@@ -55,7 +56,8 @@ func (p *project) send(ctx context.Context, s *fsm.State, of *fsm.Project, to st
 	if t.has != nil && t.sent == version && !creating(s, of) { // the destination had them all, and may have expired some
 		wanted = neededBy(s, of.Name)
 	}
-	if t.err = p.sendFiles(ctx, to, t, wanted, !current, source); t.err != nil {
+	read := func(f spool.File) ([]byte, error) { return a.readIntact(ctx, p, of.Name, f) }
+	if t.err = p.sendFiles(ctx, to, t, read, wanted, !current, source); t.err != nil {
 		t.failures++
 		t.retryAt, t.err = time.Now().Add(backoff.Exponential(pollInterval, t.failures, maxRetry)), fmt.Errorf("failed to send WAL to %s: %w", to, t.err)
 	} else {
@@ -64,7 +66,29 @@ func (p *project) send(ctx context.Context, s *fsm.State, of *fsm.Project, to st
 	return t.err
 }
 
-func (p *project) sendFiles(ctx context.Context, to store, t *target, wanted func(spool.File) bool, relist, source bool) error {
+var errDamaged = errors.New("the WAL file is damaged")
+
+// readIntact returns a sealed file after authenticating it. If the file is damaged, it hides it and returns errDamaged.
+func (a *Archive) readIntact(ctx context.Context, own *project, project string, f spool.File) ([]byte, error) {
+	key, err := a.Key(ctx, project)
+	if err != nil {
+		return nil, err
+	}
+	sealed, err := os.ReadFile(own.path(f))
+	if err == nil {
+		_, err = key.Open(f.String(), slices.Clone(sealed))
+	} else if !disk.IsDamaged(err) {
+		return nil, err
+	}
+	if err != nil {
+		a.Logger.Warn("skipping a damaged WAL file", "project", project, "file", f.String(), "error", err)
+		own.hide(f)
+		return nil, errDamaged
+	}
+	return sealed, nil
+}
+
+func (p *project) sendFiles(ctx context.Context, to store, t *target, read func(spool.File) ([]byte, error), wanted func(spool.File) bool, relist, source bool) error {
 	files, _, err := p.list()
 	if err != nil {
 		return err
@@ -95,7 +119,10 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, wanted fun
 		if t.has[f] {
 			continue
 		}
-		sealed, err := os.ReadFile(p.path(f))
+		sealed, err := read(f)
+		if errors.Is(err, errDamaged) {
+			continue
+		}
 		if errors.Is(err, fs.ErrNotExist) { // it has expired, or was removed by hand
 			if err := p.remove(f); err != nil {
 				return err
@@ -162,7 +189,7 @@ func holdings(l listing, own []spool.File) map[spool.File]bool {
 // its snapshots do.
 func (a *Archive) collect(ctx context.Context, dir string) error {
 	own, s := a.project(dir), a.Replica.State()
-	files, _, err := own.list()
+	files, err := own.unhide() // damaged files expire too
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,87 @@
+//go:build linux
+
+package wal
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/internal/database/archiver"
+	"kontiki/internal/database/spool"
+	"kontiki/internal/volume/snapshot"
+)
+
+// unreadable is a file whose first read returns EIO.
+const unreadable = "/proc/self/mem"
+
+func TestDamagedSpoolFilesBecomeAGap(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	clear(c.own("n1").ordered)
+	f := segments(first, 1, 2, 3, 4, 5)
+	flipped := content(f[0])
+	flipped[len(flipped)-10] ^= 1
+	for i, b := range [][]byte{flipped, content(f[1])[:20], make([]byte, 100), {}} {
+		c.spoiled.Store(f[i], b)
+	}
+	c.write(2, 3, 4, 5, 6)
+	warnings := c.want("n1", "[{100 101}] gaps [], node n1: 2")
+	if !strings.Contains(warnings, "is damaged") || c.project().LastSnapshot != 2 || len(c.status.Files) > 0 {
+		t.Errorf("%d snapshots, the spool has %v, and the warnings are %q", c.project().LastSnapshot, c.status.Files, warnings)
+	}
+}
+
+func TestUnreadableSpoolFileIsSetAside(t *testing.T) {
+	c, s, mux := newCluster(t, "n1"), spool.Spool{Dir: t.TempDir()}, http.NewServeMux()
+	(&archiver.Archiver{Spool: s}).Serve(mux)
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	c.nodes["n1"].Connect = func(context.Context, *fsm.Deployment) (archiver.Client, error) { return clientOf(server), nil }
+	f := segments(first, 1, 1, 2)
+	must(t, os.Symlink(unreadable, s.Path(f[0])))
+	must(t, os.WriteFile(s.Path(f[1]), content(f[1]), 0o600))
+	c.settle("n1")
+	if warnings := c.want("n1", "[] gaps []"); !strings.Contains(warnings, "input/output error") {
+		t.Errorf("the warnings are %q", warnings)
+	}
+	_, aside := os.Lstat(s.Path(f[0]) + ".damaged")
+	_, collected := os.Stat(c.own("n1").path(f[1]))
+	must(t, errors.Join(aside, collected))
+}
+
+func TestDamagedFilesAreNotSent(t *testing.T) {
+	c := newCluster(t, "n1", "n2")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.down.Store("n2", true)
+	c.write(2, 3, 4)
+	c.down.Delete("n2")
+	a, own, f := c.nodes["n1"], c.own("n1"), segments(first, 1, 2, 3)
+
+	key := a.Key
+	a.Key = func(context.Context, string) (snapshot.Key, error) { return snapshot.Key{}, errors.New("no key") }
+	c.settle("n1")
+	c.want("n1", "[{100 401}] gaps [], node n1: 4, node n2: 1")
+	a.Key = key
+
+	must(t, errors.Join(os.Remove(own.path(f[0])), os.Symlink(unreadable, own.path(f[0])), os.WriteFile(own.path(f[1]), sealedContent(f[0]), 0o600)))
+	c.settle("n1")
+	c.want("n1", "[{100 101}] gaps [], node n1: 2, node n2: 2")
+
+	// Another node has an intact copy of one file, and the other becomes readable again.
+	must(t, c.own("n2").put(f[1], sealedContent(f[1])))
+	c.settle("n2")
+	must(t, errors.Join(os.Remove(own.path(f[0])), os.WriteFile(own.path(f[0]), sealedContent(f[0]), 0o600)))
+	must(t, a.collect(t.Context(), dirName(c.project())))
+	c.settle("n1")
+	c.want("n1", "[{100 401}] gaps [], node n1: 4, node n2: 4")
+	c.down.Store("n2", true)
+	must(t, c.recoverTo("n1", 400))
+}
