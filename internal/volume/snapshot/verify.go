@@ -60,6 +60,15 @@ func (s *Store) verify(ctx context.Context, digest string) error {
 	return err
 }
 
+// Reverify reads all files of a snapshot, and marks the damaged ones as lost, so that no new snapshot reuses them.
+func (s *Store) Reverify(ctx context.Context, digest string) {
+	if root, err := s.root(digest); err == nil {
+		for _, f := range root.files() {
+			_ = s.verify(ctx, f.Digest) // it records the result
+		}
+	}
+}
+
 // markLost records that a file is missing or damaged.
 func (s *Store) markLost(digest string) {
 	if _, wasIntact := s.verified.LoadAndDelete(digest); wasIntact {

@@ -114,7 +114,12 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, before *fsm.State, pr
 	if err := m.checkPrimaries(before, project, names); err != nil {
 		return false, err
 	}
-	return false, m.Store.Export(ctx, key, result.Root, names, w)
+	if err = m.Store.Export(ctx, key, result.Root, names, w); errs.CodeOf(err) == errs.Digest {
+		m.Store.Reverify(ctx, result.Root)
+		err = errs.New(errs.Digest, "failed to back up the volumes of project %q: %s", project, errs.From(err).Message).
+			WithHint("retry the backup; it does not reuse the damaged files")
+	}
+	return false, err
 }
 
 // checkPrimaries returns an error if a replicated volume may have changed its primary since the state before. Its copy may then be

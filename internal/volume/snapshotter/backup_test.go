@@ -3,12 +3,14 @@ package snapshotter
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -144,4 +146,54 @@ func TestFetchingACopyBlocksGarbageCollection(t *testing.T) {
 	if err := m.keep(t.Context(), &fsm.VolumeSnapshot{Root: "sha256:" + strings.Repeat("a", 64)}, map[string]bool{}, nil); err == nil || !locked {
 		t.Errorf("locked: %t: %v", locked, err)
 	}
+}
+
+func TestBackupDoesNotReuseADamagedPackAgain(t *testing.T) {
+	dir, root := t.TempDir(), t.TempDir()
+	store, err := snapshot.Open(dir)
+	must(t, err)
+	store.Space = func() (int64, int64, error) { return 1 << 40, 1 << 40, nil }
+	n, _ := newDamageNode(t, store)
+	m, e := n.m, directoryEngine{root: root, resumed: func() {}}
+	m.Engine, m.CatchUp = e, func(context.Context) error { return nil }
+	key, err := m.Key(t.Context(), "db")
+	must(t, err)
+	content := make([]byte, 32<<10)
+	rand.Read(content)
+	must(t, errors.Join(os.Mkdir(filepath.Join(root, "data"), 0o700), os.WriteFile(filepath.Join(root, "data", "file"), content, 0o600)))
+	var result snapshot.Result
+	must(t, e.ScanVolumes(t.Context(), "db", nil, nil, time.Minute, func(in io.Writer, out io.Reader, pause engine.Pause) (err error) {
+		result, err = store.NewBuilder(key, "").Create(t.Context(), in, out, pause)
+		return err
+	}))
+	n.log.Must(t, fsm.SnapshotCreate{Project: "db"})
+	n.log.Must(t, fsm.SnapshotReport{Ref: n.ref(4), Root: result.Root})
+
+	// A write to a mapped page that is already dirty changes no timestamp, like damage on the disk.
+	path := func(digest string) string { return filepath.Join(dir, "sha256", digest[7:9], digest[7:]) }
+	b, err := os.ReadFile(path(result.Root))
+	must(t, err)
+	files, err := snapshot.Files(b)
+	must(t, err)
+	pack, err := os.OpenFile(path(files[1].Digest), os.O_RDWR, 0)
+	must(t, err)
+	defer pack.Close()
+	page, err := syscall.Mmap(int(pack.Fd()), 0, 4096, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)
+	must(t, err)
+	defer syscall.Munmap(page)
+	_, err = pack.ReadAt(page, 0)
+	must(t, err)
+	store.Reverify(t.Context(), result.Root)
+	page[1000] ^= 1
+
+	backup := func() error {
+		_, err := m.exportTemporary(t.Context(), n.log.State(), "db", []string{"data"}, io.Discard, func() {})
+		return err
+	}
+	if err := backup(); err == nil {
+		t.Skip("the file system has noticed the write")
+	} else if errs.CodeOf(err) != errs.Digest {
+		t.Fatal(err)
+	}
+	must(t, backup())
 }
