@@ -58,7 +58,8 @@ func readHighWater(dir string) (w *highWater, existed bool, err error) {
 	w = &highWater{}
 	if existed = len(data) > 0; existed {
 		if len(data) != highWaterSize || crc32.Checksum(data[:highWaterSize-4], castagnoli) != binary.BigEndian.Uint32(data[highWaterSize-4:]) {
-			return nil, true, corrupt(path, errors.New("checksum mismatch"))
+			return nil, true, corrupt(path, errors.New("checksum mismatch")).
+				WithHint("if this is the only node or the last surviving one, delete %s and retry; otherwise, %s", path, recovery)
 		}
 		for i, field := range w.seen.fields() {
 			*field = binary.BigEndian.Uint64(data[8*i:])

@@ -378,3 +378,17 @@ func TestCheckBoltNeedsAFile(t *testing.T) {
 		t.Errorf("a folder: %v", err)
 	}
 }
+
+func TestDamagedHighWaterMarkCanBeDeleted(t *testing.T) {
+	dir := t.TempDir()
+	fill(t, lone(t, dir), 3)
+	path := filepath.Join(dir, highWaterFile)
+	change(t, path, func(b []byte) []byte { return b[:20] })
+	if _, err := reopen(t, dir); err == nil || !strings.Contains(err.Error(), "delete "+path) {
+		t.Fatalf("with a damaged mark: %v", err)
+	}
+	remove(t, path)
+	if _, err := reopen(t, dir); err != nil {
+		t.Errorf("without the mark: %v", err)
+	}
+}
