@@ -190,9 +190,7 @@ func TestBackupDoesNotReuseADamagedPackAgain(t *testing.T) {
 		_, err := m.exportTemporary(t.Context(), n.log.State(), "db", []string{"data"}, io.Discard, func() {})
 		return err
 	}
-	if err := backup(); err == nil {
-		t.Skip("the file system has noticed the write")
-	} else if errs.CodeOf(err) != errs.Digest {
+	if err := backup(); err != nil && errs.CodeOf(err) != errs.Digest { // it succeeds if the page was written back in between
 		t.Fatal(err)
 	}
 	must(t, backup())
