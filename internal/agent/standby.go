@@ -56,7 +56,7 @@ func (a *Agent) endsForDrain(r *fsm.Repair, d *fsm.Deployment) bool {
 	}
 	return slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
 		n := s.Node(i.Node)
-		return n != nil && n.TakesWork()
+		return n != nil && n.TakesWork() && i.Status != fsm.HealthUnhealthy
 	})
 }
 

@@ -98,7 +98,7 @@ func (p *planner) waiting(d *fsm.Deployment) uint64 {
 }
 
 // pickBuilder chooses a builder with a free build slot, or returns "" if there is none. It avoids the node that failed the
-// project's last build. It then prefers a node that will run the pulled image, one with space on Docker's disk, one that
+// project's last build, if another has the same platform. It then prefers a node that will run the pulled image, one with space on Docker's disk, one that
 // has the source, the one with the lowest load, and the first by name.
 func (p *planner) pickBuilder(d *fsm.Deployment, targets []string) string {
 	var runs, held []string
@@ -112,8 +112,8 @@ func (p *planner) pickBuilder(d *fsm.Deployment, targets []string) string {
 		return ""
 	}
 	hasSpace := placement.Prefer(func(n *fsm.Node) bool { return !p.o.Hosts[n.ID].DockerFull() })
-	failed := p.scheduler().FailedBuilder(d)
-	works := placement.Prefer(func(n *fsm.Node) bool { return n.ID != failed })
+	failed := p.node(p.scheduler().FailedBuilder(d))
+	works := placement.Prefer(func(n *fsm.Node) bool { return failed != nil && n.ID != failed.ID && n.Platform == failed.Platform })
 	placement.Rank(room, works, placement.In(runs), hasSpace, placement.In(held), func(n *fsm.Node) uint64 { return uint64(p.load[n.ID]) })
 	return room[0].ID
 }

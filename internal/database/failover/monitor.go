@@ -395,7 +395,7 @@ func (v view) switchOver() fsm.Body {
 // isCopying reports whether a new member is getting the primary's data, or is about to.
 func (v view) isCopying(p peer) bool {
 	r := p.report
-	return p.State == fsm.MemberJoining && (p.responds || v.elapsed < stableAfter) && r.Error+r.Refused+r.Damaged == "" && r.Silence < isolatedAfter
+	return p.State == fsm.MemberJoining && (p.responds || v.elapsed < stableAfter) && !r.DiskFull && r.Error+r.Refused+r.Damaged == "" && r.Silence < isolatedAfter
 }
 
 func (v view) join() fsm.Body {
