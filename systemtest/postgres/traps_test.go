@@ -86,6 +86,13 @@ func TestTraps(t *testing.T) {
 			c.start(a)
 			c.await("the member is replaced", func(g *fsm.DatabaseGroup) bool { return g.Member(name) == nil })
 		}},
+		{"a standby's WAL is deleted", func(c *cluster, _ uint32, _, a, _ *host) {
+			name := c.group().MemberOn(a.name).Name
+			c.kill(a)
+			must(t, exec.Command("sh", "-c", "rm "+a.volumes+"/data/pg_wal/0*").Run())
+			c.start(a)
+			c.await("the member is replaced", func(g *fsm.DatabaseGroup) bool { return g.Member(name) == nil })
+		}},
 		{"a primary that accepts no connections", func(c *cluster, epoch uint32, p, _, _ *host) {
 			p.signal(syscall.SIGSTOP, "config_file=")
 			c.awaitFailover(epoch)

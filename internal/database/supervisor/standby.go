@@ -117,6 +117,11 @@ func (m *member) drainWithoutSQL(ctx context.Context, cause error) (fsm.WALPosit
 	}
 	end, err := m.scanWAL(ctx, c)
 	switch {
+	case errors.Is(err, errWALMissing) && m.State == fsm.MemberEligible:
+		if again, _ := m.readControl(ctx); again.redo == c.redo { // otherwise, a restartpoint has just removed it
+			err = damage{err}
+		}
+		return end, err
 	case err != nil || end.Compare(c.minRecovery) >= 0:
 		return end, err
 	case m.State == fsm.MemberEligible:

@@ -145,6 +145,8 @@ func installHistory(walDir string, from, to uint32, h history) error {
 	return nil
 }
 
+var errWALMissing = errors.New("the WAL of the last checkpoint is missing")
+
 var walStatistics = regexp.MustCompile(`WAL statistics between \S+ and ([0-9A-F]+/[0-9A-F]+)`)
 
 // scanWAL returns the position that replaying the local WAL reaches, without asking the server.
@@ -187,5 +189,5 @@ func (s *supervisor) scanWAL(ctx context.Context, c control) (fsm.WALPosition, e
 			return fsm.WALPosition{}, err
 		}
 	}
-	return fsm.WALPosition{}, errors.New("the WAL of the last checkpoint is missing")
+	return fsm.WALPosition{}, errWALMissing
 }
