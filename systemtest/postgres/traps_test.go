@@ -86,10 +86,13 @@ func TestTraps(t *testing.T) {
 			c.start(a)
 			c.await("the member is replaced", func(g *fsm.DatabaseGroup) bool { return g.Member(name) == nil })
 		}},
-		{"a standby's WAL is deleted", func(c *cluster, _ uint32, _, a, _ *host) {
+		{"a standby's WAL is deleted", func(c *cluster, epoch uint32, p, a, _ *host) {
 			name := c.group().MemberOn(a.name).Name
 			c.kill(a)
 			must(t, exec.Command("sh", "-c", "rm "+a.volumes+"/data/pg_wal/0*").Run())
+			c.kill(p) // in the same epoch, the standby would stream the WAL again
+			c.start(p)
+			c.awaitFailover(epoch)
 			c.start(a)
 			c.await("the member is replaced", func(g *fsm.DatabaseGroup) bool { return g.Member(name) == nil })
 		}},
