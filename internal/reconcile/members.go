@@ -56,7 +56,7 @@ func (p *planner) dropAbsentMembers(d *fsm.Deployment) bool {
 		targets = slices.Delete(targets, i, i+1)
 	}
 	if live := p.s.ActiveFor(d); len(targets) == 1 && g.Synchronous && live != nil && live.Stopped && !isDone(d, targets[0]) {
-		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Code: errs.Unavailable,
+		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Code: errs.Unhealthy,
 			Message: fmt.Sprintf("%s cannot start: it requires two members, and only the one on node %s is left", d.DisplayName(), targets[0]),
 			Hint:    "start the other members' nodes, and try again"}})
 		return true
