@@ -120,3 +120,9 @@ func unmanagedChange(live, next *Deployment) string {
 	}
 	return ""
 }
+
+// MayHaveData reports whether the workload uses volumes, host paths or other host resources, or source files that it
+// shares or writes to.
+func (d *Deployment) MayHaveData() bool {
+	return len(d.Keeping().Spec.Container.Volumes)+len(d.Spec.HostRights())+len(d.Spec.WritableFolders())+len(d.Spec.SharedFiles()) > 0 || d.HasUnmanagedData()
+}

@@ -51,16 +51,11 @@ func (a *Agent) placementObsolete(r *fsm.Repair, d *fsm.Deployment) bool {
 // already failed, the workload has no data here, and another schedulable node serves it. The leader then retires the replica.
 func (a *Agent) endsForDrain(r *fsm.Repair, d *fsm.Deployment) bool {
 	s := a.cfg.Replica.State()
-	if self := s.Node(a.cfg.Node); self == nil || self.Drain == "" || r.Attempt == 1 || mayHaveData(d) {
+	if self := s.Node(a.cfg.Node); self == nil || self.Drain == "" || r.Attempt == 1 || d.MayHaveData() {
 		return false
 	}
 	return slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
 		n := s.Node(i.Node)
 		return n != nil && n.TakesWork() && i.Status != fsm.HealthUnhealthy
 	})
-}
-
-// mayHaveData must match placement.MayHaveData, which this package cannot import.
-func mayHaveData(d *fsm.Deployment) bool {
-	return len(d.Keeping().Spec.Container.Volumes)+len(d.Spec.HostRights())+len(d.Spec.WritableFolders())+len(d.Spec.SharedFiles()) > 0 || d.HasUnmanagedData()
 }

@@ -138,7 +138,7 @@ func (p *planner) canRetire(n *fsm.Node, d *fsm.Deployment) bool {
 // awaitsReplacement reports whether a node is still trying to start a missing replica, however often it has failed. A
 // deployment that runs on every node gets no replacements.
 func (p *planner) awaitsReplacement(d *fsm.Deployment) bool {
-	return d.Spec.Replicas > 0 && !placement.MayHaveData(d) && slices.ContainsFunc(p.nodes, func(n *fsm.Node) bool {
+	return d.Spec.Replicas > 0 && !d.MayHaveData() && slices.ContainsFunc(p.nodes, func(n *fsm.Node) bool {
 		return n.TakesWork() && p.counts(n) && !d.Serves(n.ID) && p.open(n.ID, fsm.RepairPlace, d.ID, "")
 	})
 }

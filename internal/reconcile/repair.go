@@ -7,7 +7,6 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
@@ -147,7 +146,7 @@ func (p *planner) repair(n *fsm.Node, r *inventory.Report, h *inventory.Holding)
 	if d == nil || d.Health.Finished() || p.repairing(n.ID, d.ID) {
 		return
 	}
-	if n.Drain != "" && !placement.MayHaveData(d) && p.canRetire(n, d) {
+	if n.Drain != "" && !d.MayHaveData() && p.canRetire(n, d) {
 		return // planDrains retires the instance, and a repair would start it again
 	}
 	if v.repair == fsm.RepairRestart && p.o.InWindow[d.ID] && p.rollbackTarget(d) != nil {

@@ -32,7 +32,7 @@ func (s *Scheduler) FailedBuilder(d *fsm.Deployment) string {
 	f := s.lastFailure(d.Project)
 	external := []errs.Code{errs.GitFailed, errs.ImageMissing, errs.Unavailable, errs.DockerError, errs.DockerTimeout, errs.Stuck}
 	if f.Phase != fsm.PhasePullingSource && f.Phase != fsm.PhaseBuilding || !slices.Contains(external, f.Code) ||
-		MayHaveData(d) || slices.ContainsFunc(s.State.ActiveWorkloads(s.State.Project(d.Project)), MayHaveData) {
+		d.MayHaveData() || slices.ContainsFunc(s.State.ActiveWorkloads(s.State.Project(d.Project)), (*fsm.Deployment).MayHaveData) {
 		return ""
 	}
 	return f.Node
@@ -42,7 +42,7 @@ func (s *Scheduler) FailedBuilder(d *fsm.Deployment) string {
 // repair the service that the group replaces. It returns none if moving the group could leave data behind.
 func (s *Scheduler) failedEngines(group []*fsm.Deployment) (nodes []string) {
 	w, live := group[0], s.State.ActiveFor(group[0])
-	fixed := func(d *fsm.Deployment) bool { return !d.IsImage() || !movable(d) || MayHaveData(d) }
+	fixed := func(d *fsm.Deployment) bool { return !d.IsImage() || !movable(d) || d.MayHaveData() }
 	if slices.ContainsFunc(group, fixed) || live != nil && live.IsImage() && fixed(live) {
 		return nil
 	}

@@ -189,12 +189,6 @@ func Pinned(d *fsm.Deployment, n *fsm.Node) bool {
 	return (d.HasVolumes() || d.HasUnmanagedData()) && d.Serves(n.ID) && n.State != fsm.NodeLeaving
 }
 
-// MayHaveData reports whether the workload uses volumes, host paths or other host resources, or source files that it
-// shares or writes to.
-func MayHaveData(d *fsm.Deployment) bool {
-	return len(d.Keeping().Spec.Container.Volumes)+len(d.Spec.HostRights())+len(d.Spec.WritableFolders())+len(d.Spec.SharedFiles()) > 0 || d.HasUnmanagedData()
-}
-
 // Anchor returns a workload that cannot leave a draining node and with which d shares source files there, directly or through
 // other services, or nil. d stays on the node for as long as its anchor does. A workload with volumes takes precedence.
 func Anchor(s *fsm.State, d *fsm.Deployment, n *fsm.Node) (anchor *fsm.Deployment) {
