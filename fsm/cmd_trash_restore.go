@@ -64,6 +64,9 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s is being purged", id)
 		case e.Missing:
 			return nil, nil, e.MissingError()
+		case e.Reason == trashedByRestore && !e.Recorded && !e.Measured: // see mayHaveUnrecorded
+			return nil, nil, errs.New(errs.Conflict, "node %s has not confirmed yet that trash entry %s has any data", e.Node, id).
+				WithHint("try again when kontiki volume trash list shows its size")
 		case !s.staying(e.Node):
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s is on node %s, which is being removed", id, e.Node).WithHint("download its files: kontiki volume trash export %s", id)
 		case slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.is(e.Name, e.Node) }):
@@ -87,6 +90,9 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 		return nil, nil, err
 	}
 	for _, e := range entries {
+		if len(replaced) > 0 && !s.isReady(e.Node) {
+			return nil, nil, errs.New(errs.Conflict, "trash entry %s cannot replace the current data, because node %s is unreachable", e.ID, e.Node).WithHint("start the node, and try again")
+		}
 		if db, err := s.checkWriter(p.Name, e.Name, e.WrittenBy); err != nil && db.Attached != "" { // any other is running, which is refused below
 			remove := "`kontiki db remove " + p.Name + " " + db.Service + "`"
 			if s.hasOneService(p.Name) {
@@ -165,12 +171,12 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	var epoch uint64
 	for _, r := range replaced {
 		epoch = max(epoch, r.Epoch)
-		t.discardVolume(b.Project, r, "replaced by a volume from the trash")
+		t.discardVolume(b.Project, r, trashedByRestore)
 	}
 	for _, e := range entries {
 		if t.state().TrashEntryOf(b.Project, e.Name, e.Node, t.state().Project(b.Project).VolumeGeneration(e.Name, e.Node)) == nil &&
 			!slices.ContainsFunc(replaced, func(r VolumeRecord) bool { return e.is(r.Name, r.Node) }) && t.state().mayHaveUnrecorded(b.Project, e.Name) {
-			t.trashVolume(b.Project, e.Name, e.Node, "replaced by a volume from the trash") // the node drops the entry if there is no such volume
+			t.trashVolume(b.Project, e.Name, e.Node, trashedByRestore) // the node drops the entry if there is no such volume
 		}
 		erase(t, tableTrash, e)
 		t.putGeneration(b.Project, VolumeGeneration{Name: e.Name, Node: e.Node, Generation: e.Generation})

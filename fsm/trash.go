@@ -17,6 +17,9 @@ const TrashRetention = 7 * 24 * time.Hour
 // TrashedWithProject is the Reason of the entries for the current volumes that a project had when it was deleted.
 const TrashedWithProject = "the project was deleted"
 
+// trashedByRestore is the Reason of the entries for the data that a TrashRestore has replaced.
+const trashedByRestore = "replaced by a volume from the trash"
+
 // TrashedStale begins the reason of a stale volume that was deleted with its project.
 const TrashedStale = "stale volume: "
 

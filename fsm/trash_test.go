@@ -309,3 +309,31 @@ func TestEntriesWithTheSameVariablesAreRestoredOneByOne(t *testing.T) {
 		m.ok(TrashRestore{Project: "blog", IDs: []string{id}})
 	}
 }
+
+func TestUnreachableDataDoesNotReplaceAVolume(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n1")
+	m.ok(ProjectStop{Project: "blog"})
+	m.finishAllRepairs()
+	m.ok(TrashAdd{Project: "blog", Name: "data", Node: "n2", Reason: "left by a failed deployment"})
+	restore := TrashRestore{Project: "blog", IDs: m.wantTrash("data@n2/0")}
+	m.ok(NodeStatus{ID: "n2", State: NodeLost})
+	m.refuse(errs.Conflict, restore)
+	m.ok(NodeStatus{ID: "n2", State: NodeReady})
+	m.ok(restore)
+	m.wantVolumes("data@n2")
+}
+
+func TestAnEntryThatMayHaveNoDataIsNotRestored(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n1")
+	m.ok(ProjectDelete{Name: "blog"})
+	m.finishAllRepairs()
+	m.ok(DeploymentCancel{ID: m.begin(exclusive(2), "n1")}) // it may have created the volume
+	m.finishAllRepairs()
+	m.ok(TrashRestore{Project: "blog", IDs: m.wantTrash("data@n1/0")})
+	undo := TrashRestore{Project: "blog", IDs: m.wantTrash("data@n1/1")}
+	m.refuse(errs.Conflict, undo)
+	m.ok(TrashReport{ID: undo.IDs[0], Event: TrashMeasured})
+	m.ok(undo)
+}
