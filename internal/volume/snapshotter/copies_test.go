@@ -33,7 +33,7 @@ func must(t *testing.T, err error) {
 func newHolder(t *testing.T, others ...string) (*Snapshotter, *fsmtest.Log) {
 	nodes := []fsm.Node{{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}}
 	for _, id := range others {
-		nodes = append(nodes, fsm.Node{ID: id, ClusterAddr: id + ":1"})
+		nodes = append(nodes, fsm.Node{ID: id, ClusterAddr: id + ":1", Engine: fsm.EngineDocker})
 	}
 	log := fsmtest.New(t, fsm.DefaultSettings(), nodes...)
 	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})

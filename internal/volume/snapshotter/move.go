@@ -19,6 +19,8 @@ const (
 	progressInterval = 2 * time.Second
 	// imageAttempts is how often the target of a move may fail to fetch an image.
 	imageAttempts = 3
+	// electionGrace is how long the cluster may take to notice that a node is away, in addition to node_away, if that node was the leader.
+	electionGrace = 15 * time.Second
 )
 
 // moveUsing returns the project if the snapshot is the current one of its move, and otherwise nil.
@@ -67,8 +69,8 @@ func (m *Snapshotter) receive(ctx context.Context, s *fsm.State, p *fsm.Project)
 		}
 		report, v := s.Project(p.Name).MoveReport(), s.VolumeSnapshot(p.Name, r.Snapshot)
 		if report.Phase == fsm.RestoreVerifying {
-			err = m.verify(work, w, v)
-		} else if err = w.replace(work, v); err == nil {
+			err = outlastNodeAway(work, s, func() error { return m.verify(work, w, v) })
+		} else if err = outlastNodeAway(work, s, func() error { return w.replace(work, v) }); err == nil {
 			err = fault.Point("move.commit.before")
 		}
 		if work.Err() != nil {
@@ -82,6 +84,19 @@ func (m *Snapshotter) receive(ctx context.Context, s *fsm.State, p *fsm.Project)
 		}
 		return fault.Point("move.commit.after")
 	})
+}
+
+// outlastNodeAway retries a step while a node is unavailable, until the leader has had time to mark that node as away. A move that fails
+// while its source seems to be ready deletes its snapshots, which are the only copy of the data if the source has crashed.
+func outlastNodeAway(ctx context.Context, s *fsm.State, step func() error) error {
+	err := step()
+	for deadline := time.Now().Add(s.Settings().NodeAway.Std() + electionGrace); errs.CodeOf(err) == errs.Unavailable && time.Now().Before(deadline); {
+		if backoff.For(ctx, time.Second) != nil {
+			break
+		}
+		err = step()
+	}
+	return err
 }
 
 // verify stages a snapshot of a move, and waits for the images that this node is fetching meanwhile.
