@@ -93,6 +93,13 @@ func (s *script) appVerbs() map[string]func(args []string) error {
 			return errors.Join(w.try(fsm.SnapshotReport{Ref: ref, Root: "sha256:" + strings.Repeat("a", 64)}), w.try(fsm.SnapshotCopy{Ref: ref, Node: a[2]}),
 				w.try(fsm.LeaseRenew{Node: a[0], Projects: w.f.State().WantedLeases(a[0])}))
 		},
+		"failover": func(a []string) error { // failover <project> <from> <to>: an automatic failover has started
+			return w.try(fsm.FailoverStart{ID: fsm.NewID(), Project: a[0], From: a[1], To: a[2], Expired: w.f.State().Lease(a[1]).RenewIndex})
+		},
+		"renew": func(a []string) error { // renew <node>: the node renews its lease
+			s.o.LeaseSilent = nil
+			return w.try(fsm.LeaseRenew{Node: a[0], Projects: w.f.State().WantedLeases(a[0]), Seen: w.f.State().Lease(a[0]).ModifyIndex})
+		},
 		"copied": func(a []string) error { // copied <project> <node>: the node has stored the project's first snapshot
 			return w.try(fsm.SnapshotCopy{Ref: w.f.State().VolumeSnapshot(a[0], 1).Ref(), Node: a[1]})
 		},

@@ -38,6 +38,16 @@ func (p *planner) planVolumeFailovers() {
 	}
 }
 
+// planFailoverCancellations ends the failovers that can no longer complete, if their target is not there to report that. They would
+// block restores, moves and recoveries until it returns.
+func (p *planner) planFailoverCancellations() {
+	for project := range p.s.Projects("") {
+		if f := project.Failover; f.Active() && p.s.CheckUnreachable(f.To) == nil && p.s.CheckFailover(project) != "" {
+			p.emit(fsm.FailoverReport{Project: project.Name, ID: f.ID, Error: "node " + f.To + " is unreachable"})
+		}
+	}
+}
+
 // leaseSilence returns for how long this leader has seen no renewal from each node that holds a lease.
 func (w *Watch) leaseSilence(s *fsm.State, now time.Time) map[string]time.Duration {
 	renewals, out := map[string]seen{}, map[string]time.Duration{}
