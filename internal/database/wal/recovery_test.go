@@ -46,6 +46,25 @@ func TestLatestSaysWhetherThereMayBeLaterCommits(t *testing.T) {
 	want("until 201, gap true, unread false") // that bucket does not exist
 }
 
+func TestAFailoverReadsTheWALOfANodeThatOnlyCannotConnect(t *testing.T) {
+	c := newCluster(t, "n1", "n2")
+	c.write(1, 2)
+	c.finishSnapshot(base(first, 1, 1))
+	c.down.Store("n2", true)
+	c.write(3)
+	p := *c.project()
+	p.Failover = &fsm.Failover{From: "n1", To: "n2", Phase: fsm.FailoverStaging}
+	for _, want := range []struct {
+		files int
+		err   error
+	}{{3, nil}, {2, errLost}} {
+		if got := c.nodes["n2"].survey(t.Context(), c.State(), &p); len(got.files) != want.files || got.failures[1] != want.err {
+			t.Errorf("found %v with the failures %v, want %+v", got.files, got.failures, want)
+		}
+		c.down.Store("n1", true)
+	}
+}
+
 func TestABaseInAnUnconfiguredBucketIsUsedOnlyIfItIsNamed(t *testing.T) {
 	c := newCluster(t, "n1")
 	c.write(1, 2, 3)

@@ -44,11 +44,18 @@ func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) surv
 	v.listings, v.failures = make([]listing, len(v.stores)), make([]error, len(v.stores))
 	var wg sync.WaitGroup
 	for i, from := range v.stores {
-		if n, isNode := from.(nodeStore); isNode && n.node != a.Node && (s.Node(n.node).State == fsm.NodeLost || p.Failover.Active() && p.Failover.From == n.node) {
+		n, isNode := from.(nodeStore)
+		// The node that a failover leaves may only be unable to reach the leader, and have commits that it could not send.
+		replaced := isNode && p.Failover.Active() && p.Failover.From == n.node
+		if isNode && n.node != a.Node && (s.Node(n.node).State == fsm.NodeLost || replaced && s.Node(n.node).State != fsm.NodeReady) {
 			v.failures[i] = errLost
-		} else {
-			wg.Go(func() { v.listings[i], v.failures[i] = from.list(ctx, listTimeout) })
+			continue
 		}
+		wg.Go(func() {
+			if v.listings[i], v.failures[i] = from.list(ctx, listTimeout); v.failures[i] != nil && replaced {
+				v.failures[i] = errLost
+			}
+		})
 	}
 	wg.Wait()
 	for _, l := range v.listings {
