@@ -119,13 +119,16 @@ func (w *watch) decide(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[stri
 		return decision
 	}
 	// A primary outlives its node process, but its node then admits no new containers and creates no snapshots.
-	ready := 0
+	// A standby that cannot reach that node either is in working order, and so are the clients next to it.
+	working := 0
 	for _, m := range g.Members {
-		if r, _ := w.monitor.Report(g, m, now); r.Ready && r.Epoch == g.Epoch && m.State == fsm.MemberEligible {
-			ready++
+		r, _ := w.monitor.Report(g, m, now)
+		cutOff := r.Silence > 0 && r.Damaged == "" && r.Refused == "" && !r.Stuck() && !r.Inconsistent
+		if (r.Ready || cutOff) && r.Epoch == g.Epoch && m.State == fsm.MemberEligible {
+			working++
 		}
 	}
-	if g.Phase == fsm.GroupServing && ready == fsm.DatabaseGroupSize-1 && absent[g.Primary] >= absenceLimit(s) {
+	if g.Phase == fsm.GroupServing && working == fsm.DatabaseGroupSize-1 && absent[g.Primary] >= absenceLimit(s) {
 		return fsm.DatabaseFence{Group: g.Ref(), Reason: "node " + g.PrimaryNode() + " does not respond", Avoid: g.Primary}
 	}
 	return nil
