@@ -149,6 +149,9 @@ func applyNodeStatus(t *tx, _ Command, b NodeStatus) (any, error) {
 	} else {
 		t.failMovesOn(n.ID, "is unreachable")
 	}
+	if b.State == NodeLost {
+		t.failRestoresOn(n.ID)
+	}
 	return nil, nil
 }
 

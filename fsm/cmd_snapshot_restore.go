@@ -148,7 +148,8 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 // volume is the one to restore, or "" for all.
 func (s *State) hasDatabase(v *VolumeSnapshot, volume string) bool {
 	p := s.Project(v.Project)
-	return v.Recovered != nil || len(v.Bases) > 0 || p != nil && s.Has(feature.Databases) && slices.ContainsFunc(s.Databases(p), func(db Database) bool {
+	written := func(name string) bool { return v.WrittenBy[name].Engine != "" && (volume == "" || volume == name) } // it may have been removed
+	return v.Recovered != nil || len(v.Bases) > 0 || slices.ContainsFunc(v.Volumes, written) || p != nil && s.Has(feature.Databases) && slices.ContainsFunc(s.Databases(p), func(db Database) bool {
 		return slices.ContainsFunc(db.Workload.Spec.Container.Volumes, func(x Volume) bool {
 			return slices.Contains(v.Volumes, x.Name) && (volume == "" || volume == x.Name)
 		})
@@ -266,7 +267,7 @@ func applyRestoreCancel(t *tx, cmd Command, b RestoreCancel) (any, error) {
 	case p.Restore.Moving():
 		return nil, p.movingError()
 	case p.Restore.Preview != 0 && t.has(feature.Recovery): // a preview's data is disposable
-	case p.Restore.Incomplete && p.Restore.Owner == "": // an owner's data is unchanged until the restore completes
+	case !p.Restore.Cancelable():
 		return nil, errs.New(errs.Conflict, "the restore cannot be canceled, because it is already replacing the data").
 			WithHint("wait for the restore to finish. To undo it, restore the snapshot of the previous data; see: kontiki volume snapshots %s", p.Name)
 	}
@@ -274,7 +275,10 @@ func applyRestoreCancel(t *tx, cmd Command, b RestoreCancel) (any, error) {
 	return nil, nil
 }
 
-func (t *tx) cancelRestore(cmd Command, p *Project) {
+func (t *tx) cancelRestore(cmd Command, p *Project) { t.abortRestore(cmd, p, RestoreCanceled, "") }
+
+// abortRestore ends a restore that has not changed the current data, and starts the services again.
+func (t *tx) abortRestore(cmd Command, p *Project, phase RestorePhase, failure string) {
 	r := *p.Restore
 	if v := t.state().VolumeSnapshot(p.Name, r.Previous); v != nil && v.Status == SnapshotPending {
 		erase(t, tableVolumeSnapshots, v)
@@ -283,7 +287,7 @@ func (t *tx) cancelRestore(cmd Command, p *Project) {
 	if r.Incomplete && r.Preview == 0 {
 		t.discardCopies(p.Name, r.Volumes, r.Node, "copy from a canceled restore")
 	}
-	r.Phase, r.Error, r.Incomplete = RestoreCanceled, "", false
+	r.Phase, r.Error, r.Incomplete = phase, failure, false
 	t.endRestore(cmd, p.Name, r)
 }
 
@@ -297,6 +301,10 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 	if len(b.Error) > MaxSnapshotError || !Printable(b.Error) || len(b.Existing) > len(r.Volumes) || !validReplays(r.Replays, b.Replays) ||
 		slices.ContainsFunc(b.Existing, func(n string) bool { return !slices.Contains(r.Volumes, n) }) {
 		return nil, errs.New(errs.BadCommand, "invalid status report for a volume restore")
+	}
+	if t.has(feature.Recovery) && !s.staying(r.Node) { // the restored data would leave the cluster with it
+		t.failRestoreOnRemovedNode(p)
+		return nil, nil
 	}
 	r.Error = b.Error
 	if len(b.Replays) > 0 {

@@ -67,6 +67,9 @@ func (r *Restore) Active() bool {
 	return r != nil && r.Phase != RestoreComplete && r.Phase != RestoreFailed && r.Phase != RestoreCanceled
 }
 
+// Cancelable reports whether the restore, which must be in progress, has not begun to replace the current data.
+func (r *Restore) Cancelable() bool { return !r.Incomplete || r.Owner != "" }
+
 // Worker returns the node that performs the current phase.
 func (r *Restore) Worker() string {
 	if r.Phase == RestoreStopping || r.Phase == RestoreSnapshotting {
@@ -185,10 +188,46 @@ func (t *tx) forgetRestoreNode(node string) {
 			r.Owner = ""
 			t.putRestore(p.Name, r)
 		case r.Node:
-			r.Phase, r.Error, r.Incomplete = RestoreFailed, nodeRemoved, false
-			if t.putRestore(p.Name, r); r.Owner != "" { // the data on the owner is unchanged
-				t.endRestore(Command{Actor: NodeActor(r.Owner)}, p.Name, r)
+			t.failRestoreOnRemovedNode(p)
+		}
+	}
+}
+
+// failRestoreOnRemovedNode ends a restore whose node is being removed. Its services stay stopped, unless another node has their data.
+func (t *tx) failRestoreOnRemovedNode(p *Project) {
+	r, other := *p.Restore, t.state().unchangedCopy(p)
+	r.Phase, r.Error, r.Incomplete = RestoreFailed, nodeRemoved, false
+	if t.putRestore(p.Name, r); other != "" {
+		t.endRestore(Command{Actor: NodeActor(other)}, p.Name, r)
+	}
+}
+
+// failRestoresOn ends the restores on a lost node whose services can run without it. They would otherwise stay stopped, or accept
+// writes that the restore replaces whenever the node returns.
+func (t *tx) failRestoresOn(node string) {
+	for _, p := range collect(t.state().Projects("")) {
+		if r := p.Restore; !t.has(feature.Recovery) || !r.Active() || r.Moving() || r.Node != node {
+			continue
+		}
+		if other := t.state().unchangedCopy(p); t.state().isReady(other) {
+			t.abortRestore(Command{Actor: NodeActor(other)}, p, RestoreFailed, "node "+node+" is unreachable")
+		}
+	}
+}
+
+// unchangedCopy returns a node with current data that the project's restore has not replaced and does not write to, or "". That is the
+// volumes' owner, or a standby of a replicated database.
+func (s *State) unchangedCopy(p *Project) string {
+	r := p.Restore
+	if r.Owner != "" || r.Incomplete || r.Preview != 0 {
+		return r.Owner
+	}
+	for g := range s.DatabaseGroupsOf(p.Name) {
+		for _, m := range g.Members {
+			if slices.Contains(r.Volumes, g.Volume) && m.Node != r.Node && m.State == MemberEligible && s.isReady(m.Node) {
+				return m.Node
 			}
 		}
 	}
+	return ""
 }

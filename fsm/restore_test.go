@@ -131,6 +131,26 @@ func TestRestoreToADeadNodeCanBeCanceled(t *testing.T) {
 	}
 }
 
+func TestARestoreToAnotherNodeFailsWithThatNode(t *testing.T) {
+	for name, event := range map[string]fsm.Body{"lost": fsm.NodeStatus{ID: "n2", State: fsm.NodeLost}, "leaving": fsm.NodeRemove{ID: "n2"}} {
+		phases := []fsm.RestorePhase{fsm.RestoreStopping, fsm.RestoreWriting}
+		for reports := range len(phases) + 1 {
+			l := withSnapshot(t, false)
+			start := restoreOf(1)
+			start.To = "n2"
+			l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, start)
+			for _, phase := range phases[:reports] {
+				l.report("", phase)
+			}
+			l.Must(t, event)
+			r := l.runRestore("db")
+			if v := l.project().Volumes; r.Phase != fsm.RestoreFailed || r.Started != (reports > 0) || len(v) != 1 || v[0].Node != "n1" || v[0].Missing != "" {
+				t.Errorf("%s after %d reports: the restore is %+v, and the volumes are %+v", name, reports, r, v)
+			}
+		}
+	}
+}
+
 func TestAStalledRestoreLeavesOtherNodesTheirSnapshots(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
 	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})

@@ -24,6 +24,8 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 			}
 			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: hint,
 				Message: fmt.Sprintf("%s is stopped because %s cannot be restored: %s", what, r.Origin(), r.Error)})
+		} else if a, stalled := o.stalledRestore(p); stalled {
+			out = append(out, a)
 		}
 		if stopped := o.State.StoppedByRestore(p); len(stopped) > 0 {
 			start := o.State.Deployment(p.Restore.ID)
@@ -53,6 +55,23 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 		}
 	}
 	return out
+}
+
+// stalledRestore returns the alert for a restore that waits for a lost node. Moves and automatic recoveries end by themselves.
+func (o View) stalledRestore(p *fsm.Project) (a api.Alert, stalled bool) {
+	r := p.Restore
+	if !r.Active() || r.Moving() || r.Recovery || r.Preview != 0 {
+		return a, false
+	}
+	if n := o.State.Node(r.Worker()); n == nil || n.State != fsm.NodeLost {
+		return a, false
+	}
+	hint := fmt.Sprintf("start the node, or run: kontiki node failover %s %s", r.Node, p.Name)
+	if r.Cancelable() {
+		hint = "start the node, or cancel the restore: kontiki volume restore " + p.Name + " --cancel"
+	}
+	return api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: hint,
+		Message: fmt.Sprintf("the restore of project %s from %s cannot continue until node %s returns", p.Name, r.Origin(), r.Worker())}, true
 }
 
 // restoring reports whether a move or restore explains why a node creates no scheduled snapshots. It also blocks those of services that

@@ -64,6 +64,10 @@ func TestSnapshotAlerts(t *testing.T) {
 	commit(2, fsm.RestoreStart{ID: id, Project: "db", Snapshot: 2})
 	want(6*hour, "snapshot_overdue") // the service still runs
 	commit(2, fsm.RestoreReport{Project: "db", ID: id, Phase: fsm.RestoreVerifying})
+	commit(2, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost})
+	want(2*hour, "restore_failing")
+	commit(2, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady})
+	want(2*hour, "")
 	commit(2, fsm.RestoreReport{Project: "db", ID: id, Phase: fsm.RestoreStopping})
 	commit(2, fsm.RestoreReport{Project: "db", ID: id, Phase: fsm.RestoreWriting, Error: "disk full"})
 	want(2*hour, "restore_failing")

@@ -238,6 +238,9 @@ func TestNoAttachedDatabaseIsRestoredIntoAFork(t *testing.T) {
 	s.Must(t, fsm.SnapshotCreate{Project: "shop"})
 	s.Must(t, fsm.SnapshotReport{Ref: s.State().VolumeSnapshot("shop", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
 	s.requireRefused(fsm.RestoreStart{ID: fsm.NewID(), Project: "pr7--shop", Source: "shop", Snapshot: 1}, errs.Forbidden, "fork")
+	s.deploy()
+	s.remove("redis")
+	s.requireRefused(fsm.RestoreStart{ID: fsm.NewID(), Project: "pr7--shop", Source: "shop", Snapshot: 1}, errs.Forbidden, "fork")
 }
 
 func TestNoDeclaredDatabaseIsRestoredIntoAFork(t *testing.T) {

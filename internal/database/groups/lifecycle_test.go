@@ -465,16 +465,25 @@ func TestMembersAreReplaced(t *testing.T) {
 }
 
 func TestAPrimaryOutlivesItsNodeProcessForAWhile(t *testing.T) {
-	c, w, now := failedOver(t, 3), &watch{}, time.Now()
-	g := c.Group()
-	for _, after := range []time.Duration{0, 4 * time.Minute, 5 * time.Minute} {
-		for _, node := range []string{"n1", "n3"} {
-			r := failover.Report{Group: g.ID, Member: g.MemberOn(node).Name, Epoch: g.Epoch, Role: failover.Standby, Ready: true}
-			w.observe(g, node, map[string]Observation{g.ID: {Report: r}}, now.Add(after))
-		}
-		decision := w.decide(c.State(), g, func() map[string]placement.Host { return nil }, now.Add(after))
-		if _, fences := decision.(fsm.DatabaseFence); fences != (after == 5*time.Minute) || !fences && decision != nil {
-			t.Errorf("after %s, the decision is %+v", after, decision)
+	for name, test := range map[string]struct {
+		second   failover.Report // the first standby is streaming
+		failover bool
+	}{
+		"streaming": {failover.Report{Ready: true}, true},
+		"cut off":   {failover.Report{Silence: time.Minute}, true},
+		"disk full": {failover.Report{Silence: time.Minute, DiskFull: true}, false},
+	} {
+		c, w, now := failedOver(t, 3), &watch{}, time.Now()
+		g := c.Group()
+		for _, after := range []time.Duration{0, 4 * time.Minute, 5 * time.Minute} {
+			for node, r := range map[string]failover.Report{"n1": {Ready: true}, "n3": test.second} {
+				r.Group, r.Member, r.Epoch, r.Role = g.ID, g.MemberOn(node).Name, g.Epoch, failover.Standby
+				w.observe(g, node, map[string]Observation{g.ID: {Report: r}}, now.Add(after))
+			}
+			decision := w.decide(c.State(), g, func() map[string]placement.Host { return nil }, now.Add(after))
+			if _, fences := decision.(fsm.DatabaseFence); fences != (test.failover && after == 5*time.Minute) || !fences && decision != nil {
+				t.Errorf("%s: after %s, the decision is %+v", name, after, decision)
+			}
 		}
 	}
 }
@@ -657,5 +666,19 @@ func TestRefusals(t *testing.T) {
 	c := cluster{fsmtest.NewReplicated(t, 2), t}
 	if d := c.Deploy(replicated("1", "1")); d.Failure == nil || !strings.Contains(d.Failure.Message, "three nodes") || c.Group() != nil {
 		t.Errorf("on two nodes, the deployment is %s: %+v", d.Status, d.Failure)
+	}
+}
+
+func TestADatabaseContinuesOnAStandbyIfItsRestoreLosesTheNode(t *testing.T) {
+	for _, event := range []fsm.Body{fsm.NodeStatus{ID: "n2", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n2"}} {
+		c, id := failedOver(t, 3), fsm.NewID()
+		c.Must(t, fsm.SnapshotCreate{Project: "shop"})
+		v := c.State().VolumeSnapshot("shop", c.State().Project("shop").LastSnapshot)
+		c.Must(t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64)}, fsm.RestoreStart{ID: id, Project: "shop", Snapshot: v.Number},
+			fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreVerifying}, event)
+		_ = c.Try(fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreStopping}) // refused if the node is lost
+		if r := c.State().Project("shop").Restore; r.Phase != fsm.RestoreFailed || !r.Started || c.Group() == nil {
+			t.Errorf("after %+v, the restore is %+v", event, r)
+		}
 	}
 }
