@@ -76,6 +76,8 @@ type NodeSummary struct {
 	Lost []inventory.LostData `json:"lost,omitempty"`
 	// OOMKills lists the deployments in whose containers a process was recently killed for lack of memory.
 	OOMKills []inventory.OOMKill `json:"oom_kills,omitempty"`
+	// UnreachablePeers lists the nodes whose cluster port the node keeps failing to reach.
+	UnreachablePeers []string `json:"unreachable_peers,omitempty"`
 
 	// Strays is set to Zombies when a summary is decoded. It is never encoded.
 	//
@@ -86,7 +88,8 @@ type NodeSummary struct {
 // Summarise returns the summary of a report.
 func Summarise(r inventory.Report) NodeSummary {
 	r = withoutDeprecated(r)
-	out := NodeSummary{Zombies: map[inventory.ZombieKind]int{}, Disk: r.Disk, Engine: r.Engine, Damaged: len(r.Damaged), Unserved: r.Unserved, Network: r.Network, Lost: r.Lost, OOMKills: r.OOMKills}
+	out := NodeSummary{Zombies: map[inventory.ZombieKind]int{}, Disk: r.Disk, Engine: r.Engine, Damaged: len(r.Damaged), Unserved: r.Unserved, Network: r.Network, Lost: r.Lost, OOMKills: r.OOMKills,
+		UnreachablePeers: r.UnreachablePeers}
 	for _, h := range r.Holdings {
 		if h.Container != nil {
 			out.Containers.count(h.Container)

@@ -36,6 +36,9 @@ type Report struct {
 	Lost []LostData `json:"lost,omitempty"`
 	// OOMKills lists the deployments in whose containers a process was recently killed for lack of memory.
 	OOMKills []OOMKill `json:"oom_kills,omitempty"`
+	// UnreachablePeers lists the sorted IDs of the nodes whose cluster port this node keeps failing to reach. It covers only the
+	// nodes that this node sends requests to, and is set only in a report on all projects.
+	UnreachablePeers []string `json:"unreachable_peers,omitempty"`
 
 	// Strays is a copy of Zombies in decoded values. It is never encoded.
 	//

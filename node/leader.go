@@ -48,6 +48,9 @@ func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory
 	if n.network != nil {
 		out.Network = n.network.Report()
 	}
+	if len(q.Projects) == 0 {
+		out.UnreachablePeers = n.unreachablePeers()
+	}
 	n.addOutages(&out)
 	n.addDatabases(&out)
 	return out, err

@@ -22,3 +22,11 @@ func (n *Node) addOutages(r *inventory.Report) {
 		}
 	}
 }
+
+// unreachablePeers returns the sorted nodes whose cluster port this node keeps failing to reach.
+func (n *Node) unreachablePeers() (ids []string) {
+	if leader := n.readiness.UnreachableLeader(); leader != "" {
+		ids = append(ids, leader)
+	}
+	return ids
+}

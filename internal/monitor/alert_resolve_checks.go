@@ -35,7 +35,7 @@ var resolveChecks = map[string]resolveCheck{
 
 	api.AlertDatabaseOutsideVolume: fromServing, api.AlertContainerDataSaved: fromState, api.AlertContainerDataLost: fromAllReports, api.AlertOutOfMemory: fromServing,
 
-	"node_silent": fromReport, "leadership_flaps": fromStability, api.AlertErrorRate: fromErrorRate,
+	"node_silent": fromReport, "cluster_port_blocked": fromLaterReport, "leadership_flaps": fromStability, api.AlertErrorRate: fromErrorRate,
 
 	api.AlertDatabaseUnavailable: fromMembers, api.AlertDatabaseUnprotected: fromMembers, api.AlertDatabaseLagging: fromMembers,
 	api.AlertDatabaseMember: fromMembers, api.AlertDatabaseFailedOver: fromState,

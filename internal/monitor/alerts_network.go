@@ -41,6 +41,33 @@ func (o View) networkAlerts(node string, summary api.NodeSummary, add func(sever
 	}
 }
 
+// clusterPortAlert adds the alert for a node that cannot connect to other nodes although the leader reaches all of them.
+func (o View) clusterPortAlert(node string, peers []string, add func(severity, kind, hint, format string, args ...any)) {
+	ready := func(id string) bool { n := o.State.Node(id); return n != nil && n.State == fsm.NodeReady }
+	var blocked []string
+	effect := "it cannot forward requests to the replicas there"
+	for _, id := range peers {
+		if !ready(node) || !ready(id) { // a node that is down has its own alert
+			continue
+		}
+		host, port, _ := net.SplitHostPort(o.State.Node(id).ClusterAddr) // the address was validated when the node joined
+		blocked = append(blocked, fmt.Sprintf("node %s at %s on TCP port %s", id, host, port))
+		if id == o.Leader.Leader {
+			effect = "without a connection to the leader, it cannot deploy, forward writes or renew failover leases"
+		}
+	}
+	if len(blocked) > 0 {
+		add(api.SeverityCritical, "cluster_port_blocked", "allow TCP connections from node "+node+" to the cluster port of every other node, in the firewalls and security groups at both ends",
+			"cannot connect to %s: %s", strings.Join(blocked, " and "), effect)
+	}
+}
+
+// fromLaterReport requires a report from well after the election, because a node needs some time to find that it cannot reach
+// a new leader either.
+func fromLaterReport(o View, a *fsm.Alert, led time.Duration) bool {
+	return fromReport(o, a, led) && led >= o.State.Settings().FullPass.Std()+time.Minute
+}
+
 // publishedPortAlerts returns an alert for each project that has a published port on which a node cannot listen.
 func (o View) publishedPortAlerts() (out []api.Alert) {
 	if o.Leader == nil {

@@ -116,6 +116,7 @@ func (o View) reportAlerts(node string, rules fsm.AlertRules, add func(severity,
 	if severity := portTaken(o.State, told.Unserved); severity != "" {
 		add(severity, "port_taken", freePorts(node, told.Unserved), "cannot serve traffic %s: the port is in use by another process", unserved(told.Unserved))
 	}
+	o.clusterPortAlert(node, told.UnreachablePeers, add)
 	o.networkAlerts(node, told, add)
 	docker := dockerDisk(told.Disk)
 	if severity := low(rules, docker); severity == api.SeverityCritical || severity != "" && low(rules, told.Disk) == "" {

@@ -131,6 +131,11 @@ func TestAlerts(t *testing.T) {
 			told(func(n *api.NodeSummary) { n.Network = &inventory.Network{Unreachable: []string{"n1"}} })(l, o)
 			o.Leader.Nodes["n1"] = api.NodeSummary{Network: &inventory.Network{}}
 		}, []string{"critical tunnel_blocked n2"}, api.HealthCritical},
+		{"cluster port blocked", told(func(n *api.NodeSummary) { n.UnreachablePeers = []string{"n1"} }), []string{"critical cluster_port_blocked n2"}, api.HealthCritical},
+		{"unreachable peers that are down or removed", func(l *log, o *View) {
+			l.do(0, fsm.NodeStatus{ID: "n3", State: fsm.NodeAway})
+			o.State, o.Leader.Nodes["n2"] = l.State(), api.NodeSummary{UnreachablePeers: []string{"n3", "n9"}}
+		}, nil, api.HealthOK},
 		{"published port taken", told(func(n *api.NodeSummary) {
 			n.Network = &inventory.Network{Unpublished: []inventory.UnpublishedPort{{Project: "shop"}, {Project: "blog"}}}
 		}), []string{"warning published_port_taken blog", "warning published_port_taken shop"}, api.HealthDegraded},
@@ -284,5 +289,18 @@ func TestOverflowIsAnAlertUntilTheMirrorIsPastIt(t *testing.T) {
 		if got := overflowing(tt.m); got != tt.want {
 			t.Errorf("%+v: %v", tt.m, got)
 		}
+	}
+}
+
+func TestClusterPortAlertNamesTheDirectionAndOutlastsAnElection(t *testing.T) {
+	o := newLog(t).look()
+	o.Leader.Nodes["n2"] = api.Summarise(inventory.Report{UnreachablePeers: []string{"n1"}})
+	const want = "node n2 cannot connect to node n1 at n1 on TCP port 1: without a connection to the leader"
+	if got := o.Alerts(); len(got) != 1 || !strings.HasPrefix(got[0].Message, want) {
+		t.Errorf("got %+v, want %q", got, want)
+	}
+	a, pass := &fsm.Alert{Kind: "cluster_port_blocked", Object: "n2"}, o.State.Settings().FullPass.Std()
+	if early, late := o.canResolve(a, pass), o.canResolve(a, 3*pass); early || !late {
+		t.Errorf("a new leader can resolve the alert after one pass: %t, after three: %t", early, late)
 	}
 }

@@ -77,7 +77,7 @@ func (r *run) owner(a *application, s *store) *machine {
 }
 
 // outageAlerts are the alerts that say that a machine has yet to recover from a fault.
-var outageAlerts = []string{"engine_down", "network_down", "tunnel_blocked", "node_silent"}
+var outageAlerts = []string{"engine_down", "network_down", "tunnel_blocked", "cluster_port_blocked", "node_silent"}
 
 // idle returns nil if all nodes work and no operation is in progress.
 func (r *run) idle() error {

@@ -17,6 +17,8 @@ const (
 	maxLag       = 3 * time.Second
 	// maxSearchDelay is the longest time between a non-voter's searches for a leader.
 	maxSearchDelay = 8 * time.Second
+	// unreachableAfter is how long requests to one leader must fail before the node reports it. It is much longer than an election.
+	unreachableAfter = 15 * time.Second
 )
 
 // lagState tracks the node's replication lag. The node's own log cannot show the lag: the node may still hear from the
@@ -25,11 +27,19 @@ type lagState struct {
 	commitIndex atomic.Uint64             // commit index last reported by the leader
 	behind      atomic.Pointer[time.Time] // when the node was last up to date; nil if it is not lagging
 	leader      atomic.Pointer[time.Time] // when a working leader was last seen; nil if never
+	outage      atomic.Pointer[outage]    // nil unless the last request to the leader failed
 
 	// Only TrackLag uses the following fields.
 	found      string // the leader that the last search found
 	searches   int    // consecutive searches that found none
 	nextSearch time.Time
+}
+
+// outage is a series of failed requests to the leader of one term.
+type outage struct {
+	leader string
+	term   uint64
+	since  time.Time
 }
 
 // hasLeader reports whether a working leader was seen recently, in which case other nodes may be ahead of this one.
@@ -81,12 +91,26 @@ func (t *Tracker) leaderCommitIndex(ctx context.Context) (uint64, error) {
 	}
 	try, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	leader, term := t.Raft.LeaderID(), t.Raft.Stats().Term
 	index, err := t.Raft.LazyReadIndex(try)
 	if err == nil || t.anotherLeads(ctx) {
 		t.lag.leader.Store(new(time.Now()))
 		t.lag.searches, t.lag.nextSearch = 0, time.Time{}
+		t.lag.outage.Store(nil)
+	} else if o := t.lag.outage.Load(); o == nil || o.leader != leader || o.term != term {
+		t.lag.outage.Store(&outage{leader, term, time.Now()})
 	}
 	return index, err
+}
+
+// UnreachableLeader returns the current leader if this node's requests to it keep failing, and otherwise "". The leader cannot
+// detect this itself, because Raft uses only the connections that the leader opens.
+func (t *Tracker) UnreachableLeader() string {
+	o := t.lag.outage.Load()
+	if o == nil || time.Since(o.since) < unreachableAfter || o.leader == t.Node || o.leader != t.Raft.LeaderID() || o.term != t.Raft.Stats().Term {
+		return ""
+	}
+	return o.leader
 }
 
 // anotherLeads searches for a leader. Non-voters back off while they find none, so that their requests do not delay the election.
