@@ -26,6 +26,8 @@ type LeaderStatus struct {
 	// Replication has the recent status of each live replicated database.
 	Replication []Replication `json:"replication,omitempty"`
 	ErrorRates  []ErrorRate   `json:"error_rates,omitempty"`
+	// LeaseSilent is how long the leader has seen no renewal from each node that holds a failover lease.
+	LeaseSilent map[string]fsm.Millis `json:"lease_silent,omitempty"`
 }
 
 // AlertErrorRate is the kind of the alert about an ErrorRate.

@@ -18,12 +18,9 @@ const staleAfterPasses = 3
 func (l *Leader) status(t *term) api.LeaderStatus {
 	s, state := t.loop.Status(), l.Replica.State()
 	out := api.LeaderStatus{Leader: l.Node, Term: s.Term, Since: t.since, Stuck: len(l.stuck(t.loop)),
-		Nodes: map[string]api.NodeSummary{}, Silent: map[string]string{}, Draining: map[string]fsm.Millis{},
+		Nodes: map[string]api.NodeSummary{}, Silent: map[string]string{}, Draining: millis(s.Draining), LeaseSilent: millis(s.LeaseSilent),
 		Pass: api.PassInfo{At: fsm.TimeOf(s.At), Took: fsm.Millis(s.Took.Milliseconds()), Deep: fsm.TimeOf(s.Deep), Passes: s.Passes}}
 	out.Booted, out.GraceUntil = t.loop.BootGrace(t.since)
-	for node, d := range s.Draining {
-		out.Draining[node] = fsm.Millis(d.Milliseconds())
-	}
 	for _, c := range s.Commands {
 		out.Pass.Commands += c
 	}
@@ -48,6 +45,14 @@ func (l *Leader) status(t *term) api.LeaderStatus {
 			continue
 		}
 		out.Silent[node.ID] = cmp.Or(reason, "the node has not reported its containers and files recently")
+	}
+	return out
+}
+
+func millis(durations map[string]time.Duration) map[string]fsm.Millis {
+	out := map[string]fsm.Millis{}
+	for node, d := range durations {
+		out[node] = fsm.Millis(d.Milliseconds())
 	}
 	return out
 }

@@ -15,13 +15,10 @@ import (
 func (o View) leaseAlerts() (out []api.Alert) {
 	leaderless := o.Group.Leader == ""
 	for n := range o.State.Nodes() {
-		if !leaderless && n.State != fsm.NodeAway && n.State != fsm.NodeLost {
-			continue
-		}
 		lease := o.State.Lease(n.ID)
 		for _, name := range slices.Sorted(maps.Keys(lease.Projects)) {
 			p := o.State.Project(name)
-			if p == nil {
+			if p == nil || !leaderless && !isDown(n) && !o.renewalOverdue(n.ID, lease.Projects[name]) {
 				continue
 			}
 			switch plan := o.State.PlanFailover(p, n.ID, "", 0); {
@@ -34,6 +31,14 @@ func (o View) leaseAlerts() (out []api.Alert) {
 		}
 	}
 	return out
+}
+
+func isDown(n *fsm.Node) bool { return n.State == fsm.NodeAway || n.State == fsm.NodeLost }
+
+// renewalOverdue reports whether a third of a lease has passed without a renewal, which means that the node has missed several.
+// It uses the timer that starts the failover, so neither an election nor clock skew counts.
+func (o View) renewalOverdue(node string, lease fsm.Millis) bool {
+	return o.Leader != nil && o.Leader.LeaseSilent[node] > lease/3
 }
 
 func (o View) leaseExpiring(plan fsm.FailoverPlan) api.Alert {
@@ -67,9 +72,13 @@ func (o View) failoverPending(plan fsm.FailoverPlan) api.Alert {
 	case len(behind) < len(plan.Volumes):
 		loss = fmt.Sprintf("%s and the writes to %s after %s", unarchived, strings.Join(behind, ", "), alertTime(plan.Snapshot.Instant()))
 	}
+	hint := fmt.Sprintf("to keep %s, bring node %s back before the failover starts", loss, plan.From)
+	if !isDown(o.State.Node(plan.From)) {
+		hint = fmt.Sprintf("to keep %s, check the log of node %s before the failover starts: it is reachable but is not renewing its failover lease", loss, plan.From)
+	}
 	return api.Alert{Severity: api.SeverityWarning, Kind: api.AlertFailoverPending, Object: plan.Project, Project: plan.Project,
 		Message: fmt.Sprintf("project %s will fail over automatically from node %s to node %s %s, using snapshot %d", plan.Project, plan.From, plan.To, when, plan.Snapshot.Number),
-		Hint:    fmt.Sprintf("to keep %s, bring node %s back before the failover starts", loss, plan.From)}
+		Hint:    hint}
 }
 
 func alertTime(t fsm.Time) string { return t.Std().UTC().Format("2006-01-02 15:04:05 UTC") }

@@ -44,6 +44,15 @@ func TestLeaseAndDamagedCopyAlerts(t *testing.T) {
 	log.Must(t, fsm.SnapshotCopy{Ref: ref, Node: "n2"})
 	want("n2", 0, "", "")
 
+	// The node is ready. Only the leader's timer counts, not the clock of the node that lists the alerts.
+	for silent, count := range map[fsm.Millis]int{0: 0, 10_000: 0, 16_000: 1} {
+		leader := &api.LeaderStatus{LeaseSilent: map[string]fsm.Millis{"n1": silent}}
+		got := View{State: log.State(), Group: api.ClusterStatus{Leader: "n2"}, Leader: leader, Now: expiry}.leaseAlerts()
+		if len(got) != count || count > 0 && (got[0].Kind != api.AlertFailoverPending || !strings.Contains(got[0].Hint, "not renewing")) {
+			t.Errorf("after %s without a renewal: got %+v, want %d alerts", silent.Std(), got, count)
+		}
+	}
+
 	log.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
 	want("n2", 0, api.AlertFailoverPending, "from node n1 to node n2 at about "+alertTime(expiry+fsm.Time(fsm.LeaseMargin)))
 	rebooted := View{State: log.State(), Leader: &api.LeaderStatus{Booted: expiry, Since: expiry, GraceUntil: expiry + 300_000}}
@@ -69,7 +78,7 @@ func TestAPendingFailoverCountsArchivedCommits(t *testing.T) {
 	}
 	want("the writes after")
 	want("the commits that are not archived yet and the writes to users after", base("orders"))
-	want("the commits that are not archived yet, bring", base("orders"), base("users"))
+	want("the commits that are not archived yet, check", base("orders"), base("users"))
 	log.Must(t, fsm.ArchiveStatus{Project: "shop", Problem: fsm.ArchiveProblem{Node: "n1", Failing: "timeout"}})
 	want("the writes after", base("orders"), base("users"))
 }

@@ -25,7 +25,9 @@ type Status struct {
 	Idle map[string]time.Duration
 	// Draining is how long this leader has seen each node draining.
 	Draining map[string]time.Duration
-	Hosts    map[string]placement.Host // disk and engine status used for scheduling, by node
+	// LeaseSilent is how long this leader has seen no renewal from each node that holds a lease.
+	LeaseSilent map[string]time.Duration
+	Hosts       map[string]placement.Host // disk and engine status used for scheduling, by node
 }
 
 // Latest is a node's last full report, updated with its later reports on single projects.
@@ -105,6 +107,7 @@ func (a *account) passed(o Observation) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.status.Idle, a.status.Draining, a.status.Hosts = o.Idle, o.Draining, maps.Clone(o.Hosts)
+	a.status.LeaseSilent = o.LeaseSilent
 	if a.ended {
 		a.status.Passes++
 		a.status.At, a.status.Took, a.status.Silent, a.ended = a.start, time.Since(a.start), a.silent, false
