@@ -49,7 +49,7 @@ func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory
 		out.Network = n.network.Report()
 	}
 	if len(q.Projects) == 0 {
-		out.UnreachablePeers = n.unreachablePeers()
+		out.UnreachablePeers = n.unreachablePeers(ctx)
 	}
 	n.addOutages(&out)
 	n.addDatabases(&out)

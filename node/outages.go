@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+	"slices"
 	"time"
 
 	"kontiki/internal/network"
@@ -24,9 +26,11 @@ func (n *Node) addOutages(r *inventory.Report) {
 }
 
 // unreachablePeers returns the sorted nodes whose cluster port this node keeps failing to reach.
-func (n *Node) unreachablePeers() (ids []string) {
+func (n *Node) unreachablePeers(ctx context.Context) []string {
+	ids := n.traffic.UnreachablePeers(ctx)
 	if leader := n.readiness.UnreachableLeader(); leader != "" {
 		ids = append(ids, leader)
 	}
-	return ids
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }

@@ -22,6 +22,7 @@ const (
 	holdSpread   = 2 * time.Millisecond   // jitter added for each held request, so that their retries do not overload a node that is starting
 	maxHeld      = 1024                   // maximum number of held requests per node
 	outageMemory = time.Minute            // how long an outage is remembered after its last failure
+	longOutage   = 30 * time.Second       // how long requests to a node must fail before UnreachablePeers reports it
 )
 
 // errHold marks a failed request that is safe to retry and should be held.
@@ -91,6 +92,18 @@ func (o *outages) failed(node string, responded bool) outage {
 			x.last = time.Now()
 		}
 	})
+}
+
+// lasting returns the nodes to which requests have failed for longOutage, and until recently.
+func (o *outages) lasting() (nodes []string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for node, x := range o.nodes {
+		if x.last.Sub(x.began) >= longOutage && time.Since(x.last) <= outageMemory {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
 }
 
 // mayHold records a failed attempt on another node, and reports whether the request should wait for that node or its

@@ -3,6 +3,7 @@ package ingress
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -165,4 +166,36 @@ func TestHeldRequestsShareAPing(t *testing.T) {
 			t.Errorf("%d pings were sent, want one for the first caller and one for those that arrived meanwhile", got)
 		}
 	})
+}
+
+func TestUnreachablePeers(t *testing.T) {
+	w, n, _ := oneReplica(t, fsm.Level7) // nothing fails over, so no request is held
+	g := n["n1"]
+	g.pingTimeout = time.Minute
+	want := func(when, nodes string) {
+		t.Helper()
+		if got := strings.Join(g.UnreachablePeers(t.Context()), " "); got != nodes {
+			t.Errorf("%s: got %q, want %q", when, got, nodes)
+		}
+	}
+	age := func(node string, d time.Duration) {
+		g.outages.update(node, func(x *outage) { x.began, x.last = x.began.Add(-d), x.last.Add(-d) })
+	}
+	g.cfg.Peers.(*network).addrs["n2"] = "127.0.0.1:0"
+	g.get(t, shop)
+	age("n2", longOutage)
+	want("after one failure", "")
+	g.get(t, shop)
+	want("after repeated failures", "n2")
+
+	g.outages.failed("n3", false)
+	age("n3", longOutage)
+	g.outages.failed("n3", false)
+	want("n3 has recovered", "n2")
+
+	w.apply(fsm.NodeStatus{ID: "n2", State: fsm.NodeAway, Reason: "test"})
+	want("the node is down", "")
+	w.apply(fsm.NodeStatus{ID: "n2", State: fsm.NodeReady, Reason: "test"})
+	age("n2", outageMemory+time.Second)
+	want("without traffic", "")
 }

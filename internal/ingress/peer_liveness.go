@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -76,6 +78,22 @@ func (g *Ingress) watchWithdrawal(ctx context.Context, r *http.Request, node str
 func (g *Ingress) unreachable(node string) bool {
 	n := g.cfg.States.State().Node(node)
 	return n == nil || n.State == fsm.NodeAway || n.State == fsm.NodeLost
+}
+
+// UnreachablePeers returns the nodes to which this node keeps failing to forward requests although the leader reaches them. It
+// pings only those nodes, so that it does not report one that has recovered since the last request.
+func (g *Ingress) UnreachablePeers(ctx context.Context) []string {
+	nodes := slices.DeleteFunc(g.outages.lasting(), g.unreachable)
+	var wg sync.WaitGroup
+	for i, node := range nodes {
+		wg.Go(func() {
+			if g.ping(ctx, node) {
+				nodes[i] = ""
+			}
+		})
+	}
+	wg.Wait()
+	return slices.DeleteFunc(nodes, func(node string) bool { return node == "" })
 }
 
 // ping reports whether the node replies to a ping within the timeout.
