@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -24,8 +25,9 @@ func HasPromotedSource(d *fsm.Deployment) bool {
 	return json.Unmarshal(d.Requested, &r) == nil && r.Promoted
 }
 
-// PromotedSource returns the source for the command that promotes from to a project.
-func PromotedSource(s *fsm.State, from *fsm.Deployment, project string) fsm.Source {
+// PromotedSource returns the source for the command that promotes from to a project. The project keeps its own registry
+// credential if that is valid for the image. Otherwise it must be allowed to use the credential of from.
+func PromotedSource(s *fsm.State, from *fsm.Deployment, project string) (fsm.Source, error) {
 	source := from.Source
 	if source.Git != nil {
 		git := *source.Git
@@ -34,7 +36,27 @@ func PromotedSource(s *fsm.State, from *fsm.Deployment, project string) fsm.Sour
 			git.Credential = "" // the repository is not cloned again
 		}
 	}
-	return source
+	if source.Image != nil {
+		image := *source.Image
+		source.Image, image.Credential = &image, registryCredential(s, project)
+		if image.Credential == "" || s.CheckSource(project, source) != nil {
+			image.Credential = from.Source.Image.Credential
+		}
+		if c := s.Credential(image.Credential); c != nil && !c.Serves(project) {
+			return source, errs.New(errs.Policy, "the image requires credential %q, which project %q is not allowed to use", c.Name, project).WithField("image.credential").
+				WithHint("deploy an image from %s to %s with its own --credential first, or ask an operator to list all projects that need this one: kontiki credential allow %s --project %s --project %s",
+					c.Server, project, c.Name, from.Project, project)
+		}
+	}
+	return source, nil
+}
+
+// registryCredential returns the name of the credential for the image of the project's Upcoming deployment, or "".
+func registryCredential(s *fsm.State, project string) string {
+	if d := Upcoming(s, project); d != nil && d.Source.Image != nil {
+		return d.Source.Image.Credential
+	}
+	return ""
 }
 
 // DockerfileOf returns the path of a build's Dockerfile in its source.
@@ -82,6 +104,9 @@ func (p Promotion) Changes(s *fsm.State) []api.PlanChange {
 	warn(api.ChangeVariable, p.Overridden, "the kontiki.yaml of %s replaces the values that %s has for these variables: %s")
 	warn(api.ChangeSetting, p.missingSettings(), "%s has settings from flags or edits that %s does not get: %s")
 	warn(api.ChangeSetting, p.statefulImages(s), "the images of %s replace those that %s runs on the volumes of these services; back them up if an image may be older: %s")
+	if image := p.Next.Source.Image; image != nil && image.Credential != "" && image.Credential != registryCredential(s, p.Next.Project) {
+		warn(api.ChangeSetting, []string{image.Credential}, "%[2]s has no credential for the image's registry, and will use that of %[1]s: %[3]s")
+	}
 	if slices.ContainsFunc(slices.Collect(maps.Keys(p.From.Spec.Env)), func(name string) bool { return strings.HasPrefix(name, fsm.SentFileVariable("")) }) {
 		changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVariable, Warning: true, Message: fmt.Sprintf(
 			"the env files, configs and secrets that were uploaded to %s are not promoted: %s keeps its own, until you deploy a folder to it", p.From.Project, p.Next.Project)})

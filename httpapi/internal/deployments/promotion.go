@@ -61,7 +61,10 @@ func (s *Handlers) promotion(c *rest.Call, in api.Promotion) (cmd fsm.Deployment
 	if err := s.check(c, r, "spec"); err != nil {
 		return cmd, plan, err
 	}
-	r.cmd.PromotedFrom, r.cmd.Source, r.cmd.Requested = from.ID, deploy.PromotedSource(state, from, project), []byte(deploy.PromotionRequest)
+	r.cmd.PromotedFrom, r.cmd.Requested = from.ID, []byte(deploy.PromotionRequest)
+	if r.cmd.Source, err = deploy.PromotedSource(state, from, project); err != nil {
+		return cmd, plan, err
+	}
 	p, err := s.draftPromotion(c, state, r, from)
 	if err != nil {
 		return cmd, plan, err
