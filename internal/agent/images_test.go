@@ -117,6 +117,25 @@ func TestImageOfThisEngineIsSavedOnce(t *testing.T) {
 	})
 }
 
+func TestDamagedImageIsSavedAgain(t *testing.T) {
+	for name, damage := range map[string]func(*disk, string){
+		"damaged": func(d *disk, digest string) { d.damaged[digest] = true },
+		"missing": func(d *disk, digest string) { delete(d.blobs, digest) },
+	} {
+		onStage(t, nil, func(s *stage) {
+			reference, _ := s.version(1, true)
+			s.create(1, "shop", ofImage(reference), appSpec())
+			digest := s.want(1, fsm.StatusActive).Artifact.Content
+			s.disk.set(func() { damage(s.disk, digest) })
+			s.create(2, "shop", ofImage(reference), appSpec())
+			s.want(2, fsm.StatusActive)
+			if n := s.disk.count("Images.Save"); n != 2 {
+				t.Errorf("%s: the image was saved %d times, want 2", name, n)
+			}
+		})
+	}
+}
+
 func TestImageOfAnotherEngine(t *testing.T) {
 	for name, pull := range map[string]fsm.PullPolicy{"missing": fsm.PullMissing, "never": fsm.PullNever, "always": fsm.PullAlways} {
 		t.Run(name, func(t *testing.T) {

@@ -234,11 +234,19 @@ func (a *Agent) stored(d *fsm.Deployment, img fsm.ImageRef) (fsm.Held, int64) {
 	return fsm.Held{}, 0
 }
 
-// ensureSaved adds the image's blob to the artifact, saving the image first unless it is already stored.
+// ensureSaved adds the image's blob to the artifact, saving the image first unless it is already stored. A damaged copy
+// on this node is not reused, because there may be no other to repair it from.
 func (st *step) ensureSaved(ctx context.Context, art *fsm.Artifact, img *obtained, report *fsm.StepReport) error {
 	held := img.held
 	if held.Digest == "" {
 		held, _ = st.a.stored(st.d, img.ImageRef)
+		if slices.Contains(held.Nodes, st.a.cfg.Node) {
+			err := st.a.cfg.Blobs.Verify(ctx, held.Digest, func(ctx context.Context, _ int) error { return ctx.Err() })
+			if code := errs.CodeOf(err); code == errs.Digest || code == errs.NotFound {
+				st.log.line("info", fmt.Sprintf("saving the image again, because blob %s is damaged or missing", held.Digest))
+				held = fsm.Held{}
+			}
+		}
 	}
 	if held.Digest == "" {
 		var err error
