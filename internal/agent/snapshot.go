@@ -38,7 +38,27 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 	case s.RollsBack(owner), p.Active == "", owner.Operation == fsm.OperationStart: // a full disk must not keep a broken deployment live, or a project down
 		return a.trySnapshot(ctx, p, owner, log)
 	}
+	if reason := skippedVolume(s, p, owner); reason != "" && migrates {
+		return errs.New(errs.Conflict, "cannot create the pre-deployment snapshot: %s", reason).
+			WithHint("deploy again when that node is back or a standby has taken over, or set \"snapshots: off\" to deploy without a snapshot")
+	} else if reason != "" {
+		log.warn(fsm.MetadataSnapshotWarning, withoutSnapshot+reason)
+	}
 	return a.snapshot(ctx, owner, log)
+}
+
+// withoutSnapshot begins the warning about a snapshot that was not created.
+const withoutSnapshot = "the deployment continued without a snapshot: "
+
+// skippedVolume returns why a deployment's snapshots would omit a volume, or "". A database on a node that is leaving or away may still
+// accept a migration.
+func skippedVolume(s *fsm.State, p *fsm.Project, owner *fsm.Deployment) string {
+	for _, r := range s.VolumesBefore(p, owner) {
+		if n := s.Node(r.Node); r.Missing == "" && (n == nil || n.State != fsm.NodeReady) {
+			return fmt.Sprintf("node %s, which has volume %s, is not ready", r.Node, r.Name)
+		}
+	}
+	return ""
 }
 
 // changesDatabaseImage reports whether d opens a database's files with another image, after which the old one may not open them.
@@ -97,22 +117,17 @@ func (a *Agent) snapshot(ctx context.Context, owner *fsm.Deployment, log *stepLo
 
 // trySnapshot is like snapshot, but only warns of a failure. It leaves at least half of the phase's time to the deployment.
 func (a *Agent) trySnapshot(ctx context.Context, p *fsm.Project, owner *fsm.Deployment, log *stepLog) error {
-	warn := func(reason string) {
-		log.warn(fsm.MetadataSnapshotWarning, "the deployment continued without a snapshot: "+reason)
+	if reason := skippedVolume(a.cfg.Replica.State(), p, owner); reason != "" {
+		log.warn(fsm.MetadataSnapshotWarning, withoutSnapshot+reason)
 	}
-	s, wait := a.cfg.Replica.State(), maxOptionalWait
-	for _, r := range s.VolumesBefore(p, owner) {
-		if n := s.Node(r.Node); n == nil || n.State != fsm.NodeReady {
-			warn(fmt.Sprintf("node %s, which has volume %s, is not ready", r.Node, r.Name))
-		}
-	}
+	wait := maxOptionalWait
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/2)
 	}
 	limited, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	if err := a.snapshot(limited, owner, log); err != nil && ctx.Err() == nil {
-		warn(errs.From(err).Message)
+		log.warn(fsm.MetadataSnapshotWarning, withoutSnapshot+errs.From(err).Message)
 	}
 	return ctx.Err()
 }

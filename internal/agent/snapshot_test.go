@@ -88,6 +88,23 @@ func TestDefaultSnapshotPrecedesTheMigrationOfAnUnusedVolume(t *testing.T) {
 	})
 }
 
+func TestAMigrationDoesNotRunWithoutItsRequiredSnapshot(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	web, spec := fsmtest.Service("web", "1"), fsm.DefaultSpec()
+	withVolume(&web.Spec)
+	withSchedule(&spec)
+	id := log.DeployServices(t, "shop", "n1", spec, web)
+	next := *log.State().Workload(log.State().Deployment(id), "web")
+	next.Status = fsm.StatusRunning
+	withRelease(1)(&next.Spec)
+	log.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
+	a := New(Config{Node: "n1", Replica: log.FSM, Apps: Apps{Snapshot: func(context.Context, *fsm.Deployment) ([]uint64, error) { return nil, nil }}})
+	if err := a.snapshotFirst(t.Context(), &next, &stepLog{}); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("got %v, want a conflict", err)
+	}
+}
+
 func TestASnapshotPrecedesTheMigrationOfAStart(t *testing.T) {
 	for migrations := range 2 {
 		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
