@@ -25,6 +25,7 @@ func plan(s *fsm.State, o Observation) *planner {
 		p.nodes = append(p.nodes, n)
 	}
 	p.planNodes()
+	p.planStalledSnapshots()
 	p.planFailoverCancellations()
 	p.planVolumeFailovers()
 	p.schedule()

@@ -100,6 +100,9 @@ func (s *script) appVerbs() map[string]func(args []string) error {
 			s.o.LeaseSilent = nil
 			return w.try(fsm.LeaseRenew{Node: a[0], Projects: w.f.State().WantedLeases(a[0]), Seen: w.f.State().Lease(a[0]).ModifyIndex})
 		},
+		"snapshot": func(a []string) error { // snapshot <project>: a snapshot is pending
+			return w.try(fsm.SnapshotCreate{Project: a[0]})
+		},
 		"copied": func(a []string) error { // copied <project> <node>: the node has stored the project's first snapshot
 			return w.try(fsm.SnapshotCopy{Ref: w.f.State().VolumeSnapshot(a[0], 1).Ref(), Node: a[1]})
 		},

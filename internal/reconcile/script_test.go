@@ -366,6 +366,8 @@ func (w *world) describe(bodies []fsm.Body) []string {
 			line += fmt.Sprintf(" %s from %s to %s, snapshot %d", b.Project, b.From, b.To, b.Snapshot)
 		case fsm.FailoverReport:
 			line += fmt.Sprintf(" %s (%s)", b.Project, b.Error)
+		case fsm.SnapshotReport:
+			line += fmt.Sprintf(" %s %d (%s)", b.Ref.Project, b.Ref.Number, b.Error)
 		case fsm.RemovalsHold:
 			line += fmt.Sprintf(" %s %d of %d", b.Node, b.Count, b.Of)
 		case fsm.RepairOrder:
