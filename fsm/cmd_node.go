@@ -142,6 +142,9 @@ func applyNodeStatus(t *tx, _ Command, b NodeStatus) (any, error) {
 	if c.State, c.Reason, c.StateAt = b.State, b.Reason, t.now; n.State == NodeLost && b.State == NodeReady {
 		t.requestRebalance(&c)
 	}
+	if n.State == NodeLost && b.State != NodeLost {
+		t.extendTrash(n.ID)
+	}
 	put(t, tableNodes, &c, &c.Indexes)
 	if b.State == NodeReady {
 		t.settle(n.ID)

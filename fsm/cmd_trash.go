@@ -266,7 +266,7 @@ func applyTrashReport(t *tx, _ Command, b TrashReport) (any, error) {
 		// The data of a node that was down could not be exported, so its retention starts now.
 		e.Size, e.Measured, e.Missing = max(b.Size, 0), true, false
 		t.startRetention(&e)
-	case b.Event == TrashExpired && t.state().TrashExpired(old, t.now):
+	case b.Event == TrashExpired && t.state().TrashExpired(old, t.now) && !t.state().lost(e.Node): // see extendTrash
 		t.purgeTrash(e)
 		return nil, nil
 	default:

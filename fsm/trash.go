@@ -287,3 +287,14 @@ func (t *tx) forgetTrashNode(node string) {
 func (t *tx) startRetention(e *TrashEntry) {
 	e.ExpiresAt, e.Uptime = max(e.ExpiresAt, t.now+Time(TrashRetention.Milliseconds())), t.state().Uptime()
 }
+
+// extendTrash restarts the retention of the entries that have expired while their node was lost, because they could be neither
+// restored nor exported then.
+func (t *tx) extendTrash(node string) {
+	for _, old := range t.state().Trash() {
+		if e := *old; e.Node == node && !e.Purging && t.state().TrashExpired(old, t.now) {
+			t.startRetention(&e)
+			put(t, tableTrash, &e, &e.Indexes)
+		}
+	}
+}

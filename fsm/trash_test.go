@@ -239,6 +239,24 @@ func TestTrashEntryEnds(t *testing.T) {
 	m.wantTrash("cache@n2/0!")
 }
 
+func TestAnEntryOutlastsTheLossOfItsNode(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n2")
+	m.ok(ProjectDelete{Name: "blog"})
+	expired := TrashReport{ID: m.wantTrash("data@n2/0")[0], Event: TrashExpired}
+	m.ok(NodeStatus{ID: "n2", State: NodeLost})
+	for m.state().Uptime().Std() <= TrashRetention {
+		m.ok(ClusterUptime{Uptime: m.state().Uptime() + UptimeStep})
+	}
+	expiry := m.state().TrashEntry(expired.ID).ExpiresAt
+	for _, b := range []Body{expired, NodeStatus{ID: "n2", State: NodeReady}, expired} {
+		late := m.stamp(b)
+		late.Time = expiry
+		m.send(late)
+	}
+	m.wantTrash("data@n2/0")
+}
+
 func TestPurgeForgetsUnusedGenerations(t *testing.T) {
 	m := forTrash(t)
 	m.serve(exclusive(1), "n1")
