@@ -181,6 +181,23 @@ func TestRecoveryOnAnotherNodeSetsAsideUnrecordedData(t *testing.T) {
 	}
 }
 
+func TestARecoveryStartsAgainIfItsNodeIsLost(t *testing.T) {
+	for _, phases := range [][]fsm.RestorePhase{nil, {fsm.RestoreStopping, fsm.RestoreWriting}} {
+		l := restoreWithUnusedVolume(t, "n3")
+		first := l.startRecovery("data").Node
+		for _, phase := range phases {
+			l.report("", phase)
+		}
+		l.Must(t, fsm.NodeStatus{ID: first, State: fsm.NodeLost})
+		if p := l.project(); p.Restore.Active() || !strings.Contains(p.Volumes[1].RestoreError, "unreachable") {
+			t.Fatalf("the restore is %+v, and the volumes are %+v", p.Restore, p.Volumes)
+		}
+		l.Must(t, fsm.NodeStatus{ID: first, State: fsm.NodeReady})
+		l.startRecovery("data")
+		l.finishRecovery()
+	}
+}
+
 // The node that recovers the unused volume never reports again, as if it were down.
 func TestRecoveryOfAnUnusedVolumeYieldsToOtherOperations(t *testing.T) {
 	operations := map[string]func(snapshotLog){

@@ -203,13 +203,13 @@ func (t *tx) failRestoreOnRemovedNode(p *Project) {
 }
 
 // failRestoresOn ends the restores on a lost node whose services can run without it. They would otherwise stay stopped, or accept
-// writes that the restore replaces whenever the node returns.
+// writes that the restore replaces whenever the node returns. The leader starts an automatic recovery again, on any suitable node.
 func (t *tx) failRestoresOn(node string) {
 	for _, p := range collect(t.state().Projects("")) {
 		if r := p.Restore; !t.has(feature.Recovery) || !r.Active() || r.Moving() || r.Node != node {
 			continue
 		}
-		if other := t.state().unchangedCopy(p); t.state().isReady(other) {
+		if other := t.state().unchangedCopy(p); p.Restore.Recovery || t.state().isReady(other) {
 			t.abortRestore(Command{Actor: NodeActor(other)}, p, RestoreFailed, "node "+node+" is unreachable")
 		}
 	}
