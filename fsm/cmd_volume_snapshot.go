@@ -338,7 +338,7 @@ func applySnapshotCopy(t *tx, _ Command, b SnapshotCopy) (any, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case !t.state().staying(b.Node):
+	case !t.state().staying(b.Node) && !(b.Lost && t.has(feature.DamageReports) && slices.Contains(v.Copies, b.Node)): // a removal waits for the node's copies
 		return nil, notFound("node", b.Node)
 	case b.Lost:
 		v.Copies = without(v.Copies, b.Node)

@@ -361,6 +361,16 @@ func TestSnapshotInstantIsNeverAfterItsReport(t *testing.T) {
 	}
 }
 
+func TestALeavingNodeCanWithdrawADamagedCopy(t *testing.T) {
+	l := withSnapshot(t, false)
+	ref := l.State().VolumeSnapshot("db", 1).Ref()
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.SnapshotCopy{Ref: ref, Node: "n2"}, fsm.NodeRemove{ID: "n2"}, fsm.SnapshotCopy{Ref: ref, Node: "n2", Lost: true})
+	l.refuse(errs.NotFound, fsm.SnapshotCopy{Ref: ref, Node: "n2"})
+	if v := l.State().VolumeSnapshot("db", 1); slices.Contains(v.Copies, "n2") {
+		t.Errorf("the copies are %v", v.Copies)
+	}
+}
+
 // Deploying requires a lower role than deleting a snapshot.
 func TestLowerRetentionSparesExistingSnapshots(t *testing.T) {
 	const hour = 3_600_000
