@@ -265,3 +265,15 @@ func TestAStoppedDatabaseStartsWithoutReplication(t *testing.T) {
 	s.Must(t, fsm.ProjectStop{Project: "shop"})
 	s.requireRefused(fsm.DatabaseUpdate{ID: fsm.NewID(), Project: "shop", Mode: fsm.PostgresReplicated}, errs.Conflict, "stopped")
 }
+
+func TestADatabaseIsNotRemovedWhileItsPrimaryLeaves(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 3)
+	s := shop{r.Log, t}
+	s.add(attach.Options{Replicated: true})
+	s.deploy()
+	s.Must(t, fsm.DatabaseGroupCreate{Project: "shop", Service: "db", Volume: "db-data", Node: "n1", Secret: fsm.Sealed{Key: "k1", Box: []byte("password")}})
+	s.Must(t, fsm.DatabaseAdopt{Group: r.Group().Ref(), SystemID: 7, Platform: "17", Timeline: 1})
+	r.Protect("n2", "n3")
+	s.Must(t, fsm.NodeRemove{ID: "n1"})
+	s.requireRefused(fsm.DatabaseRemove{ID: fsm.NewID(), Project: "shop", Service: "db"}, errs.Conflict, "cannot go to the trash")
+}
