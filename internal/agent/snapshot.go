@@ -38,28 +38,18 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 	case s.RollsBack(owner), p.Active == "", owner.Operation == fsm.OperationStart: // a full disk must not keep a broken deployment live, or a project down
 		return a.trySnapshot(ctx, p, owner, log)
 	}
-	if reason := skippedVolume(s, p, owner); reason != "" && migrates {
-		return errs.New(errs.Conflict, "cannot create the pre-deployment snapshot: %s", reason).
+	skipped, err := a.snapshot(ctx, p, owner, log)
+	if skipped != "" && migrates {
+		return errs.New(errs.Conflict, "cannot create the pre-deployment snapshot: %s", skipped).
 			WithHint("deploy again when that node is back or a standby has taken over, or set \"snapshots: off\" to deploy without a snapshot")
-	} else if reason != "" {
-		log.warn(fsm.MetadataSnapshotWarning, withoutSnapshot+reason)
+	} else if skipped != "" {
+		log.warn(fsm.MetadataSnapshotWarning, withoutSnapshot+skipped)
 	}
-	return a.snapshot(ctx, owner, log)
+	return err
 }
 
 // withoutSnapshot begins the warning about a snapshot that was not created.
 const withoutSnapshot = "the deployment continued without a snapshot: "
-
-// skippedVolume returns why a deployment's snapshots would omit a volume, or "". A database on a node that is leaving or away may still
-// accept a migration.
-func skippedVolume(s *fsm.State, p *fsm.Project, owner *fsm.Deployment) string {
-	for _, r := range s.VolumesBefore(p, owner) {
-		if n := s.Node(r.Node); r.Missing == "" && (n == nil || n.State != fsm.NodeReady) {
-			return fmt.Sprintf("node %s, which has volume %s, is not ready", r.Node, r.Name)
-		}
-	}
-	return ""
-}
 
 // changesDatabaseImage reports whether d opens a database's files with another image, after which the old one may not open them.
 func changesDatabaseImage(s *fsm.State, d *fsm.Deployment) bool {
@@ -101,33 +91,49 @@ func reusesVolume(s *fsm.State, p *fsm.Project, d *fsm.Deployment) bool {
 	})
 }
 
-func (a *Agent) snapshot(ctx context.Context, owner *fsm.Deployment, log *stepLog) error {
+// snapshot creates a deployment's snapshots. skipped says why they omit a volume: only ready nodes create one, but a database on a node
+// that is leaving or away may still accept a migration.
+func (a *Agent) snapshot(ctx context.Context, p *fsm.Project, owner *fsm.Deployment, log *stepLog) (skipped string, err error) {
+	volumes := a.cfg.Replica.State().VolumesBefore(p, owner)
 	numbers, err := a.cfg.Apps.Snapshot(ctx, owner)
+	if err != nil {
+		return "", err
+	}
+	s := a.cfg.Replica.State()
 	var lines []string
 	for i, n := range numbers {
 		lines = append(lines, fmt.Sprintf("created snapshot %d of the project's volumes; to return to it: kontiki volume restore %s --snapshot %[1]d", n, owner.Project))
-		if v := a.cfg.Replica.State().VolumeSnapshot(owner.Project, n); v != nil && v.Hook != nil && len(v.Omitted) > 0 {
+		if v := s.VolumeSnapshot(owner.Project, n); v != nil && v.Hook != nil && len(v.Omitted) > 0 {
 			lines[i] += fmt.Sprintf(", then load the hook's dump from volume %s, because the snapshot omits %s", v.Hook.Volume, strings.Join(v.Omitted, ", "))
 		}
 		log.line("info", lines[i])
 		log.keep(fsm.MetadataSnapshot, strings.Join(lines, "; "))
 	}
-	return err
+	for _, r := range volumes {
+		if r.Missing == "" && !slices.ContainsFunc(numbers, func(n uint64) bool {
+			v := s.VolumeSnapshot(p.Name, n)
+			return v == nil || v.Node == r.Node || slices.Contains(v.Volumes, r.Name) && s.GroupOfVolume(p.Name, r.Name) != nil // the primary may have changed
+		}) {
+			return fmt.Sprintf("node %s, which has volume %s, is not ready", r.Node, r.Name), nil
+		}
+	}
+	return "", nil
 }
 
 // trySnapshot is like snapshot, but only warns of a failure. It leaves at least half of the phase's time to the deployment.
 func (a *Agent) trySnapshot(ctx context.Context, p *fsm.Project, owner *fsm.Deployment, log *stepLog) error {
-	if reason := skippedVolume(a.cfg.Replica.State(), p, owner); reason != "" {
-		log.warn(fsm.MetadataSnapshotWarning, withoutSnapshot+reason)
-	}
 	wait := maxOptionalWait
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/2)
 	}
 	limited, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	if err := a.snapshot(limited, owner, log); err != nil && ctx.Err() == nil {
-		log.warn(fsm.MetadataSnapshotWarning, withoutSnapshot+errs.From(err).Message)
+	reason, err := a.snapshot(limited, p, owner, log)
+	if err != nil {
+		reason = errs.From(err).Message
+	}
+	if reason != "" && ctx.Err() == nil {
+		log.warn(fsm.MetadataSnapshotWarning, withoutSnapshot+reason)
 	}
 	return ctx.Err()
 }
