@@ -16,10 +16,7 @@ import (
 func (n *Node) openExec() {
 	n.exec = exec.New(exec.Config{Engine: n.containers, Node: n.ID(), State: n.fsm.State, Env: n.secrets.Env, Snapshot: n.snapshotWorkload, Inspect: n.snapshots.Inspect,
 		SpoolDir: n.cfg.DataDir, Peers: n.peers(), Switches: &n.snapshots.Switches, Logger: n.cfg.Logger,
-		OrderSnapshot: func(ctx context.Context, project string) error {
-			_, err := n.cluster.Propose(ctx, fsm.NewCommand(fsm.SnapshotOrder{Project: project, Node: n.ID()}, fsm.NodeActor(n.ID())))
-			return err
-		},
+		OrderSnapshot: n.snapshots.Order,
 		PrepareRun: func(ctx context.Context, w *fsm.Deployment) (map[string]string, error) {
 			return n.agent.PrepareRun(ctx, w) // the agent is created later
 		}})

@@ -1,6 +1,7 @@
 package snapshotter
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -84,6 +85,20 @@ func covers(v *fsm.VolumeSnapshot, volumes []string) bool {
 	return v.Status == fsm.SnapshotComplete && !slices.ContainsFunc(volumes, func(name string) bool {
 		return slices.Contains(v.Discarded, name) || !slices.Contains(v.Volumes, name) && !slices.Contains(v.Omitted, name)
 	})
+}
+
+// Order requests a scheduled snapshot of the data that the project's volumes on this node have now, and does not wait for it.
+func (m *Snapshotter) Order(ctx context.Context, project string) error {
+	earlier := cmp.Or(m.Replica.State().Project(project), &fsm.Project{}).LastSnapshot
+	result, err := m.commit(ctx, fsm.SnapshotOrder{Project: project, Node: m.Node})
+	if err != nil {
+		return err
+	}
+	var created fsm.SnapshotsCreated
+	if err := result.Decode(&created); err != nil || slices.ContainsFunc(created.Numbers, func(number uint64) bool { return number > earlier }) {
+		return err
+	}
+	return errs.New(errs.Conflict, "node %s is not ready, or is still creating an earlier snapshot", m.Node)
 }
 
 // BeforeDeployment snapshots the project's volumes once per deployment, and waits until that is done. d must not be a
