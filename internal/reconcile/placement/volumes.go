@@ -57,8 +57,8 @@ func (s *Scheduler) failoverScores(p *fsm.Project, f fsm.FailoverPlan) []Score {
 	}
 }
 
-// RecoveryNode returns the node on which a missing volume should be restored, or "" if there is none. It prefers a node
-// with room for the reservations, then one with the project's other volumes, then one that has the data.
+// RecoveryNode returns the node on which a missing volume should be restored, or "" if there is none. It avoids the node on which
+// the last attempt failed. It prefers a node with room for the reservations, then one with the project's other volumes, then one that has the data.
 func (s *Scheduler) RecoveryNode(p *fsm.Project, missing fsm.VolumeRecord) string {
 	plan, err := s.State.PlanRecovery(p, missing)
 	if err != nil {
@@ -66,6 +66,9 @@ func (s *Scheduler) RecoveryNode(p *fsm.Project, missing fsm.VolumeRecord) strin
 	}
 	services := s.mounting(p, plan.Restore.Volumes)
 	return s.placeVolumes(p, plan.Restore.Volumes, func(n *fsm.Node) bool { return slices.Contains(plan.Nodes, n.ID) },
+		Prefer(func(n *fsm.Node) bool {
+			return p.Restore == nil || p.Restore.Phase != fsm.RestoreFailed || p.Restore.Node != n.ID
+		}),
 		Prefer(func(n *fsm.Node) bool { return unfit(n, s.current().loads[n.ID], services...) == "" }),
 		Prefer(func(n *fsm.Node) bool {
 			return slices.ContainsFunc(p.Volumes, func(v fsm.VolumeRecord) bool { return v.Node == n.ID })
