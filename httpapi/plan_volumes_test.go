@@ -7,8 +7,10 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/httpapi"
 )
 
 func TestComposePlansWarnOfUnmountedVolumes(t *testing.T) {
@@ -85,4 +87,19 @@ func TestVolumeListNamesASnapshotInAnUnconfiguredBucket(t *testing.T) {
 	want(2, 0)
 	g.must(t, fsm.SnapshotCopy{Ref: ref, Node: "n1", Lost: true})
 	want(1, 2)
+}
+
+func TestARestoreToAnotherNodeRequiresTheOwnersEngine(t *testing.T) {
+	leader := twoNodesReport()
+	g := current(t, 1, func(d *httpapi.Deps) { d.Monitor = leader })
+	c := g.client(t, adminSecret, 0)
+	g.must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+	leader.status.Nodes["n2"] = api.NodeSummary{Engine: "connection refused"}
+	g.image(t, c, api.Deploy{Spec: api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}}, "n2")
+	g.must(t, fsm.SnapshotCreate{Project: "app"})
+	g.must(t, fsm.SnapshotReport{Ref: g.State().VolumeSnapshot("app", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+	_, err := c.RestoreSnapshot(t.Context(), "app", 1, api.RestoreSnapshot{To: "n1", Confirm: "app"})
+	if wantCode(t, err, errs.Conflict); !strings.Contains(errs.From(err).Hint, "kontiki node failover n2 app") {
+		t.Errorf("the hint is %q", errs.From(err).Hint)
+	}
 }

@@ -79,7 +79,7 @@ func (f *failoverCmd) run(ctx context.Context, node string) error {
 	}
 	if plans.Reachable {
 		return errs.New(errs.Conflict, "node %s is still reachable, and a failover would lose recent writes", node).
-			WithHint("to move the node's volumes without data loss, run kontiki node drain %s --move-volumes", node)
+			WithHint("to move the node's volumes without data loss, run kontiki node drain %s --move-volumes. If its Docker engine cannot be repaired, power the node off and try again", node)
 	}
 	var failed []error
 	usable := slices.DeleteFunc(plans.Items, func(p fsm.FailoverPlan) bool {

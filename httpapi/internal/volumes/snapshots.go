@@ -94,10 +94,31 @@ func (s *Handlers) RestoreSnapshot(c *rest.Call, in api.RestoreSnapshot) error {
 	if target != source {
 		b.Source, numbers = source, []uint64{}
 	}
+	if err := s.checkOwnerEngines(c, b); err != nil {
+		return err
+	}
 	if _, err := c.Propose(b, c.Doc); err != nil {
 		return err
 	}
 	return c.Reply(http.StatusAccepted, snapshotsOf(c.Replica.State(), target, numbers))
+}
+
+// checkOwnerEngines refuses a restore to another node if Docker is down on the volumes' current node. The restore would mark services
+// that may still be running as stopped, and could neither continue nor start them again.
+func (s *Handlers) checkOwnerEngines(c *rest.Call, b fsm.RestoreStart) error {
+	state := c.Replica.State()
+	p, v := state.Project(b.Project), state.VolumeSnapshot(cmp.Or(b.Source, b.Project), b.Snapshot)
+	if b.To == "" || p == nil || v == nil {
+		return nil
+	}
+	hosts := s.Observer.Hosts(c.Request.Context())
+	for _, r := range p.Volumes {
+		if r.Node != b.To && r.Missing == "" && slices.Contains(v.Volumes, r.Name) && cmp.Or(b.Volume, r.Name) == r.Name && hosts[r.Node].Engine != "" {
+			return errs.New(errs.Conflict, "cannot restore volume %q on another node while Docker is not responding on node %s, which has it", r.Name, r.Node).
+				WithHint("start Docker on %[1]s, or power that node off and run: kontiki node failover %[1]s %[2]s", r.Node, p.Name)
+		}
+	}
+	return nil
 }
 
 func (s *Handlers) CancelRestore(c *rest.Call) error {
