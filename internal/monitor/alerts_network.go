@@ -47,7 +47,8 @@ func (o View) clusterPortAlert(node string, peers []string, add func(severity, k
 	var blocked []string
 	effect := "it cannot forward requests to the replicas there"
 	for _, id := range peers {
-		if !ready(node) || !ready(id) { // a node that is down has its own alert
+		// A node that is down has its own alert, and a report from its first moments may only show that it was starting.
+		if !ready(node) || !ready(id) || o.Leader.Silent[id] != "" || o.returnedRecently(id) {
 			continue
 		}
 		host, port, _ := net.SplitHostPort(o.State.Node(id).ClusterAddr) // the address was validated when the node joined
@@ -60,6 +61,12 @@ func (o View) clusterPortAlert(node string, peers []string, add func(severity, k
 		add(api.SeverityCritical, "cluster_port_blocked", "allow TCP connections from node "+node+" to the cluster port of every other node, in the firewalls and security groups at both ends",
 			"cannot connect to %s: %s", strings.Join(blocked, " and "), effect)
 	}
+}
+
+// returnedRecently reports whether a node changed its state after the other nodes' latest reports may have been made.
+func (o View) returnedRecently(node string) bool {
+	since := o.State.Node(node).StateAt
+	return !since.Ahead(o.Now) && fsm.Millis(o.Now-since) < o.State.Settings().FullPass+60_000
 }
 
 // fromLaterReport requires a report from well after the election, because a node needs some time to find that it cannot reach

@@ -299,6 +299,11 @@ func TestClusterPortAlertNamesTheDirectionAndOutlastsAnElection(t *testing.T) {
 	if got := o.Alerts(); len(got) != 1 || !strings.HasPrefix(got[0].Message, want) {
 		t.Errorf("got %+v, want %q", got, want)
 	}
+	returned := o
+	returned.Now = o.State.Node("n1").StateAt + 60_000
+	if got := returned.Alerts(); len(got) > 0 {
+		t.Errorf("a minute after the return of n1, the alerts are %+v", got)
+	}
 	a, pass := &fsm.Alert{Kind: "cluster_port_blocked", Object: "n2"}, o.State.Settings().FullPass.Std()
 	if early, late := o.canResolve(a, pass), o.canResolve(a, 3*pass); early || !late {
 		t.Errorf("a new leader can resolve the alert after one pass: %t, after three: %t", early, late)
