@@ -311,7 +311,7 @@ func (t *tx) snapshotAfter(project, node string, trigger SnapshotTrigger, also .
 	for _, name := range also {
 		volumes = with(volumes, name)
 	}
-	if t.has(feature.SafetySnapshots) && len(volumes) > 0 && s.isReady(node) {
+	if t.has(feature.SafetySnapshots) && len(volumes) > 0 && s.staying(node) && !s.lost(node) { // a node that is away may only be restarting
 		t.addSnapshot(s.withHook(VolumeSnapshot{Project: project, Node: node, Volumes: volumes, Trigger: trigger}, s.SnapshotPolicy(p).Hook))
 	}
 }
