@@ -152,9 +152,7 @@ func applyNodeStatus(t *tx, _ Command, b NodeStatus) (any, error) {
 	} else {
 		t.failMovesOn(n.ID, "is unreachable")
 	}
-	if b.State == NodeLost {
-		t.failRestoresOn(n.ID)
-	}
+	t.failStalledRestores()
 	return nil, nil
 }
 

@@ -202,31 +202,31 @@ func (t *tx) failRestoreOnRemovedNode(p *Project) {
 	}
 }
 
-// failRestoresOn ends the restores on a lost node whose services can run without it. They would otherwise stay stopped, or accept
-// writes that the restore replaces whenever the node returns. The leader starts an automatic recovery again, on any suitable node.
-func (t *tx) failRestoresOn(node string) {
+// failStalledRestores ends the restores on lost nodes whose services can run without that node. They would otherwise stay stopped, or
+// accept writes that the restore replaces whenever the node returns. The leader starts an automatic recovery again, on any suitable node.
+func (t *tx) failStalledRestores() {
 	for _, p := range collect(t.state().Projects("")) {
-		if r := p.Restore; !t.has(feature.Recovery) || !r.Active() || r.Moving() || r.Node != node {
+		r := p.Restore
+		if !t.has(feature.Recovery) || !r.Active() || r.Moving() || !t.state().lost(r.Node) {
 			continue
 		}
-		if other := t.state().unchangedCopy(p); p.Restore.Recovery || t.state().isReady(other) {
-			t.abortRestore(Command{Actor: NodeActor(other)}, p, RestoreFailed, "node "+node+" is unreachable")
+		if other := t.state().unchangedCopy(p); r.Recovery || t.state().isReady(other) {
+			t.abortRestore(Command{Actor: NodeActor(other)}, p, RestoreFailed, "node "+r.Node+" is unreachable")
 		}
 	}
 }
 
-// unchangedCopy returns a node with current data that the project's restore has not replaced and does not write to, or "". That is the
-// volumes' owner, or a standby of a replicated database.
+// unchangedCopy returns a node on which the services of the project's restore can continue with their current data, or "". That is the
+// volumes' owner, or a standby of a replicated database that can be promoted.
 func (s *State) unchangedCopy(p *Project) string {
 	r := p.Restore
-	if r.Owner != "" || r.Incomplete || r.Preview != 0 {
+	if r.Owner != "" || r.Incomplete || r.Preview != 0 || len(r.Volumes) != 1 {
 		return r.Owner
 	}
-	for g := range s.DatabaseGroupsOf(p.Name) {
-		for _, m := range g.Members {
-			if slices.Contains(r.Volumes, g.Volume) && m.Node != r.Node && m.State == MemberEligible && s.isReady(m.Node) {
-				return m.Node
-			}
+	if g := s.GroupOfVolume(p.Name, r.Volumes[0]); g != nil {
+		standbys := slices.DeleteFunc(s.Copies(g), func(m DatabaseMember) bool { return m.Node == r.Node || !s.isReady(m.Node) })
+		if len(standbys) == DatabaseGroupSize-1 {
+			return standbys[0].Node
 		}
 	}
 	return ""

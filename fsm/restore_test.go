@@ -151,6 +151,16 @@ func TestARestoreToAnotherNodeFailsWithThatNode(t *testing.T) {
 	}
 }
 
+func TestARestoreToALostNodeFailsWhenTheOwnerReturns(t *testing.T) {
+	l, start := withSnapshot(t, false), restoreOf(1)
+	start.To = "n2"
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, start, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway}, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+	waited := l.project().Restore.Active()
+	if l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady}); !waited || l.project().Restore.Phase != fsm.RestoreFailed {
+		t.Errorf("it waited for the owner: %t; the restore is %+v", waited, l.project().Restore)
+	}
+}
+
 func TestAStalledRestoreLeavesOtherNodesTheirSnapshots(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
 	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})

@@ -105,7 +105,7 @@ func (p Promotion) Changes(s *fsm.State) []api.PlanChange {
 	warn(api.ChangeSetting, p.missingSettings(), "%s has settings from flags or edits that %s does not get: %s")
 	warn(api.ChangeSetting, p.statefulImages(s), "the images of %s replace those that %s runs on the volumes of these services; back them up if an image may be older: %s")
 	if image := p.Next.Source.Image; image != nil && image.Credential != "" && image.Credential != registryCredential(s, p.Next.Project) {
-		warn(api.ChangeSetting, []string{image.Credential}, "%[2]s has no credential for the image's registry, and will use that of %[1]s: %[3]s")
+		warn(api.ChangeSetting, []string{image.Credential}, "%[2]s has no credential for the image's registry, and will use the credential of %[1]s: %[3]s")
 	}
 	if slices.ContainsFunc(slices.Collect(maps.Keys(p.From.Spec.Env)), func(name string) bool { return strings.HasPrefix(name, fsm.SentFileVariable("")) }) {
 		changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVariable, Warning: true, Message: fmt.Sprintf(

@@ -669,16 +669,46 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
+// startRestore restores a new snapshot of the database, until its services are stopped.
+func (c cluster) startRestore() (id string) {
+	id = fsm.NewID()
+	c.Must(c.t, fsm.SnapshotCreate{Project: "shop"})
+	v := c.State().VolumeSnapshot("shop", c.State().Project("shop").LastSnapshot)
+	c.Must(c.t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64)}, fsm.RestoreStart{ID: id, Project: "shop", Snapshot: v.Number},
+		fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreVerifying})
+	c.Repair()
+	return id
+}
+
 func TestADatabaseContinuesOnAStandbyIfItsRestoreLosesTheNode(t *testing.T) {
 	for _, event := range []fsm.Body{fsm.NodeStatus{ID: "n2", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n2"}} {
-		c, id := failedOver(t, 3), fsm.NewID()
-		c.Must(t, fsm.SnapshotCreate{Project: "shop"})
-		v := c.State().VolumeSnapshot("shop", c.State().Project("shop").LastSnapshot)
-		c.Must(t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64)}, fsm.RestoreStart{ID: id, Project: "shop", Snapshot: v.Number},
-			fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreVerifying}, event)
+		c := failedOver(t, 3)
+		id := c.startRestore()
+		c.Must(t, event)
 		_ = c.Try(fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreStopping}) // refused if the node is lost
-		if r := c.State().Project("shop").Restore; r.Phase != fsm.RestoreFailed || !r.Started || c.Group() == nil {
-			t.Errorf("after %+v, the restore is %+v", event, r)
+		if r := c.State().Project("shop").Restore; r.Phase != fsm.RestoreFailed || c.Group() == nil {
+			t.Fatalf("after %+v, the restore is %+v", event, r)
 		}
+		if d := c.Advance(id, nil, nil); d.Status != fsm.StatusActive {
+			t.Errorf("after %+v, the start is %s: %+v", event, d.Status, d.Failure)
+		}
+	}
+}
+
+func TestARestoreWaitsForItsNodeIfNoStandbyCanBePromoted(t *testing.T) {
+	c := failedOver(t, 3)
+	c.startRestore()
+	c.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeAway}, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+	if r := c.State().Project("shop").Restore; !r.Active() {
+		t.Errorf("the restore is %+v", r)
+	}
+}
+
+func TestAStoppedDatabaseIsSnapshottedWhileAStandbyIsDown(t *testing.T) {
+	c := failedOver(t, 3)
+	c.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeLost}, fsm.ProjectStop{Project: "shop"})
+	c.Repair()
+	if got := c.State().SnapshotVolumes(c.State().Project("shop"), "n2"); !slices.Equal(got, []string{"data"}) {
+		t.Errorf("a snapshot would have the volumes %v", got)
 	}
 }
