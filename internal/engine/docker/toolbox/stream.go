@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/docker/docker/api/types"
@@ -13,6 +14,8 @@ import (
 	"github.com/docker/docker/pkg/stdcopy"
 
 	"kontiki/errs"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/watchdog"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/volume"
 )
@@ -33,7 +36,7 @@ type Attached struct {
 // StartAttached attaches to a container and starts it. The caller must call Detach, even after an error.
 func (tb *Toolbox) StartAttached(ctx context.Context, id string, stdin bool) (Attached, error) {
 	conn, err := daemon.Query(ctx, tb.Client, "attach to container "+id, func(ctx context.Context) (types.HijackedResponse, error) {
-		return tb.API.ContainerAttach(ctx, id, container.AttachOptions{Stream: true, Stdin: stdin, Stdout: true, Stderr: true, DetachKeys: NoDetachKeys})
+		return tb.attach(ctx, id, stdin)
 	})
 	if err != nil {
 		return Attached{Detach: func() {}}, err
@@ -52,9 +55,54 @@ func (tb *Toolbox) StartAttached(ctx context.Context, id string, stdin bool) (At
 	return Attached{conn, exited, func() { cancel(); conn.Close() }}, tb.StartContainer(ctx, id)
 }
 
+// attach returns when ctx is done, although the Docker client keeps waiting for the engine's response.
+func (tb *Toolbox) attach(ctx context.Context, id string, stdin bool) (types.HijackedResponse, error) {
+	var conn types.HijackedResponse
+	done := make(chan error)
+	go func() {
+		var err error
+		conn, err = tb.API.ContainerAttach(ctx, id, container.AttachOptions{Stream: true, Stdin: stdin, Stdout: true, Stderr: true, DetachKeys: NoDetachKeys})
+		select {
+		case done <- err:
+		case <-ctx.Done():
+			if err == nil {
+				conn.Close()
+			}
+		}
+	}()
+	select {
+	case err := <-done:
+		return conn, err
+	case <-ctx.Done():
+		return types.HijackedResponse{}, ctx.Err()
+	}
+}
+
 // Stream runs a helper with the given input and output, and returns an error if it fails. If in is nil, the helper waits for
-// confirmation of its output; see copyOutput.
+// confirmation of its output; see copyOutput. It returns DockerTimeout if the engine neither moves data nor responds for Limits.Idle.
 func (tb *Toolbox) Stream(ctx context.Context, id string, in io.Reader, out io.Writer) error {
+	interval := tb.Limits.Idle / 4
+	ctx, dog := watchdog.New(ctx, interval+tb.Limits.Idle)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer dog.Stop()
+	wg.Go(func() {
+		for backoff.For(ctx, interval) == nil {
+			// Inspect the container, because a deadlocked engine may still respond to a ping.
+			if _, err := tb.API.ContainerInspect(ctx, id); daemon.IgnoreNotFound(err) == nil {
+				dog.Reset()
+			}
+		}
+	})
+	err := tb.stream(ctx, dog, id, in, out)
+	if err != nil && dog.Expired() {
+		return errs.New(errs.DockerTimeout, "failed to run helper container %s: no response from the Docker engine within %s", id, tb.Limits.Idle).
+			WithHint("check that Docker is working: docker info")
+	}
+	return err
+}
+
+func (tb *Toolbox) stream(ctx context.Context, dog *watchdog.Watchdog, id string, in io.Reader, out io.Writer) error {
 	at, err := tb.StartAttached(ctx, id, true)
 	defer at.Detach()
 	if err != nil {
@@ -68,7 +116,7 @@ func (tb *Toolbox) Stream(ctx context.Context, id string, in io.Reader, out io.W
 		sent <- nil
 	} else {
 		go func() {
-			_, err := io.Copy(at.Conn.Conn, in)
+			_, err := io.Copy(at.Conn.Conn, dog.Reader(in))
 			if err == nil {
 				err = at.Conn.CloseWrite()
 			} else {
@@ -77,7 +125,7 @@ func (tb *Toolbox) Stream(ctx context.Context, id string, in io.Reader, out io.W
 			sent <- err
 		}()
 	}
-	_, err = stdcopy.StdCopy(to, (*stderrWriter)(to), at.Conn.Reader)
+	_, err = stdcopy.StdCopy(to, (*stderrWriter)(to), dog.Reader(at.Conn.Reader))
 	if pipe, ok := out.(*io.PipeWriter); ok && in != nil {
 		// Signal the end of the output now. The goroutine that writes the input may be blocked reading it.
 		pipe.Close()
