@@ -314,6 +314,11 @@ func (k *Keeper) kill(ctx context.Context, project string) error {
 
 // release ends the leases that the state no longer lists, and removes the watchdog with the last one.
 func (k *Keeper) release(ctx context.Context, wanted map[string]fsm.Millis) error {
+	if len(wanted) > 0 { // a hung engine must not delay the next renewal until the other leases expire
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, interval(wanted)*renewalsPerLease/3)
+		defer cancel()
+	}
 	for project, g := range k.snapshot() {
 		if _, keep := wanted[project]; keep {
 			k.guarded[project] = k.guarded[project] && len(g.Containers) < maxContainers

@@ -39,6 +39,7 @@ type machine struct {
 	broken      bool      // the watchdog cannot be started
 	partitioned bool
 	slow        time.Duration // how long the engine takes to start a watchdog
+	hung        bool          // requests to change a restart policy time out
 }
 
 // onMachine runs a test on a machine that runs container "a" of project "db", which has automatic failover.
@@ -191,7 +192,11 @@ func (m *machine) VolumeUsers(_ context.Context, project string) (users []engine
 	return users, err
 }
 
-func (m *machine) SetAutoRestart(_ context.Context, id string, enabled bool) error {
+func (m *machine) SetAutoRestart(ctx context.Context, id string, enabled bool) error {
+	var hung bool
+	if m.set(func() { hung = m.hung }); hung {
+		return errors.Join(backoff.For(ctx, 20*time.Second), errors.New("the engine does not respond"))
+	}
 	m.set(func() { m.noRestart[id] = !enabled })
 	return nil
 }
@@ -308,6 +313,21 @@ func TestDisablingReleasesTheLeaseOnlyOnceCommitted(t *testing.T) {
 				m.t.Errorf("the lease is still enforced: %+v", m.log.State().Lease("n1"))
 			}
 		})
+	})
+}
+
+func TestReleasingALeaseOnAHungEngineLetsNoOtherExpire(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		m.deploy(fsm.FailoverPolicy{MaxLoss: 3_600_000, Lease: 15_000})
+		m.after(time.Second, "a")
+		m.set(func() { m.hung = true })
+		if err := m.keeper.write(func(all grants) { all["released"] = grant{Containers: []string{"b"}} }); err != nil {
+			m.t.Fatal(err)
+		}
+		m.after(testLease, "a")
+		if _, held := m.keeper.snapshot()["released"]; held {
+			m.t.Error("the lease was not released")
+		}
 	})
 }
 
