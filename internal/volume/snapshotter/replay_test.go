@@ -350,3 +350,20 @@ func TestAFailoverDoesNotSkipTheWALForAnUnreachableRegistry(t *testing.T) {
 		t.Errorf("the failover returned %v", err)
 	}
 }
+
+// frozenStages is an engine that does not respond when a replay starts.
+type frozenStages struct{ *replayNode }
+
+func (frozenStages) StartOnStage(context.Context, *fsm.Deployment, engine.Stage, api.ExecCommand, func(string) []string) (engine.Process, error) {
+	return nil, errs.New(errs.DockerTimeout, "no response")
+}
+
+func TestAFailoverDoesNotSkipTheWALForAnEngineThatStalls(t *testing.T) {
+	n := newReplayNode(t)
+	n.archive(1, 2)
+	n.m.Databases.Stages = frozenStages{n}
+	w := &stageWriter{StageWriter: n, m: n.m, project: "shop", volumes: n.v.Volumes}
+	if _, err := w.replaceWithLatest(t.Context(), n.v, []fsm.Replay{{Volume: "orders"}}); errs.CodeOf(err) != errs.DockerTimeout {
+		t.Errorf("the failover returned %v", err)
+	}
+}
