@@ -16,6 +16,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/watchdog"
 	"kontiki/internal/database/spool"
 )
 
@@ -28,6 +29,8 @@ const (
 
 	callTimeout = 30 * time.Second
 	stopTimeout = 5 * time.Minute
+	// startTimeout limits the checkpoint that starts a base backup.
+	startTimeout = 30 * time.Minute
 )
 
 // Mark is a position in an archive, before which are all commits until a time.
@@ -147,15 +150,19 @@ type Backup struct {
 
 	client Client
 	body   io.Closer
+	cancel func()
 }
 
 // StartBackup starts a base backup of a primary. It ends when it is closed, or when ctx or this process ends.
 func (c Client) StartBackup(ctx context.Context) (*Backup, error) {
+	ctx, dog := watchdog.New(ctx, startTimeout)
+	defer dog.Pause()
 	res, err := c.Do(ctx, http.MethodPost, "/backups", nil)
 	if err != nil {
+		dog.Stop()
 		return nil, err
 	}
-	b := &Backup{client: c, body: res.Body}
+	b := &Backup{client: c, body: res.Body, cancel: dog.Stop}
 	if err := decode(&b.Overlay)(res.Body); err != nil || !overlayName.MatchString(b.Overlay) {
 		b.Close()
 		return nil, cmp.Or(err, fmt.Errorf("invalid name of a base backup: %q", errs.Clip(b.Overlay)))
@@ -175,4 +182,7 @@ func (b *Backup) Verify(ctx context.Context) error {
 }
 
 // Close lets the server remove the overlay and recycle its WAL.
-func (b *Backup) Close() { _ = b.body.Close() } // nothing was written
+func (b *Backup) Close() {
+	_ = b.body.Close() // nothing was written
+	b.cancel()
+}

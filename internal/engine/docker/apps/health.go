@@ -204,7 +204,7 @@ func (rn *Runner) execute(ctx context.Context, p daemon.Part, c container.Inspec
 func (rn *Runner) RunExec(ctx context.Context, id string, limit time.Duration) (string, error) {
 	var output containers.TailBuffer
 	err := daemon.CallWithin(ctx, limit, "run health check "+id, func(ctx context.Context) error {
-		conn, err := rn.API.ContainerExecAttach(ctx, id, container.ExecAttachOptions{})
+		conn, err := daemon.Hijack(ctx, rn.API.ContainerExecAttach, id, container.ExecAttachOptions{})
 		if err != nil {
 			return err
 		}

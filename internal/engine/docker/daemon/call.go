@@ -11,6 +11,7 @@ import (
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/volume"
@@ -66,6 +67,29 @@ func Query[T any](ctx context.Context, e *Client, action string, f func(context.
 		return err
 	})
 	return out, err
+}
+
+// Hijack calls one of the Docker client's attach methods. Those ignore ctx while they wait for the engine's response; Hijack does not.
+func Hijack[Options any](ctx context.Context, attach func(context.Context, string, Options) (types.HijackedResponse, error), id string, o Options) (types.HijackedResponse, error) {
+	var conn types.HijackedResponse
+	done := make(chan error)
+	go func() {
+		var err error
+		conn, err = attach(ctx, id, o)
+		select {
+		case done <- err:
+		case <-ctx.Done():
+			if err == nil {
+				conn.Close()
+			}
+		}
+	}()
+	select {
+	case err := <-done:
+		return conn, err
+	case <-ctx.Done():
+		return types.HijackedResponse{}, ctx.Err()
+	}
 }
 
 // IgnoreNotFound returns nil if err says that the object does not exist, and otherwise err.

@@ -95,7 +95,7 @@ func (gw *Gateway) StartExec(ctx context.Context, d *fsm.Deployment, cmd api.Exe
 			return err
 		}
 		p.id = created.ID
-		if p.conn, err = gw.API.ContainerExecAttach(ctx, p.id, container.ExecAttachOptions{Tty: cmd.TTY, ConsoleSize: consoleSize(cmd)}); err != nil {
+		if p.conn, err = daemon.Hijack(ctx, gw.API.ContainerExecAttach, p.id, container.ExecAttachOptions{Tty: cmd.TTY, ConsoleSize: consoleSize(cmd)}); err != nil {
 			return err
 		}
 		state, err := p.await(ctx, func(s container.ExecInspect) bool { return s.Pid != 0 || !s.Running && s.ExitCode != 0 })

@@ -17,6 +17,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/iofunc"
+	"kontiki/internal/base/watchdog"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/containers"
 	"kontiki/internal/engine/docker/daemon"
@@ -134,16 +135,21 @@ func (p *containerProcess) running(ctx context.Context) bool {
 }
 
 // Wait implements engine.Process.
-func (p *containerProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (int, error) {
-	if err := p.copyOutput(ctx, stdout, stderr, p.running); err != nil {
-		return 0, err
-	}
-	select {
-	case x := <-p.exited:
-		return int(x.Code), x.Err
-	case <-ctx.Done():
-		return 0, ctx.Err()
-	}
+func (p *containerProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (code int, err error) {
+	err = p.e.toolbox.WhileResponsive(ctx, p.id, func(ctx context.Context, dog *watchdog.Watchdog) error {
+		output := iofunc.Writer(func(b []byte) (int, error) { dog.Reset(); return stdout.Write(b) })
+		if err := p.copyOutput(ctx, output, stderr, p.running); err != nil {
+			return err
+		}
+		select {
+		case x := <-p.exited:
+			code = int(x.Code)
+			return x.Err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	})
+	return code, err
 }
 
 // Resize implements engine.Process.

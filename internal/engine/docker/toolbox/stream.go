@@ -36,7 +36,7 @@ type Attached struct {
 // StartAttached attaches to a container and starts it. The caller must call Detach, even after an error.
 func (tb *Toolbox) StartAttached(ctx context.Context, id string, stdin bool) (Attached, error) {
 	conn, err := daemon.Query(ctx, tb.Client, "attach to container "+id, func(ctx context.Context) (types.HijackedResponse, error) {
-		return tb.attach(ctx, id, stdin)
+		return daemon.Hijack(ctx, tb.API.ContainerAttach, id, container.AttachOptions{Stream: true, Stdin: stdin, Stdout: true, Stderr: true, DetachKeys: NoDetachKeys})
 	})
 	if err != nil {
 		return Attached{Detach: func() {}}, err
@@ -55,32 +55,9 @@ func (tb *Toolbox) StartAttached(ctx context.Context, id string, stdin bool) (At
 	return Attached{conn, exited, func() { cancel(); conn.Close() }}, tb.StartContainer(ctx, id)
 }
 
-// attach returns when ctx is done, although the Docker client keeps waiting for the engine's response.
-func (tb *Toolbox) attach(ctx context.Context, id string, stdin bool) (types.HijackedResponse, error) {
-	var conn types.HijackedResponse
-	done := make(chan error)
-	go func() {
-		var err error
-		conn, err = tb.API.ContainerAttach(ctx, id, container.AttachOptions{Stream: true, Stdin: stdin, Stdout: true, Stderr: true, DetachKeys: NoDetachKeys})
-		select {
-		case done <- err:
-		case <-ctx.Done():
-			if err == nil {
-				conn.Close()
-			}
-		}
-	}()
-	select {
-	case err := <-done:
-		return conn, err
-	case <-ctx.Done():
-		return types.HijackedResponse{}, ctx.Err()
-	}
-}
-
-// Stream runs a helper with the given input and output, and returns an error if it fails. If in is nil, the helper waits for
-// confirmation of its output; see copyOutput. It returns DockerTimeout if the engine neither moves data nor responds for Limits.Idle.
-func (tb *Toolbox) Stream(ctx context.Context, id string, in io.Reader, out io.Writer) error {
+// WhileResponsive runs an operation that waits for a container. It cancels it with DockerTimeout if the engine does not respond for Limits.Idle,
+// unless the operation reports progress to the watchdog.
+func (tb *Toolbox) WhileResponsive(ctx context.Context, id string, run func(context.Context, *watchdog.Watchdog) error) error {
 	interval := tb.Limits.Idle / 4
 	ctx, dog := watchdog.New(ctx, interval+tb.Limits.Idle)
 	var wg sync.WaitGroup
@@ -94,12 +71,18 @@ func (tb *Toolbox) Stream(ctx context.Context, id string, in io.Reader, out io.W
 			}
 		}
 	})
-	err := tb.stream(ctx, dog, id, in, out)
+	err := run(ctx, dog)
 	if err != nil && dog.Expired() {
-		return errs.New(errs.DockerTimeout, "failed to run helper container %s: no response from the Docker engine within %s", id, tb.Limits.Idle).
+		return errs.New(errs.DockerTimeout, "failed to run container %s: no response from the Docker engine within %s", id, tb.Limits.Idle).
 			WithHint("check that Docker is working: docker info")
 	}
 	return err
+}
+
+// Stream runs a helper with the given input and output, and returns an error if it fails. If in is nil, the helper waits for
+// confirmation of its output; see copyOutput.
+func (tb *Toolbox) Stream(ctx context.Context, id string, in io.Reader, out io.Writer) error {
+	return tb.WhileResponsive(ctx, id, func(ctx context.Context, dog *watchdog.Watchdog) error { return tb.stream(ctx, dog, id, in, out) })
 }
 
 func (tb *Toolbox) stream(ctx context.Context, dog *watchdog.Watchdog, id string, in io.Reader, out io.Writer) error {
