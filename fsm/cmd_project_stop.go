@@ -110,7 +110,7 @@ func (t *tx) stop(w *Deployment, reason string) {
 	c := w.clone()
 	// Save the nodes in Targets. Once the instances are gone, VolumeNodes uses Targets to find the volumes.
 	if c.Stopped = true; len(c.Instances) > 0 {
-		c.Targets = c.nodes()
+		c.Targets = t.state().replicaNodes(w)
 	}
 	if c.IsChild() {
 		c.Health = c.Health.withStatus(HealthStopped, "", t.now)

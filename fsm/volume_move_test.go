@@ -241,3 +241,36 @@ func TestAServiceIsStoppingUntilItsPendingStartHasEnded(t *testing.T) {
 		t.Error("the service is still stopping")
 	}
 }
+
+func TestAReplicasVolumeStaysCurrentUntilItRunsAgain(t *testing.T) {
+	for name, test := range map[string]struct {
+		after func(*machine)
+		want  []string
+	}{
+		"moved": {func(m *machine) { m.moveUntil("blog", RestoreComplete) }, []string{"n2", "n3"}},
+		"stopped": {func(m *machine) {
+			m.moveUntil("blog", RestoreComplete)
+			m.placeAll("n2")
+			m.ok(ProjectStop{Project: "blog"})
+		}, []string{"n2", "n3"}},
+		"failed": {func(m *machine) { m.ok(NodeStatus{ID: "n1", State: NodeLost}) }, []string{"n1", "n2"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m, two := forTrash(t), exclusive(1)
+			two.Spec.Replicas, two.Spec.Container.Overlap = 2, true
+			m.serve(two, "n1", "n2")
+			m.ok(MoveStart{ID: nth(50), Project: "blog", From: "n1", To: "n3"})
+			m.moveUntil("blog", RestoreStopping)
+			m.finishAllRepairs()
+			test.after(m)
+			m.placeAll("n2")
+			var nodes []string
+			for _, r := range m.state().CurrentVolumes(m.state().Project("blog")) {
+				nodes = append(nodes, r.Node)
+			}
+			if !slices.Equal(nodes, test.want) {
+				t.Errorf("the current volumes are on %v, want %v", nodes, test.want)
+			}
+		})
+	}
+}

@@ -104,6 +104,9 @@ func (s *State) historyNodes(d *Deployment) (nodes []string) {
 		if last.Replicated() {
 			return s.primaryNodes(last)
 		}
+		if last.Status == StatusActive && len(last.Instances) > 0 && s.Has(feature.ResumingReplicas) {
+			return s.replicaNodes(last)
+		}
 		for n := range s.Nodes() {
 			// A superseded deployment's containers have been retired, so only its targets show where it ran.
 			had := last.Serves(n.ID) || last.Status == StatusSuperseded && slices.Contains(last.Targets, n.ID)
@@ -114,6 +117,21 @@ func (s *State) historyNodes(d *Deployment) (nodes []string) {
 		return nodes
 	}
 	return nil
+}
+
+// replicaNodes returns the sorted nodes of an active workload's instances, and those on which a replica has data but has yet to start
+// again, such as after a move.
+func (s *State) replicaNodes(w *Deployment) []string {
+	nodes := w.nodes()
+	if !s.Has(feature.ResumingReplicas) || w.IsChild() || w.Replicated() { // each replica of a service is a child of its own
+		return nodes
+	}
+	for _, r := range s.Project(w.Project).Volumes {
+		if r.Missing == "" && w.mounts(r.Name) && slices.Contains(w.Targets, r.Node) {
+			nodes = with(nodes, r.Node)
+		}
+	}
+	return nodes
 }
 
 // Parted reports whether the deployment would start with empty volumes on these nodes, although other nodes have its

@@ -232,7 +232,7 @@ func (t *tx) reassignWorkload(w *Deployment, a reassignment) {
 	if c.Stopped {
 		c.Targets = with(without(c.Targets, a.From), a.To)
 	} else {
-		c.Targets = with(c.nodes(), a.To)
+		c.Targets = with(without(t.state().replicaNodes(c), a.From), a.To)
 	}
 	t.event(c, a.To, eventReason, a.Reason)
 	put(t, tableDeployments, c, &c.Indexes)

@@ -97,4 +97,5 @@ const (
 	SplitVolumes       Feature = 9 // the only copy of a volume is current wherever its service runs, and can be moved there
 	Issuers            Feature = 9 // join tokens and invitations end with their creator's rights, and a host right that a running job uses cannot be revoked
 	ProcfileServices   Feature = 9 // a Procfile's web process keeps a single container's replica count, its services can be previewed with volumes, and hints name kontiki.yaml
+	ResumingReplicas   Feature = 9 // a replica's volume stays current until the replica has started again after a move
 )
