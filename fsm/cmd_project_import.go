@@ -279,7 +279,7 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 		d.Artifact, d.Stopped, d.Connections = old.Artifact, old.Stopped, old.Connections
 		d.Tasks.Imported = t.has(feature.CompletedWork) && !old.OneShot && len(old.Spec.Container.Release) > 0 && old.Tasks.Done >= t.state().TaskCount(&old)
 		if t.has(feature.UnmanagedImport) && old.HasUnmanagedData() { // see UnmanagedDataNodes
-			if d.Targets = old.nodes(); len(d.Targets) == 0 {
+			if d.Targets = old.nodes(); len(d.Targets) == 0 || old.Stopped {
 				d.Targets = slices.Clone(old.Targets)
 			}
 			d.Targets = slices.DeleteFunc(d.Targets, func(node string) bool { return !t.state().staying(node) })

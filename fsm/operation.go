@@ -258,7 +258,7 @@ func (s *State) effective(live *Deployment, op Operation, updates []ServiceUpdat
 		}
 		switch starts := op == OperationStart || u.Replicas != nil; {
 		case op == OperationStart && !w.Stopped, op == OperationRestart && w.Stopped && all:
-		case op == OperationStart && all && live.IsParent() && live.Member(u.Name).ZeroReplicas && len(w.Instances) == 0:
+		case op == OperationStart && all && live.IsParent() && live.Member(u.Name).ZeroReplicas:
 		case op == OperationUpdate && u.Replicas == nil && len(s.EditedKeys(live, u)) == 0:
 		case w.Stopped && !starts:
 			return nil, stoppedError(w.DisplayName(), strings.TrimSpace(w.Project+" "+w.Service))

@@ -24,7 +24,7 @@ func unmanagedServices(s *fsm.State, keep ...string) (out []UnmanagedService) {
 	for p := range s.Projects("") {
 		for _, w := range s.ActiveWorkloads(p) {
 			for n := range s.Nodes() {
-				stores := w.Serves(n.ID) || len(w.Instances) == 0 && slices.Contains(w.Targets, n.ID)
+				stores := w.Serves(n.ID) || (w.Stopped || len(w.Instances) == 0) && slices.Contains(w.Targets, n.ID)
 				if stores && !slices.Contains(keep, n.ID) && w.HasUnmanagedData() {
 					out = append(out, UnmanagedService{p.Name, w.Service, n.ID})
 				}

@@ -23,7 +23,8 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 		}
 		instances := w.Instances
 		// One-shot and stopped services have no running replicas. Use the nodes that have their volumes.
-		if kind == Run && len(instances) == 0 {
+		if kind == Run && (w.Stopped || len(instances) == 0) {
+			instances = nil // a stopped service keeps those of unreachable nodes
 			nodes := w.Targets
 			if data := s.VolumeNodes(w); w.OneShot && len(data) > 0 { // its targets do not follow the volumes
 				nodes = data
@@ -34,7 +35,7 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 				}
 			}
 			for _, node := range nodes {
-				instances = append(slices.Clip(instances), fsm.Instance{Node: node})
+				instances = append(instances, fsm.Instance{Node: node})
 			}
 		}
 		for _, i := range instances {

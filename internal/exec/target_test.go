@@ -86,6 +86,17 @@ func TestRunWithoutVolumesLeavesALostNode(t *testing.T) {
 	}
 }
 
+func TestRunIgnoresTheInstanceThatAStoppedServiceKeepsOnALostNode(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 3)
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	r.Protect("n2", "n3")
+	r.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeLost}, fsm.ProjectStop{Project: "shop"})
+	r.Repair()
+	if got, err := exec.Select(r.State(), exec.Run, api.ExecTarget{Project: "shop", Service: "db"}); err != nil || got.Node != "n1" {
+		t.Errorf("selected node %q with error %v", got.Node, err)
+	}
+}
+
 func TestRunEndsWhenItsVolumeGoesToTheTrash(t *testing.T) {
 	l, spec := newCluster(t), fsm.DefaultSpec()
 	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
