@@ -175,7 +175,9 @@ func (t *tx) release(b RepairOrder) error {
 		return errs.New(errs.Conflict, "node %q runs the only replica of deployment %s, which is %s", b.Node, d.ID, d.Status)
 	}
 	c := d.clone()
-	c.Instances = withoutInstance(c.Instances, b.Node)
+	if c.Instances = withoutInstance(c.Instances, b.Node); t.has(feature.ResumingReplicas) && c.HasVolumes() && !c.Replicated() {
+		c.Targets = without(c.Targets, b.Node) // see replicaNodes
+	}
 	put(t, tableDeployments, c, &c.Indexes)
 	return nil
 }

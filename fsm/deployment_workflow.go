@@ -137,7 +137,7 @@ func (t *tx) supersede(old, next *Deployment) {
 	// Save the current nodes in Targets, because the replicas may have moved since the start. Once the instances are
 	// gone, VolumeNodes uses Targets to find the volumes.
 	if c.HasVolumes() && len(c.Instances) > 0 && !c.Stopped {
-		c.Targets = c.nodes()
+		c.Targets = t.state().replicaNodes(c)
 	}
 	c.Stopped = false
 	put(t, tableDeployments, c, &c.Indexes)

@@ -264,12 +264,9 @@ func TestAReplicasVolumeStaysCurrentUntilItRunsAgain(t *testing.T) {
 			m.finishAllRepairs()
 			test.after(m)
 			m.placeAll("n2")
-			var nodes []string
-			for _, r := range m.state().CurrentVolumes(m.state().Project("blog")) {
-				nodes = append(nodes, r.Node)
-			}
-			if !slices.Equal(nodes, test.want) {
-				t.Errorf("the current volumes are on %v, want %v", nodes, test.want)
+			s, p := m.state(), m.state().Project("blog")
+			if current, expected := nodesWith(s.CurrentVolumes(p)), nodesWith(s.ExpectedVolumes(p)); !slices.Equal(current, test.want) || !slices.Equal(expected, test.want) {
+				t.Errorf("the current volumes are on %v, and a backup expects them on %v; want %v", current, expected, test.want)
 			}
 		})
 	}

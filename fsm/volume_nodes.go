@@ -123,7 +123,8 @@ func (s *State) historyNodes(d *Deployment) (nodes []string) {
 // again, such as after a move.
 func (s *State) replicaNodes(w *Deployment) []string {
 	nodes := w.nodes()
-	if !s.Has(feature.ResumingReplicas) || w.IsChild() || w.Replicated() { // each replica of a service is a child of its own
+	if !s.Has(feature.ResumingReplicas) || w.IsChild() || w.Replicated() || // each replica of a service is a child of its own
+		w.Spec.Replicas > 0 && len(nodes) >= int(w.Spec.Replicas) {
 		return nodes
 	}
 	for _, r := range s.Project(w.Project).Volumes {

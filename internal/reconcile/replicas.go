@@ -92,11 +92,12 @@ func (p *planner) placing(d *fsm.Deployment) (nodes []string) {
 }
 
 // eligible returns the nodes that could run another replica. A node with a pending cleanup of the deployment is
-// excluded, because the two repairs would undo each other. The first replica goes to the node with the deployment's
-// volumes.
+// excluded, because the two repairs would undo each other. While a node has the deployment's volumes and no
+// replica, no other node is eligible: its replica would start empty, and the one with the data would be surplus.
 func (p *planner) eligible(d *fsm.Deployment) []*fsm.Node {
+	waiting := slices.DeleteFunc(p.s.VolumeNodes(d), d.Serves)
 	return slices.DeleteFunc(slices.Clone(p.nodes), func(n *fsm.Node) bool {
-		return !p.scheduler().Eligible(d, n) || d.Serves(n.ID) || p.repairing(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID) ||
+		return !p.scheduler().Eligible(d, n) || d.Serves(n.ID) || p.repairing(n.ID, d.ID) || len(waiting) > 0 && !slices.Contains(waiting, n.ID) ||
 			p.s.CheckVolumePlacement(d, n.ID) != nil
 	})
 }
