@@ -1,7 +1,6 @@
 package snapshotter
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -89,13 +88,17 @@ func covers(v *fsm.VolumeSnapshot, volumes []string) bool {
 
 // Order requests a scheduled snapshot of the data that the project's volumes on this node have now, and does not wait for it.
 func (m *Snapshotter) Order(ctx context.Context, project string) error {
-	earlier := cmp.Or(m.Replica.State().Project(project), &fsm.Project{}).LastSnapshot
+	s := m.Replica.State()
+	p := s.Project(project)
+	if p == nil || len(s.SnapshotVolumes(p, m.Node)) == 0 {
+		return nil
+	}
 	result, err := m.commit(ctx, fsm.SnapshotOrder{Project: project, Node: m.Node})
 	if err != nil {
 		return err
 	}
 	var created fsm.SnapshotsCreated
-	if err := result.Decode(&created); err != nil || slices.ContainsFunc(created.Numbers, func(number uint64) bool { return number > earlier }) {
+	if err := result.Decode(&created); err != nil || slices.ContainsFunc(created.Numbers, func(number uint64) bool { return number > p.LastSnapshot }) {
 		return err
 	}
 	return errs.New(errs.Conflict, "node %s is not ready, or is still creating an earlier snapshot", m.Node)
