@@ -44,7 +44,7 @@ func (w *stageWriter) stageLatest(ctx context.Context, v *fsm.VolumeSnapshot, pl
 		}
 		switch err := w.rollForward(ctx, v, &results[i], partial, damage); {
 		case err == nil:
-		case errors.Is(err, errNoImage), errs.CodeOf(err) == errs.DockerTimeout: // the database could not start on the snapshot either
+		case errors.Is(err, errNoImage), errs.CodeOf(err) == errs.DockerTimeout: // the WAL is intact, and another attempt can replay it
 			return nil, err
 		case damage == nil:
 			return nil, replayError{err, i}
