@@ -114,6 +114,8 @@ func workloadsOf(s *fsm.State, kind Kind, t api.ExecTarget) ([]*fsm.Deployment, 
 	switch {
 	case d == nil:
 		return nil, errs.New(errs.Conflict, "project %q has no live deployment", p.Name).WithHint("check the project: kontiki status %s", p.Name)
+	case d.ID == p.Active && p.Stopped() && kind != Run && p.Restore.Active():
+		return nil, errs.New(errs.Conflict, "project %q is stopped while its volumes are being restored or moved", p.Name).WithHint("follow the progress: kontiki status %s", p.Name)
 	case d.ID == p.Active && p.Stopped() && kind != Run:
 		return nil, errs.New(errs.Conflict, "project %q is stopped", p.Name).WithHint("start the project: kontiki start %s", p.Name)
 	case !d.Live() && d.ID != p.Active:

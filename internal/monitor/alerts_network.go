@@ -54,7 +54,7 @@ func (o View) clusterPortAlert(node string, peers []string, add func(severity, k
 		host, port, _ := net.SplitHostPort(o.State.Node(id).ClusterAddr) // the address was validated when the node joined
 		blocked = append(blocked, fmt.Sprintf("node %s at %s on TCP port %s", id, host, port))
 		if id == o.Leader.Leader {
-			effect = "without a connection to the leader, it cannot deploy, forward writes or renew failover leases"
+			effect = "without a connection to the leader, it cannot deploy, forward writes or renew failover leases, and requests that it forwards to other nodes may fail"
 		}
 	}
 	if len(blocked) > 0 {

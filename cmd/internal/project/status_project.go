@@ -67,7 +67,7 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 	nodes := deploy.FetchNodes(ctx, c)
 	rows := out.rows(nodes)
 	if r := p.Restore; r.Active() && !r.Moving() {
-		rows = append(rows, []string{"restore", volume.DescribeRestore(r)})
+		rows = append(rows, []string{"restore", describeRestore(name, r, nodes)})
 	}
 	rows = append(rows, cluster.FailoverRows(p, out.Active)...)
 	if len(p.Volumes) > 0 {
@@ -98,6 +98,19 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 		return err
 	}
 	return printServices(s.app, *out.Active, nodes)
+}
+
+// describeRestore describes a restore in progress, and says if it is waiting for a node.
+func describeRestore(project string, r *fsm.Restore, nodes []api.Peer) string {
+	text := volume.DescribeRestore(r)
+	if slices.ContainsFunc(nodes, func(n api.Peer) bool {
+		return n.ID == r.Worker() && (n.State == fsm.NodeAway || n.State == fsm.NodeLost)
+	}) {
+		if text += "; waiting for node " + r.Worker() + ", which is unreachable"; r.Cancelable() {
+			text += ". To cancel the restore, run kontiki volume restore " + project + " --cancel"
+		}
+	}
+	return text
 }
 
 func (p projectStatus) rows(nodes []api.Peer) [][]string {
@@ -131,7 +144,7 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 			[]string{"health", cluster.HealthText(health)})
 		if on := api.StoppingOn(*p.Active); len(on) > 0 {
 			rows = append(rows, []string{"stopping", fmt.Sprintf("containers may still be running on %s; to see why, run kontiki repairs --project %s", strings.Join(on, ", "), p.Project.Name)})
-		} else if starting := p.Newest != nil && !p.Newest.Preview && !p.Newest.Status.Terminal(); p.Project.Stopped() && !starting {
+		} else if starting := p.Newest != nil && !p.Newest.Preview && !p.Newest.Status.Terminal(); p.Project.Stopped() && !starting && !p.Project.Restore.Active() {
 			rows = append(rows, []string{"next", "kontiki start " + p.Project.Name})
 		}
 		for _, job := range p.StoppedJobs {

@@ -45,3 +45,14 @@ func TestFailedAttemptsAreShownWithTimeAndReason(t *testing.T) {
 		t.Errorf("it shows %v", rows)
 	}
 }
+
+func TestStatusSaysThatARestoreWaitsForItsNode(t *testing.T) {
+	r := &fsm.Restore{Snapshot: 4, Node: "n3", Owner: "n2", Phase: fsm.RestoreWriting, Incomplete: true}
+	for state, waits := range map[fsm.NodeState]bool{fsm.NodeReady: false, fsm.NodeAway: true} {
+		var n api.Peer
+		n.ID, n.State = "n3", state
+		if got := describeRestore("shop", r, []api.Peer{n}); strings.Contains(got, "kontiki volume restore shop --cancel") != waits {
+			t.Errorf("while n3 is %s, the status is %q", state, got)
+		}
+	}
+}

@@ -66,7 +66,7 @@ func volumeTable(a *cli.App, volumes []api.Volume) error {
 		} else if v.Needed && !v.Lost() {
 			unprotected = append(unprotected, v)
 		}
-		rows = append(rows, []string{v.Project, cli.OrDash(strings.Join(v.Services, ", ")), v.Name, v.Node, strings.ReplaceAll(v.Status, "_", " "), Size(v), newest, copies, cli.OrDash(v.Path)})
+		rows = append(rows, []string{v.Project, cli.OrDash(joinServices(v.Project, v.Services)), v.Name, v.Node, strings.ReplaceAll(v.Status, "_", " "), Size(v), newest, copies, cli.OrDash(v.Path)})
 	}
 	if err := a.Table([]string{"project", "service", "volume", "node", "status?", "size", "snapshot", "copies", "path?"}, rows); err != nil {
 		return err

@@ -101,6 +101,14 @@ func (v *volumeMoveCmd) cancelMove(ctx context.Context, c *client.Client, projec
 	return v.app.Result(map[string]string{"canceled": project}, "Cancelled the move. The volumes stay on their node.\n  next: kontiki status %s", project)
 }
 
+// joinServices lists services. Beside others, the unnamed one of a single container is called like its project.
+func joinServices(project string, services []string) string {
+	if i := slices.Index(services, ""); i >= 0 && len(services) > 1 {
+		services = slices.Replace(slices.Clone(services), i, i+1, project)
+	}
+	return strings.Join(services, ", ")
+}
+
 // RenderMove returns the lines of a move's plan.
 func RenderMove(project string, m api.VolumeMove) string {
 	volumes := strings.Join(m.Volumes, ", ")
@@ -109,7 +117,7 @@ func RenderMove(project string, m api.VolumeMove) string {
 	}
 	text := fmt.Sprintf("  ~ move %s of %s from %s to %s", volumes, project, m.From, m.To)
 	if len(m.Services) > 0 {
-		text += fmt.Sprintf("\n  ! %s will be stopped during the final copy", cmp.Or(strings.Join(m.Services, ", "), project))
+		text += fmt.Sprintf("\n  ! %s will be stopped during the final copy", cmp.Or(joinServices(project, m.Services), project))
 	}
 	return text + fmt.Sprintf("\n    the old copy of the data stays on %s until you delete it", m.From)
 }
@@ -174,7 +182,8 @@ func followMove(ctx context.Context, a *cli.App, c *client.Client, project strin
 	}
 	switch m.Phase {
 	case fsm.RestoreFailed:
-		return m, errs.New(errs.Conflict, "the move failed: %s", m.Error).WithHint("the volumes and their services stay on node %s; fix the cause and try again", m.From)
+		return m, errs.New(errs.Conflict, "the move failed: %s", m.Error).
+			WithHint("the volumes and their services stay on node %[1]s; fix the cause and try again. If that node is down for long, see: kontiki node failover %[1]s --dry-run", m.From)
 	case api.MoveStarting:
 		return m, errs.New(errs.Conflict, "the volumes were moved, but a service did not start on node %s: %s", m.To, m.Error).
 			WithHint("the node keeps trying to start the service. Check kontiki status %[1]s, or move the volumes back with kontiki volume move %[1]s --from %[2]s --to %[3]s", project, m.To, m.From)
