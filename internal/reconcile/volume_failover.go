@@ -41,6 +41,9 @@ func (p *planner) planVolumeFailovers() {
 // planFailoverCancellations ends the failovers that can no longer complete, if their target is not there to report that. They would
 // block restores, moves and recoveries until it returns.
 func (p *planner) planFailoverCancellations() {
+	if !slices.ContainsFunc(p.nodes, func(n *fsm.Node) bool { return n.State != fsm.NodeReady }) {
+		return // most plans need not visit every project
+	}
 	for project := range p.s.Projects("") {
 		if f := project.Failover; f.Active() && p.s.CheckUnreachable(f.To) == nil && p.s.CheckFailover(project) != "" {
 			p.emit(fsm.FailoverReport{Project: project.Name, ID: f.ID, Error: "node " + f.To + " is unreachable"})
