@@ -106,7 +106,8 @@ func describeRestore(project string, r *fsm.Restore, nodes []api.Peer) string {
 	if slices.ContainsFunc(nodes, func(n api.Peer) bool {
 		return n.ID == r.Worker() && (n.State == fsm.NodeAway || n.State == fsm.NodeLost)
 	}) {
-		if text += "; waiting for node " + r.Worker() + ", which is unreachable"; r.Cancelable() {
+		text += "; waiting for node " + r.Worker() + ", which is unreachable"
+		if r.Cancelable() {
 			text += ". To cancel the restore, run kontiki volume restore " + project + " --cancel"
 		}
 	}

@@ -101,7 +101,7 @@ func (v *volumeMoveCmd) cancelMove(ctx context.Context, c *client.Client, projec
 	return v.app.Result(map[string]string{"canceled": project}, "Cancelled the move. The volumes stay on their node.\n  next: kontiki status %s", project)
 }
 
-// joinServices lists services. Beside others, the unnamed one of a single container is called like its project.
+// joinServices lists services. In a list of several, a single container's unnamed service gets the project's name.
 func joinServices(project string, services []string) string {
 	if i := slices.Index(services, ""); i >= 0 && len(services) > 1 {
 		services = slices.Replace(slices.Clone(services), i, i+1, project)
@@ -183,7 +183,7 @@ func followMove(ctx context.Context, a *cli.App, c *client.Client, project strin
 	switch m.Phase {
 	case fsm.RestoreFailed:
 		return m, errs.New(errs.Conflict, "the move failed: %s", m.Error).
-			WithHint("the volumes and their services stay on node %[1]s; fix the cause and try again. If that node is down for long, see: kontiki node failover %[1]s --dry-run", m.From)
+			WithHint("the volumes and their services stay on node %[1]s; fix the cause and try again. If that node stays down, see: kontiki node failover %[1]s --dry-run", m.From)
 	case api.MoveStarting:
 		return m, errs.New(errs.Conflict, "the volumes were moved, but a service did not start on node %s: %s", m.To, m.Error).
 			WithHint("the node keeps trying to start the service. Check kontiki status %[1]s, or move the volumes back with kontiki volume move %[1]s --from %[2]s --to %[3]s", project, m.To, m.From)

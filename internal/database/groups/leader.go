@@ -119,7 +119,7 @@ func (w *watch) decide(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[stri
 		return decision
 	}
 	// A primary outlives its node process, but its node then admits no new containers and creates no snapshots.
-	// A standby that cannot reach that node either is in working order, and so are the clients next to it.
+	// A standby that is only cut off from that node counts, because it can take part in a promotion.
 	working := 0
 	for _, m := range g.Members {
 		r, _ := w.monitor.Report(g, m, now)
