@@ -44,7 +44,11 @@ func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
 // leftUnused reports whether only failed deployments, such as d, have used the volume, and the state does not list it.
 func (a *Agent) leftUnused(d *fsm.Deployment, v engine.Volume) bool {
 	s := a.cfg.Replica.State()
-	return v.Generation == s.Project(d.Project).VolumeGeneration(v.Name, a.cfg.Node) && (v.Deployment == d.ID || a.fromFailedDeployment(v)) &&
+	p := s.Project(d.Project)
+	if p != nil && p.Restore != nil && (p.Restore.Active() || p.Restore.Incomplete) && p.Restore.Node == a.cfg.Node && slices.Contains(p.Restore.Volumes, v.Name) {
+		return false // the restore records the volume only after it has written to it
+	}
+	return v.Generation == p.VolumeGeneration(v.Name, a.cfg.Node) && (v.Deployment == d.ID || a.fromFailedDeployment(v)) &&
 		!a.inUse(v) && !s.HasVolumeData(d.Project, v.Name, a.cfg.Node, v.Generation)
 }
 

@@ -59,6 +59,21 @@ func TestFailedDeploymentKeepsVolumeThatMayHaveContent(t *testing.T) {
 	}
 }
 
+func TestFailedDeploymentKeepsVolumeThatAnImportWrites(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		s.disk.on(hanging("Containers.CheckContainer"))
+		s.run(1, withVolume)
+		unblock := s.block("Containers.MeasureVolume")
+		s.must(fsm.DeploymentCancel{ID: id(1)})
+		pass(time.Second)
+		s.must(fsm.VolumeImport{ID: id(2), Project: "shop", Volume: "data", Node: "n1", To: "n1", Root: digestOf([]byte("archive"))})
+		unblock()
+		pass(time.Second)
+		s.wantVolumes("shop/data of " + id(1))
+	})
+}
+
 func TestFailedDeploymentKeepsVolumeWithTheNameOfADeletedOne(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.must(fsm.ClusterLevel{Level: fsm.Level9})
