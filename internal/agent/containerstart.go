@@ -57,29 +57,29 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	if d.OneShot {
 		return inst, held, nil
 	}
-	err = a.whenReady(ctx, d, log, func(made *fsm.Deployment) (err error) {
-		if a.finished(d) { // while this start was waiting
-			return nil
-		}
-		for _, owner := range keptCopies(d) { // an outdated start must not write to a copy between its saving and its removal
-			release, err := a.starts.Shared(ctx, filesLock(owner), nil)
-			if err != nil {
-				return err
-			}
-			defer release()
-		}
-		if err := a.noteConversion(ctx, d, log); err != nil {
-			return err
-		}
-		if inst, err = a.cfg.Apps.Containers.EnsureContainer(ctx, made, env); err != nil {
-			return fmt.Errorf("failed to start the container of deployment %s: %w", d.ID, err)
-		}
-		return fault.Point("agent.container.after")
-	})
-	if err == nil {
+	if inst, err = a.startContainer(ctx, d, env, log); err == nil {
 		err = a.awaitMember(ctx, d, log)
 	}
 	return inst, held, err
+}
+
+// startContainer starts the long-running container of a deployment whose tasks are done.
+func (a *Agent) startContainer(ctx context.Context, d *fsm.Deployment, env map[string]string, log *stepLog) (inst fsm.Instance, err error) {
+	err = a.whenReady(ctx, d, log, func(made *fsm.Deployment) error {
+		if a.finished(d) { // while this start was waiting
+			return nil
+		}
+		return a.withCopies(ctx, d, func() (err error) {
+			if err := a.noteConversion(ctx, d, log); err != nil {
+				return err
+			}
+			if inst, err = a.cfg.Apps.Containers.EnsureContainer(ctx, made, env); err != nil {
+				return fmt.Errorf("failed to start the container of deployment %s: %w", d.ID, err)
+			}
+			return fault.Point("agent.container.after")
+		})
+	})
+	return inst, err
 }
 
 // finished reports whether the deployment's service has run to its end. It does not run again, on any node.

@@ -88,6 +88,19 @@ func (a *Agent) releaseFiles(ctx context.Context, project string, d *fsm.Deploym
 
 func filesLock(owner string) string { return "files " + owner }
 
+// withCopies calls start, which starts a container of d, while none of its kept copies is being released. The container could
+// otherwise write to a copy between its saving and its removal.
+func (a *Agent) withCopies(ctx context.Context, d *fsm.Deployment, start func() error) error {
+	for _, owner := range keptCopies(d) {
+		release, err := a.starts.Shared(ctx, filesLock(owner), nil)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	return start()
+}
+
 func (a *Agent) releaseCopy(ctx context.Context, c engine.FilesCopy) error {
 	release, err := a.starts.Exclusive(ctx, filesLock(c.Owner), nil)
 	if err != nil {

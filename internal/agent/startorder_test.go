@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -101,5 +102,29 @@ func TestPlaceWaitsForAnEarlierRetirement(t *testing.T) {
 		s.wantRunning()
 		pass(time.Minute)
 		s.wantRunning(1)
+	})
+}
+
+func TestAServiceThatWaitsForOthersIsRestarted(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		s.disk.on(hanging("Containers.WaitTask"))
+		s.compose(1, false, s.service("db", 1, nil), s.service("migrate", 2, []string{"db"}))
+		pass(time.Minute)
+		db := "shop/" + fsm.ChildID(id(1), "db")
+		if !strings.Contains(s.running(), db) {
+			t.Fatalf("%s runs", s.running())
+		}
+		starts := s.disk.count("Containers.EnsureContainer")
+		if pass(time.Minute); s.disk.count("Containers.EnsureContainer") != starts {
+			t.Error("a running container was started again")
+		}
+		s.restartWith(func() {})
+		if s.want(1, fsm.StatusRunning); !strings.Contains(s.running(), db) {
+			t.Errorf("%q runs after a reboot", s.running())
+		}
+		s.must(fsm.DeploymentCancel{ID: id(1)})
+		pass(time.Minute)
+		s.wantRunning()
 	})
 }

@@ -86,7 +86,7 @@ func (a *Agent) runTasksFrom(ctx context.Context, d *fsm.Deployment, first, tota
 		}
 		name := d.TaskName(n)
 		log.line("info", "running the "+name)
-		if err := a.cfg.Apps.Containers.StartTask(ctx, d, n, env); err != nil {
+		if err := a.withCopies(ctx, d, func() error { return a.cfg.Apps.Containers.StartTask(ctx, d, n, env) }); err != nil {
 			return fmt.Errorf("failed to start the %s: %w", name, err)
 		}
 		if err := fault.Point("agent.task.started"); err != nil {
