@@ -73,6 +73,11 @@ func (s *State) Volumes(p *Project) []VolumeRecord {
 	return s.inferVolumes(p)
 }
 
+// HasVolumeRecord reports whether the node should already have the project's volume. p may be nil.
+func (p *Project) HasVolumeRecord(name, node string) bool {
+	return p != nil && p.volume(name, node) >= 0
+}
+
 // ExpectedVolumes returns the volumes that a complete backup of the project must contain. These are the volumes that the
 // active deployment mounts on the nodes that run it, plus any of that deployment's volumes that are missing.
 func (s *State) ExpectedVolumes(p *Project) (out []VolumeRecord) {

@@ -122,6 +122,7 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 			}
 			return nil
 		},
+		VolumeRecorded: func(project, name string) bool { return n.fsm.State().Project(project).HasVolumeRecord(name, n.ID()) },
 		VolumeGeneration: func(project, name string) uint64 {
 			return n.fsm.State().Project(project).VolumeGeneration(name, n.ID())
 		},

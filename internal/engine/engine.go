@@ -158,6 +158,9 @@ type Config struct {
 	OnDiskFull func()
 	// CheckVolumes returns an error if a one-off container may not mount the deployment's volumes now. It may be nil.
 	CheckVolumes func(deployment string) error
+	// VolumeRecorded reports whether this node should already have a project's volume. Such a volume is never created for a
+	// container, because it would be empty. It may be nil.
+	VolumeRecorded func(project, name string) bool
 	// VolumeGeneration returns the generation of this node's Docker volume for a project's volume; see fsm.VolumeGeneration.
 	// If it is nil, the generation is 0.
 	VolumeGeneration func(project, name string) uint64

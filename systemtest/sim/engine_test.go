@@ -133,12 +133,18 @@ func (e nodeEngine) lookUp(id string) *container {
 }
 
 // create creates a container, in place of a stopped one with the same ID.
-func (e nodeEngine) create(id string, d *fsm.Deployment) *container {
+func (e nodeEngine) create(id string, d *fsm.Deployment) (*container, error) {
+	p := e.n.fsm.State().Project(d.Project)
+	for _, v := range d.Spec.Container.Volumes { // as engine.Config.VolumeRecorded
+		if p.HasVolumeRecord(v.Name, e.n.id) && e.volume(e.n.id, v.Name, p.VolumeGeneration(v.Name, e.n.id)) == nil {
+			return nil, errs.New(errs.Conflict, "volume %s is missing", v.Name)
+		}
+	}
 	e.remove(id)
 	c := &container{node: e.n.id, id: id, d: d, stopped: true, mounts: e.mount(d)}
 	e.containers = append(e.containers, c)
 	e.mountFiles(d)
-	return c
+	return c, nil
 }
 
 // run creates a deployment's container unless it exists, and starts it. A task starts only once.
@@ -148,13 +154,13 @@ func (e nodeEngine) run(ctx context.Context, d *fsm.Deployment, task bool) error
 		e.w.fatalf("%q of #%d runs again on %s, although it has finished", d.Service, d.Number, e.n.id)
 	}
 	var c *container
-	err := e.do(ctx, func() error {
+	err := e.do(ctx, func() (err error) {
 		if old := e.container(e.n.id, containerID(d.ID)); old != nil && !old.started.IsZero() && (task || old.running() || old.finished()) &&
 			(!d.Replicated() || old.mounts[0].Generation == e.n.fsm.State().Project(d.Project).VolumeGeneration(old.mounts[0].Name, e.n.id)) {
 			return nil
 		}
-		c = e.create(containerID(d.ID), d)
-		return nil
+		c, err = e.create(containerID(d.ID), d)
+		return err
 	})
 	if err != nil || c == nil {
 		return err

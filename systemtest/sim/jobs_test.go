@@ -15,8 +15,11 @@ import (
 func (e nodeEngine) CreateJob(ctx context.Context, d *fsm.Deployment, run string, index uint64, _ []string, _ map[string]string) (id string, err error) {
 	id = containerID(fsm.NewID())
 	return id, e.do(ctx, func() error {
-		e.create(id, d).job = &engine.JobContainer{ID: id, Run: run, Index: index}
-		return nil
+		c, err := e.create(id, d)
+		if err == nil {
+			c.job = &engine.JobContainer{ID: id, Run: run, Index: index}
+		}
+		return err
 	})
 }
 

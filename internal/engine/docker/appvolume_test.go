@@ -2,17 +2,22 @@ package docker
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
 
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/volume"
 
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/volumes"
 )
 
 func TestVolumesOutliveContainers(t *testing.T) {
@@ -106,5 +111,40 @@ func TestForeignVolumeIsNotAdopted(t *testing.T) {
 	})
 	if _, err := e.EnsureContainer(t.Context(), d, nil); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), name) || strings.Contains(errs.From(err).Hint, "volume rm") {
 		t.Errorf("ensure: %v", err)
+	}
+}
+
+// Docker can prune a volume whenever no container refers to it.
+func TestNothingRunsOnAPrunedVolume(t *testing.T) {
+	t.Parallel()
+	recorded := false
+	e := open(t, func(c *engine.Config) { c.VolumeRecorded = func(string, string) bool { return recorded } })
+	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
+	e.ensureApp(t, d, nil)
+	recorded = true
+	name := e.VolumeName("shop", "data")
+	if err := errors.Join(e.StopContainer(t.Context(), d.Project, d.ID, 0), e.API.VolumeRemove(t.Context(), name, false)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := e.EnsureContainer(t.Context(), d, nil); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("starting a service: %v", err)
+	}
+	if _, err := e.API.VolumeInspect(t.Context(), name); !cerrdefs.IsNotFound(err) {
+		t.Errorf("an empty volume was created: %v", err)
+	}
+
+	// The engine creates a volume that is pruned after the last check.
+	mounts := []mount.Mount{{Type: mount.TypeVolume, Source: name, Target: "/data"}}
+	defer func() { _ = e.API.VolumeRemove(t.Context(), name, false) }() // it has no labels, so the sweep would leave it
+	b := daemon.Blueprint{Part: daemon.App(d.Project, d.ID), Name: e.ContainerName(daemon.App(d.Project, d.ID)), Host: &container.HostConfig{Mounts: mounts}}
+	b.Config = &container.Config{Image: d.Artifact.Image.ID, Labels: e.Labels(b.Part)}
+	if _, err := e.CreateContainer(t.Context(), b, nil); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("creating a container: %v", err)
+	}
+	if _, err := e.CreateHelper(t.Context(), volumes.Copier("shop", "scan", mounts...)); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("creating a helper: %v", err)
+	}
+	if err := e.API.VolumeRemove(t.Context(), name, false); err != nil {
+		t.Errorf("a container is left: %v", err)
 	}
 }

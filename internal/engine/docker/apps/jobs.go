@@ -43,7 +43,7 @@ func (rn *Runner) CreateJob(ctx context.Context, d *fsm.Deployment, run string, 
 	// Create the job's volumes, because there may be no service that has created them.
 	if d.IsJob() {
 		for _, v := range d.Spec.Container.Volumes {
-			if _, err := rn.volumes.CreateVolume(ctx, d, v.Name, ""); err != nil {
+			if _, err := rn.volumes.EnsureVolume(ctx, d, v.Name); err != nil {
 				return "", err
 			}
 		}

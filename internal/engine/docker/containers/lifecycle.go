@@ -106,6 +106,9 @@ func (sv *Supervisor) CreateContainer(ctx context.Context, want daemon.Blueprint
 	if err != nil {
 		made.ID, err = sv.adopt(ctx, want, err)
 	}
+	if err == nil {
+		err = sv.CheckCreated(ctx, made.ID, want.Host.Mounts)
+	}
 	if err != nil {
 		return "", err
 	}

@@ -129,7 +129,10 @@ func (tb *Toolbox) CreateHelper(ctx context.Context, h Helper) (id string, err e
 	created, err := daemon.Query(context.WithoutCancel(ctx), tb.Client, "create a helper container to "+h.Purpose, func(ctx context.Context) (container.CreateResponse, error) {
 		return tb.API.ContainerCreate(ctx, &config, &h.Host, nil, nil, "")
 	})
-	return created.ID, err
+	if err != nil {
+		return "", err
+	}
+	return created.ID, tb.CheckCreated(context.WithoutCancel(ctx), created.ID, h.Host.Mounts)
 }
 
 // SweepHelpers removes the helper containers of earlier processes.

@@ -57,11 +57,11 @@ func (vm *Manager) AdoptImageVolumes(ctx context.Context, d *fsm.Deployment) err
 	return nil
 }
 
-// EnsureMounts creates the deployment's volumes and adds the mounts for its image volumes to the blueprint. These
+// EnsureMounts creates the deployment's new volumes and adds the mounts for its image volumes to the blueprint. These
 // mounts are not part of the configuration digest, so a container with the data in an anonymous volume still matches.
 func (vm *Manager) EnsureMounts(ctx context.Context, d *fsm.Deployment, want daemon.Blueprint) error {
 	for _, v := range d.Spec.Container.Volumes {
-		made, err := vm.CreateVolume(ctx, d, v.Name, "")
+		made, err := vm.EnsureVolume(ctx, d, v.Name)
 		if err != nil {
 			return err
 		}

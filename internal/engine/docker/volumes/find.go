@@ -113,15 +113,31 @@ func StaleVolumeName(clusterID, project string, v fsm.StaleVolume) string {
 // create it empty.
 func (vm *Manager) RequireVolumes(ctx context.Context, d *fsm.Deployment) error {
 	for _, v := range d.Spec.Container.Volumes {
-		found, err := vm.findVolume(ctx, d.Project, v.Name)
-		if err != nil {
+		if err := vm.requireVolume(ctx, d.Project, v.Name); err != nil {
 			return err
-		}
-		if found.ID == "" {
-			return errs.New(errs.Conflict, "volume %s is missing on node %s", v.Name, vm.Config.NodeID).WithHint("check the volumes: kontiki volume list %s", d.Project)
 		}
 	}
 	return nil
+}
+
+func (vm *Manager) requireVolume(ctx context.Context, project, name string) error {
+	found, err := vm.findVolume(ctx, project, name)
+	if err == nil && found.ID == "" {
+		return errs.New(errs.Conflict, "volume %s is missing on node %s", name, vm.Config.NodeID).WithHint("check the volumes: kontiki volume list %s", project)
+	}
+	return err
+}
+
+// EnsureVolume returns a volume for a container of the deployment, and creates it if it is new. The caller's own check is not
+// enough: Docker may prune the volume once the previous container has been removed.
+func (vm *Manager) EnsureVolume(ctx context.Context, d *fsm.Deployment, name string) (volume.Volume, error) {
+	if vm.Config.VolumeRecorded == nil || !vm.Config.VolumeRecorded(d.Project, name) {
+		return vm.CreateVolume(ctx, d, name, "")
+	}
+	if err := vm.requireVolume(ctx, d.Project, name); err != nil {
+		return volume.Volume{}, err
+	}
+	return vm.inspectVolume(ctx, vm.VolumeName(d.Project, name))
 }
 
 // VolumeNames implements engine.Engine.
