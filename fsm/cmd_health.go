@@ -89,7 +89,7 @@ func applyHealthNote(t *tx, _ Command, b HealthNote) (any, error) {
 	if d.Status != StatusActive {
 		return nil, nil
 	}
-	t.releaseMoveSnapshot(d.Project)
+	t.releaseMoveSnapshots(d.Project)
 	p := *t.state().Project(d.Project)
 	status, reason := b.Status, b.Reason
 	if d.IsChild() {

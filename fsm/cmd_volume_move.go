@@ -26,6 +26,10 @@ type Move struct {
 	RoundAt Time   `json:"round_at"`
 	// Done is the number of bytes that have been copied in the current phase.
 	Done int64 `json:"done,omitempty"`
+	// FailedAt is when the move failed, from Level9 on.
+	FailedAt Time `json:"-" cbor:"failed_at,omitempty" level:"9,optional"`
+	// Adopted is set if one of the volumes was adopted after the move. It may have other data than the move's snapshots.
+	Adopted bool `json:"-" cbor:"adopted,omitempty" level:"9,optional"`
 }
 
 // The phases that only a move has.

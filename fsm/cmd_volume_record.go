@@ -158,6 +158,7 @@ func applyVolumeAdopt(t *tx, _ Command, b VolumeAdopt) (any, error) {
 	}
 	for _, r := range missing {
 		t.dissolveGroups(b.Project, r.Name)
+		t.keepMoveSnapshots(b.Project, r.Name)
 	}
 	t.editVolumes(b.Project, func(p *Project) {
 		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool { return slices.Contains(missing, r) })

@@ -10,6 +10,9 @@ import (
 func (t *tx) enterMovePhase(project string, r Restore, phase RestorePhase) {
 	move := *r.Move
 	r.Phase, r.Move, move.Done = phase, &move, 0
+	if phase == RestoreFailed && t.has(feature.SafetySnapshots) {
+		move.FailedAt = t.now
+	}
 	t.putRestore(project, r)
 }
 
@@ -80,7 +83,7 @@ func (t *tx) noteMoveHealth(project string, r Restore, reason string) {
 	put(t, tableProjects, &p, &p.Indexes)
 }
 
-// completeMove switches to the target. The final snapshot is the way back if the target fails; see releaseMoveSnapshot.
+// completeMove switches to the target. The final snapshot is the way back if the target fails; see releaseMoveSnapshots.
 func (t *tx) completeMove(p *Project, r Restore) {
 	reason := "moved to node " + r.Node
 	t.enterMovePhase(p.Name, r, RestoreComplete)
@@ -91,20 +94,40 @@ func (t *tx) completeMove(p *Project, r Restore) {
 	})
 }
 
-// releaseMoveSnapshot deletes the final snapshot of the project's last move once the services that mount its volumes are
-// healthy on the target. Until then, a failover can return to the source with it. A project with a schedule keeps it.
-func (t *tx) releaseMoveSnapshot(project string) {
+// releaseMoveSnapshots deletes the snapshots that the project's last move has kept, once the services are healthy with the same data
+// on the volumes' owner. Until then, a recovery may need them. A project with a schedule keeps the final snapshot of a completed move.
+func (t *tx) releaseMoveSnapshots(project string) {
 	s := t.state()
 	p := s.Project(project)
 	r := p.Restore
-	if !t.has(feature.SafetySnapshots) || r == nil || r.Move == nil || r.Phase != RestoreComplete || s.SnapshotPolicy(p).Enabled() || p.Failover.uses(r.Snapshot) {
+	if !t.has(feature.SafetySnapshots) || r == nil || r.Move == nil || r.Move.Adopted {
 		return
 	}
-	healthy := func(w *Deployment) bool {
-		return slices.ContainsFunc(w.Instances, func(i Instance) bool { return i.Node == r.Node && i.Status == HealthHealthy })
+	if r.Phase == RestoreComplete && !s.SnapshotPolicy(p).Enabled() && s.healthyOn(p, r.Volumes, r.Node, 0) ||
+		r.Move.FailedAt != 0 && s.healthyOn(p, r.Volumes, r.From, r.Move.FailedAt) { // an earlier status may be outdated
+		t.eraseMoveSnapshots(project, *r, func(v *VolumeSnapshot) bool { return len(v.Discarded) > 0 || p.Failover.uses(v.Number) })
 	}
-	if users := s.runningUsers(p, r.Volumes); len(users) > 0 && every(users, healthy) {
-		t.eraseMoveSnapshots(project, *r, func(*VolumeSnapshot) bool { return false })
+}
+
+// healthyOn reports whether services run with the volumes, all of them have become healthy on the node no earlier than since, and
+// none of the volumes is missing there.
+func (s *State) healthyOn(p *Project, volumes []string, node string, since Time) bool {
+	healthy := func(w *Deployment) bool {
+		return slices.ContainsFunc(w.Instances, func(i Instance) bool { return i.Node == node && i.Status == HealthHealthy && i.Since >= since })
+	}
+	missing := func(r VolumeRecord) bool {
+		return r.Node == node && r.Missing != "" && slices.Contains(volumes, r.Name)
+	}
+	users := s.runningUsers(p, volumes)
+	return len(users) > 0 && every(users, healthy) && !slices.ContainsFunc(p.Volumes, missing)
+}
+
+// keepMoveSnapshots prevents releaseMoveSnapshots from deleting the snapshots of a volume that is being adopted.
+func (t *tx) keepMoveSnapshots(project, volume string) {
+	if old := t.state().Project(project).Restore; t.has(feature.SafetySnapshots) && old != nil && old.Move != nil && slices.Contains(old.Volumes, volume) {
+		r, move := *old, *old.Move
+		r.Move, move.Adopted = &move, true
+		t.putRestore(project, r)
 	}
 }
 
@@ -122,8 +145,12 @@ func (t *tx) failMove(project, failure string) {
 	if old.Phase == RestoreWriting {
 		t.discardCopies(project, r.Volumes, r.Node, "copy from a failed move")
 	}
-	// If the source is down, a snapshot may be the only copy of its data.
-	t.eraseMoveSnapshots(project, r, func(v *VolumeSnapshot) bool { return v.Status == SnapshotComplete && s.checkReady(r.From) != nil })
+	// If the source, its engine or its disk is down, a snapshot may be the only copy of its data; see releaseMoveSnapshots.
+	keep := s.checkReady(r.From) != nil
+	if last := s.VolumeSnapshot(project, r.Snapshot); t.has(feature.SafetySnapshots) {
+		keep = keep || last != nil && last.Status == SnapshotFailed || !s.healthyOn(s.Project(project), r.Volumes, r.From, 0)
+	}
+	t.eraseMoveSnapshots(project, r, func(v *VolumeSnapshot) bool { return keep && v.Status == SnapshotComplete })
 }
 
 // discardCopies orders the target of a failed move, restore or failover to delete the volumes that it may have created.

@@ -271,3 +271,74 @@ func TestAReplicasVolumeStaysCurrentUntilItRunsAgain(t *testing.T) {
 		})
 	}
 }
+
+// noteBlogHealth records the health of the live deployment of blog on a node.
+func (m *machine) noteBlogHealth(node string, statuses ...HealthStatus) {
+	m.t.Helper()
+	for _, status := range statuses {
+		m.ok(HealthNote{Deployment: m.state().Project("blog").Active, Status: status, Instances: []InstanceNote{{Node: node, Status: status}}})
+	}
+}
+
+func (m *machine) failMoveSnapshot() {
+	m.t.Helper()
+	v := m.state().VolumeSnapshot("blog", m.state().Project("blog").Restore.Snapshot)
+	m.ok(SnapshotReport{Ref: v.Ref(), Error: "the Docker engine does not respond"})
+}
+
+func TestAFailedMoveKeepsItsSnapshotsUntilTheSourceWorks(t *testing.T) {
+	cancel := func(m *machine) { m.ok(MoveCancel{Project: "blog"}) }
+	for name, test := range map[string]struct {
+		fail func(*machine)
+		kept int // from Level9 on
+	}{
+		"healthy":         {cancel, 0},
+		"failed snapshot": {(*machine).failMoveSnapshot, 1},
+		"unknown":         {func(m *machine) { m.noteBlogHealth("n1", HealthUnknown); cancel(m) }, 1},
+		"stopped":         {func(m *machine) { m.moveUntil("blog", RestoreStopping); cancel(m) }, 1},
+	} {
+		for level, want := range map[Level]int{Level8: 0, Level9: test.kept} {
+			m, _ := movingBlog(t, RestoreSyncing)
+			if level == Level9 {
+				m.ok(ClusterLevel{Level: level})
+			}
+			test.fail(m)
+			if name == "failed snapshot" {
+				m.noteBlogHealth("n1", HealthHealthy) // unchanged since before the failure
+			}
+			if got := len(m.state().VolumeSnapshots("blog")); got != want {
+				t.Errorf("%s at level %d: %d snapshots are kept, want %d", name, level, got, want)
+			}
+			if m.noteBlogHealth("n1", HealthUnknown, HealthHealthy); len(m.state().VolumeSnapshots("blog")) > 0 {
+				t.Errorf("%s at level %d: snapshots are left after the source has recovered", name, level)
+			}
+		}
+	}
+}
+
+func TestAMoveKeepsTheSnapshotOfAVolumeThatWasLost(t *testing.T) {
+	for _, owner := range []string{"n1", "n2"} { // after a failed and a completed move
+		for _, replace := range []Body{nil, VolumeAcceptEmpty{Project: "blog"}, VolumeAdopt{Project: "blog"}} {
+			m, _ := movingBlog(t, RestoreSyncing)
+			if m.ok(ClusterLevel{Level: Level9}); owner == "n1" {
+				m.failMoveSnapshot()
+			} else {
+				m.moveUntil("blog", RestoreComplete)
+				m.placeAll(owner)
+			}
+			report := func(id string) {
+				found := FoundVolume{Name: "data", ID: id, Generation: m.state().Project("blog").VolumeGeneration("data", owner)}
+				m.ok(VolumesReport{Project: "blog", Node: owner, Volumes: []FoundVolume{found}})
+			}
+			if report(""); replace != nil {
+				m.ok(replace)
+				report("another volume")
+				m.placeAll(owner)
+			}
+			m.noteBlogHealth(owner, HealthUnhealthy, HealthHealthy)
+			if !slices.ContainsFunc(m.state().VolumeSnapshots("blog"), func(v *VolumeSnapshot) bool { return v.Trigger == SnapshotMove }) {
+				t.Errorf("after %T on %s, the only copy of the data is deleted", replace, owner)
+			}
+		}
+	}
+}
