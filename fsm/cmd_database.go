@@ -354,8 +354,7 @@ func (b DatabaseRemove) Derive(s *State) (*Deployment, error) {
 	case p.Failover.Active():
 		return nil, errs.New(errs.Conflict, "a failover of project %q is in progress", p.Name).WithHint("try again when it has finished")
 	case g != nil && !s.staying(g.PrimaryNode()) && s.hasStandby(g): // only the primary's volume goes to the trash
-		return nil, errs.New(errs.Conflict, "the data of database %s cannot go to the trash, because its primary's node %s is leaving or has left the cluster", w.Service, g.PrimaryNode()).
-			WithHint("start the database if it is stopped, and wait until a standby has taken over: kontiki db members %s %s", p.Name, w.Service)
+		return nil, g.primaryLeaves()
 	case s.hasOneService(p.Name):
 		return nil, errs.New(errs.Conflict, "database %s is the only service of project %q", w.Service, p.Name).
 			WithHint("delete the project, which moves the data to the trash and permanently deletes its snapshots: kontiki projects delete %s", p.Name)

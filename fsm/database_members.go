@@ -222,12 +222,27 @@ func applyDatabaseDissolve(t *tx, _ Command, b DatabaseDissolve) (any, error) {
 	case g.Routed() == nil && g.Phase != GroupAdopting:
 		return nil, errs.New(errs.Conflict, "the replication of service %s cannot end while it has no primary", g.Service).
 			WithHint("wait for the failover, and deploy again; check it with: kontiki db members %s %s", g.Project, g.Service)
-	case d.mounts(g.Volume) && !s.staying(g.PrimaryNode()):
-		return nil, errs.New(errs.Conflict, "the replication of service %s cannot end while the primary's node %s is being removed", g.Service, g.PrimaryNode()).
-			WithHint("wait for the switchover, and deploy again; check it with: kontiki db members %s %s", g.Project, g.Service)
+	case !s.staying(g.PrimaryNode()) && (d.mounts(g.Volume) || s.hasStandby(g)):
+		return nil, g.primaryLeaves()
 	}
 	t.dropGroup(g)
 	return nil, nil
+}
+
+// primaryLeaves returns the error for ending a group whose primary's node is not staying. Only the primary's volume would remain current.
+func (g *DatabaseGroup) primaryLeaves() *errs.Error {
+	return errs.New(errs.Conflict, "the replication of service %s cannot end, because its primary's node %s is leaving or has left the cluster", g.Service, g.PrimaryNode()).
+		WithHint("start the database if it is stopped, and try again when a standby has taken over: kontiki db members %s %s", g.Project, g.Service)
+}
+
+// checkDroppedGroups refuses a deployment that no longer replicates a database whose data would remain only in stale volumes.
+func (s *State) checkDroppedGroups(d *Deployment) *errs.Error {
+	for g := range s.DatabaseGroupsOf(d.Project) {
+		if w := s.Workload(d, g.Service); !d.Preview && !s.staying(g.PrimaryNode()) && s.hasStandby(g) && (w == nil || s.GroupOf(w) == nil) {
+			return g.primaryLeaves()
+		}
+	}
+	return nil
 }
 
 // checkStoppedDissolution refuses a workload that ends a stopped database's replication, if only standbys may have the data.

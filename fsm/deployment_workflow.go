@@ -11,6 +11,12 @@ import (
 // enter moves the deployment into a phase and creates its steps. It passes straight through phases that have no work or
 // whose work was completed early.
 func (t *tx) enter(d *Deployment, phase Phase) {
+	if !d.IsParent() && !d.IsChild() && (phase == PhaseCopyingFiles || phase == PhaseActive) { // schedule and coordinate check a parent
+		if err := t.state().checkDroppedGroups(d); err != nil {
+			t.giveUp(d, "", err)
+			return
+		}
+	}
 	d.Phase, d.PhaseProgress, d.PhaseUpdatedAt, d.Attempt = phase, phase.Progress(), t.now, 1
 	if phase == PhaseActive {
 		t.activate(d)

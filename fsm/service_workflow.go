@@ -62,7 +62,10 @@ func (t *tx) coordinate(d *Deployment) {
 		t.abortChildren(d)
 	case d.Phase.Order() < PhaseCopyingFiles.Order():
 	case every(s.children(d), (*Deployment).awaitsSwitch):
-		if !t.recheck(d) {
+		if err := s.checkDroppedGroups(d); err != nil { // a node's removal began after schedule
+			t.giveUp(d, "", err)
+			t.abortChildren(d)
+		} else if !t.recheck(d) {
 			t.switchServices(d)
 		}
 	default:
@@ -90,7 +93,7 @@ func (t *tx) schedule(d *Deployment) {
 	if s := t.state(); slices.ContainsFunc(s.children(d), func(c *Deployment) bool { return s.TaskCount(c) > 0 }) {
 		err = s.CheckTaskLock(d) // fail now, so that no database is stopped for a deployment that cannot finish
 	}
-	if err = cmp.Or(err, t.state().checkStoppedDependencies(d)); err == nil && !d.Unplaced {
+	if err = cmp.Or(err, t.state().checkStoppedDependencies(d), t.state().checkDroppedGroups(d)); err == nil && !d.Unplaced {
 		err = t.placeChildren(d)
 	}
 	if d.NodeUsage = nil; err != nil {

@@ -275,5 +275,5 @@ func TestADatabaseIsNotRemovedWhileItsPrimaryLeaves(t *testing.T) {
 	s.Must(t, fsm.DatabaseAdopt{Group: r.Group().Ref(), SystemID: 7, Platform: "17", Timeline: 1})
 	r.Protect("n2", "n3")
 	s.Must(t, fsm.NodeRemove{ID: "n1"})
-	s.requireRefused(fsm.DatabaseRemove{ID: fsm.NewID(), Project: "shop", Service: "db"}, errs.Conflict, "cannot go to the trash")
+	s.requireRefused(fsm.DatabaseRemove{ID: fsm.NewID(), Project: "shop", Service: "db"}, errs.Conflict, "is leaving or has left")
 }

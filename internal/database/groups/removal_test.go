@@ -71,7 +71,56 @@ func TestReplicationDoesNotEndOnALeavingNode(t *testing.T) {
 	services[1].Spec.Container.Postgres = ""
 	c.Advance(id, services, func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseCopyingFiles })
 	c.Must(t, fsm.NodeRemove{ID: "n2"})
-	c.refuses(fsm.DatabaseDissolve{Deployment: fsm.ChildID(id, "db"), Node: "n2"}, "is being removed")
+	c.refuses(fsm.DatabaseDissolve{Deployment: fsm.ChildID(id, "db"), Node: "n2"}, "is leaving")
+}
+
+func TestTheVolumeDoesNotChangeWhileThePrimaryLeaves(t *testing.T) {
+	c := failedOver(t, 4)
+	id, services := c.Create(), replicated("1", "2")
+	services[1].Spec.Container.Volumes[0].Name = "other"
+	c.Advance(id, services, func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseCopyingFiles })
+	c.Must(t, fsm.NodeRemove{ID: "n2"})
+	c.refuses(fsm.DatabaseDissolve{Deployment: fsm.ChildID(id, "db"), Node: "n1"}, "is leaving")
+}
+
+func TestADatabaseIsNotDroppedWhileItsPrimaryLeaves(t *testing.T) {
+	for _, kind := range []string{"compose file", "single container"} {
+		for _, removal := range []fsm.Phase{fsm.PhaseBuilding, fsm.PhaseHealthCheck} {
+			c := failedOver(t, 4)
+			live, started := c.State().Project("shop").Active, false
+			step := func(w *fsm.Deployment) {
+				if w.Phase == removal && c.State().Node("n2").State != fsm.NodeLeaving {
+					c.Must(t, fsm.NodeRemove{ID: "n2"})
+				}
+				started = started || w.Phase == fsm.PhaseCopyingFiles
+			}
+			deploy := func() *fsm.Deployment {
+				if kind == "single container" {
+					return c.Run(t, c.Create(), "n1", func(w *fsm.Deployment, _ *fsm.StepReport) { step(w) })
+				}
+				return c.Advance(c.Create(), replicated("2", "1")[:1], func(w *fsm.Deployment, _ fsm.StepReport) bool { step(w); return false })
+			}
+			d := deploy()
+			if d.Failure == nil || !strings.Contains(d.Failure.Message, "is leaving") || started != (removal == fsm.PhaseHealthCheck) {
+				t.Fatalf("%s, removal in %s: the deployment is %s (started: %t): %+v", kind, removal, d.Status, started, d.Failure)
+			}
+			for _, w := range c.State().Workloads(d) {
+				if !w.Status.InVain() || len(w.Instances) > 0 {
+					t.Errorf("%s, removal in %s: a workload is %s on %+v", kind, removal, w.Status, w.Instances)
+				}
+			}
+			if c.Repair(); c.State().Project("shop").Active != live {
+				t.Errorf("%s, removal in %s: the live deployment has changed", kind, removal)
+			}
+			c.want("n1 n2 n3", "n2", "")
+			c.Fence()
+			c.Promote("n3")
+			if d = deploy(); d.Status != fsm.StatusActive {
+				t.Fatalf("%s, removal in %s: after the promotion, the deployment is %s: %+v", kind, removal, d.Status, d.Failure)
+			}
+			c.want("", "n3", "n1")
+		}
+	}
 }
 
 // noteHealth records the health of the database's containers on the nodes.
