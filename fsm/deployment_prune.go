@@ -22,7 +22,11 @@ func (t *tx) pruneDeployments(project string) {
 	}
 	var gone []*Deployment
 	looked, most := 0, pruneScanLimit+s.Settings().Keep
+	kept := s.lastToMount(p)
 	for d := range s.oldestOf(project) {
+		if kept[d.ID] {
+			continue
+		}
 		if looked++; d.Number >= p.NextNumber-KeepDeployments || looked > most || len(gone) == pruneBatch {
 			break
 		}
@@ -30,7 +34,7 @@ func (t *tx) pruneDeployments(project string) {
 			gone = append(gone, d)
 		}
 	}
-	gone = append(gone, s.prunableChildren(p)...)
+	gone = append(gone, s.prunableChildren(p, kept)...)
 	if len(gone) == 0 {
 		return
 	}
@@ -45,12 +49,12 @@ func (t *tx) pruneDeployments(project string) {
 
 // prunableChildren returns the oldest child deployments that remain only as history and are older than the project's
 // newest KeepDeployments deployments. A child that a later deployment still uses is never returned, whatever its age.
-func (s *State) prunableChildren(p *Project) (out []*Deployment) {
+func (s *State) prunableChildren(p *Project, kept map[string]bool) (out []*Deployment) {
 	for w := range walk[Deployment](s.txn.Get(tableDeployments, byWorkload+"_prefix", key(p.Name))) {
 		if w.Number >= p.NextNumber-KeepDeployments || len(out) == 2*MaxServices {
 			break
 		}
-		if w.IsChild() && w.over() {
+		if w.IsChild() && w.over() && !kept[w.ID] {
 			out = append(out, w)
 		}
 	}

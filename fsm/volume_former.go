@@ -16,6 +16,24 @@ func (s *State) CurrentVolumes(p *Project) []VolumeRecord {
 	})
 }
 
+// lastToMount returns the ID of the last workload that ran with each volume that is recorded on several nodes. From Level9 on, it is
+// not pruned, because CurrentVolumes requires it to identify the outdated copies.
+func (s *State) lastToMount(p *Project) map[string]bool {
+	ids := map[string]bool{}
+	for _, r := range p.Volumes {
+		if nodes := nodesOf(p.Volumes, r.Name); !s.Has(feature.Lineage) || len(nodes) < 2 || r.Node != nodes[0] {
+			continue
+		}
+		for w := range s.WorkloadsOf(p.Name) {
+			if (w.Status == StatusActive || w.Status == StatusSuperseded) && w.mounts(r.Name) {
+				ids[w.ID] = true
+				break
+			}
+		}
+	}
+	return ids
+}
+
 // withoutOutdated returns a copy of the project without the outdated copies of former replicas. Below Level9, it has all its Volumes.
 func (s *State) withoutOutdated(p *Project) *Project {
 	c := *p

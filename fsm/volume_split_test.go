@@ -65,3 +65,30 @@ func TestTheVolumesOfAServiceCanBeMovedTogetherAgain(t *testing.T) {
 	m.wantVolumes("data@n2 uploads@n2")
 	m.wantPlaceable(live, "n2")
 }
+
+func TestPruningKeepsTheCopyOfAFormerReplicaOutdated(t *testing.T) {
+	for _, level := range []Level{Level8, Level9} {
+		m := forServices(t)
+		if level == Level9 {
+			m.ok(ClusterLevel{Level: level})
+		}
+		two := m.serve(withUploads(replicated(1, 2)), "n1", "n2")
+		single := m.serve(withUploads(exclusive(2)), "n1")
+		m.serve(exclusive(3), "n1")
+		m.finishAllRepairs()
+		for _, id := range []string{two, single} {
+			m.ok(DeploymentCollect{ID: id, Reason: "test"})
+		}
+		m.finishAllRepairs()
+		for n := range KeepDeployments {
+			m.ok(DeploymentCancel{ID: m.create(10+n, "blog")})
+		}
+		s := m.state()
+		if got := listVolumes(s.CurrentVolumes(s.Project("blog"))); level == Level9 && got != "data@n1 uploads@n1" {
+			t.Errorf("the current volumes are %q", got)
+		}
+		if s.Deployment(two) != nil || (s.Deployment(single) != nil) != (level == Level9) {
+			t.Errorf("at level %d, the wrong deployments are pruned", level)
+		}
+	}
+}
