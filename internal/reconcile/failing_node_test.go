@@ -6,6 +6,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
@@ -136,6 +137,54 @@ func TestNextDeploymentAvoidsAFailedEngine(t *testing.T) {
 			f.settle()
 			if now := f.nodesOf("app"); len(now) != 1 || (now[0] != node) != tt.moves {
 				t.Errorf("%+v, in a repair: %t: it failed on %s, and now runs on %v", tt, inRepair, node, now)
+			}
+		}
+	}
+}
+
+func TestAReplicaThatItsNodeCannotStartIsReplaced(t *testing.T) {
+	for _, tt := range []struct {
+		nodes    int
+		code     errs.Code
+		spec     []func(*fsm.Spec)
+		database string
+		want     int
+	}{
+		{nodes: 3, code: errs.DockerError, want: 2},
+		{nodes: 3, code: errs.DiskFull, want: 2},
+		{nodes: 1, code: errs.DockerError, want: 1},
+		{nodes: 3, code: errs.Unhealthy, want: 1},
+		{nodes: 3, code: errs.DockerError, spec: []func(*fsm.Spec){withVolume}, want: 1},
+		{nodes: 3, code: errs.DockerError, database: "/app/db.sqlite", want: 1},
+	} {
+		for _, kind := range []fsm.RepairKind{fsm.RepairPlace, fsm.RepairRestart} {
+			f := newFleet(t, fsm.LevelNewest, tt.nodes)
+			id := f.container("app", false, tt.spec...)
+			f.settle()
+			broken := f.nodesOf("app")[0]
+			f.must(fsm.RepairOrder{Repair: kind, Node: broken, Project: "app", Deployment: id})
+			f.failRepairs(broken, string(tt.code)+": failed")
+			for range 4 { // only the other nodes' repairs succeed
+				o := f.observe()
+				o.Hosts = map[string]placement.Host{broken: {Databases: map[string]string{id: tt.database}}}
+				for _, b := range Plan(f.f.State(), o) {
+					f.must(b)
+				}
+				for _, node := range f.nodes() {
+					for r := range f.f.State().PendingRepairs(node) {
+						if r.Kind == fsm.RepairRetire {
+							t.Fatalf("%+v, %s: the replica on %s is retired", tt, kind, node)
+						} else if node != broken {
+							f.must(fsm.RepairReport{ID: r.ID, Node: node, Attempt: r.Attempt, Instance: fsm.Instance{Node: node}})
+						}
+					}
+				}
+			}
+			if got := f.nodesOf("app"); len(got) != tt.want {
+				t.Errorf("%+v, %s: it fails on %s, and the replicas are on %v", tt, kind, broken, got)
+			}
+			if f.settle(); len(f.nodesOf("app")) != 1 {
+				t.Errorf("%+v, %s: after the repair, the replicas are on %v", tt, kind, f.nodesOf("app"))
 			}
 		}
 	}

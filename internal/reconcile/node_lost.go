@@ -145,7 +145,15 @@ func (p *planner) counts(n *fsm.Node) bool {
 
 // keeps reports whether the deployment's instance on the node counts as a replica.
 func (p *planner) keeps(d *fsm.Deployment, n *fsm.Node) bool {
-	return n != nil && (p.counts(n) && placement.Fits(d, n) || p.stays(d, n))
+	return n != nil && (p.counts(n) && placement.Fits(d, n) && !p.cannotStart(d, n.ID) || p.stays(d, n))
+}
+
+// cannotStart reports whether the node keeps failing to start its stateless instance of the deployment. The instance stays
+// assigned, and its repair pending; once that succeeds, planBalance retires the surplus replica. A new leader waits for the
+// node's report, which may list a database in the container.
+func (p *planner) cannotStart(d *fsm.Deployment, node string) bool {
+	attempts := func(kind fsm.RepairKind) int { return p.orders().orders[order{node, kind, d.ID, ""}] }
+	return max(attempts(fsm.RepairPlace), attempts(fsm.RepairRestart)) > manyAttempts && p.o.Complete[node] != nil && p.scheduler().CannotStart(d, node)
 }
 
 // stays reports whether the deployment's instance stays on the node even if that is drained.

@@ -42,7 +42,6 @@ func (s *Scheduler) FailedBuilder(d *fsm.Deployment) string {
 // repair the service that the group replaces. It returns none if moving the group could leave data behind.
 func (s *Scheduler) failedEngines(group []*fsm.Deployment) (nodes []string) {
 	w, live := group[0], s.State.ActiveFor(group[0])
-	fixed := func(d *fsm.Deployment) bool { return !d.IsImage() || !movable(d) || d.MayHaveData() }
 	if slices.ContainsFunc(group, fixed) || live != nil && live.IsImage() && fixed(live) {
 		return nil
 	}
@@ -58,13 +57,21 @@ func (s *Scheduler) failedEngines(group []*fsm.Deployment) (nodes []string) {
 	return slices.DeleteFunc(nodes, func(n string) bool { return s.Hosts[n].Databases[live.ID] != "" })
 }
 
-// failingRepairs returns the nodes on which a place or restart repair of the workload keeps failing with an engine error.
+// fixed reports whether a failure is no reason to move the workload, because it is a site or could leave data behind.
+func fixed(w *fsm.Deployment) bool { return !w.IsImage() || !movable(w) || w.MayHaveData() }
+
+// CannotStart reports whether the node keeps failing to start its replica of the workload, and another node may take over.
+func (s *Scheduler) CannotStart(w *fsm.Deployment, node string) bool {
+	return !fixed(w) && s.Hosts[node].Databases[w.ID] == "" && slices.Contains(s.failingRepairs(w), node)
+}
+
+// failingRepairs returns the nodes on which a place or restart repair of the workload keeps failing with an engine error or a full disk.
 func (s *Scheduler) failingRepairs(w *fsm.Deployment) (nodes []string) {
 	for _, n := range s.Nodes {
 		for r := range s.State.PendingRepairs(n.ID) {
 			code, _, _ := strings.Cut(r.Message, ": ") // nodes prefix the message with the error's code
 			starts := r.Kind == fsm.RepairPlace || r.Kind == fsm.RepairRestart
-			if starts && r.Deployment == w.ID && r.Attempt > ManyAttempts && isEngineError(errs.Code(code)) {
+			if starts && r.Deployment == w.ID && r.Attempt > ManyAttempts && (isEngineError(errs.Code(code)) || errs.Code(code) == errs.DiskFull) {
 				nodes = append(nodes, n.ID)
 			}
 		}
