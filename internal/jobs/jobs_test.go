@@ -212,6 +212,32 @@ func TestRetriesAndHistoryAreBounded(t *testing.T) {
 	}
 }
 
+func TestARetryAvoidsTheNodeOfTheFailedRun(t *testing.T) {
+	for _, tt := range []struct {
+		volumes []fsm.Volume
+		other   fsm.NodeState
+		want    string
+	}{
+		{nil, fsm.NodeReady, "n1 n2 n1"},
+		{nil, fsm.NodeLost, "n1 n1 n1"},
+		{[]fsm.Volume{{Name: "data", Path: "/data"}}, fsm.NodeReady, "n1 n1 n1"},
+	} {
+		c := newCluster(t, fsm.JobSpec{Retries: 2}, tt.volumes...)
+		image := c.State().Deployment(c.job().Deployment).Artifact.Image
+		c.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.ImageDescribe{ID: image.ID})
+		c.Must(t, fsm.NodeStatus{ID: "n2", State: tt.other}, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+		var nodes []string
+		for range 3 {
+			c.lead("0s")
+			nodes = append(nodes, c.job().Unfinished().Node)
+			c.finish(fsm.JobFailed)
+		}
+		if got := strings.Join(nodes, " "); got != tt.want {
+			t.Errorf("%+v: the attempts ran on %s", tt, got)
+		}
+	}
+}
+
 func TestOnlyARunThatHasNotStartedMoves(t *testing.T) {
 	c := newCluster(t, hourly(fsm.JobSchedule{}))
 	c.lead("30m", "1h")
