@@ -3,7 +3,9 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
@@ -15,6 +17,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/peer"
 )
 
@@ -63,12 +66,15 @@ func (t *Volumes) Open(ctx context.Context, node, project string, progress func(
 		if t.Replica.State().Node(node) == nil {
 			return nil, nil, errs.New(errs.NotFound, "the node is no longer a member of the cluster")
 		}
-		ctx := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: func(int, textproto.MIMEHeader) error { progress(); return nil }})
+		ctx, cancel := context.WithCancelCause(ctx)
+		go t.cancelIfLost(ctx, node, cancel)
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: func(int, textproto.MIMEHeader) error { progress(); return nil }})
 		res, err := t.Peers.Open(ctx, node, peer.Call{Path: "/volumes/" + project})
 		if err != nil {
-			return nil, nil, err
+			defer cancel(nil)
+			return nil, nil, cmp.Or(context.Cause(ctx), err)
 		}
-		return res.Body, func() []string { return strings.Fields(res.Trailer.Get(headerVolumes)) }, nil
+		return remoteData{res.Body, ctx, cancel}, func() []string { return strings.Fields(res.Trailer.Get(headerVolumes)) }, nil
 	}
 	if t.Engine == nil {
 		return nil, nil, errs.New(errs.NoEngine, "node %q has no Docker engine", t.Node)
@@ -81,6 +87,37 @@ func (t *Volumes) Open(ctx context.Context, node, project string, progress func(
 		w.CloseWithError(err)
 	}()
 	return r, func() []string { return found }, nil
+}
+
+// cancelIfLost cancels a request once its node is lost or removed. An idle timeout cannot detect a frozen node, because a
+// healthy one may be silent for long.
+func (t *Volumes) cancelIfLost(ctx context.Context, node string, cancel context.CancelCauseFunc) {
+	for range loop.Changes(ctx, t.Replica.Changed) {
+		if n := t.Replica.State().Node(node); n == nil || n.State == fsm.NodeLost {
+			cancel(errs.New(errs.Unavailable, "node %s is lost or has been removed", node))
+			return
+		}
+	}
+}
+
+// remoteData is the body of another node's response. If the request is cancelled, Read returns the cause.
+type remoteData struct {
+	body   io.ReadCloser
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+}
+
+func (r remoteData) Read(b []byte) (int, error) {
+	n, err := r.body.Read(b)
+	if err != nil && !errors.Is(err, io.EOF) {
+		err = cmp.Or(context.Cause(r.ctx), err)
+	}
+	return n, err
+}
+
+func (r remoteData) Close() error {
+	defer r.cancel(nil)
+	return r.body.Close()
 }
 
 // read writes a project's local volume data to w. It fails if a restore from a snapshot may have changed the data meanwhile.

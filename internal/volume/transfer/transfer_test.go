@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -67,4 +69,63 @@ func TestAnotherNodeReportsProgressAndErrors(t *testing.T) {
 	if _, _, err := v.Open(t.Context(), "n1", "busy", func() {}); errs.CodeOf(err) != errs.Timeout {
 		t.Errorf("got %v, want the node's error", err)
 	}
+}
+
+// frozenNode stops responding before or after the response's headers, or refuses the request.
+type frozenNode struct{ status int }
+
+func (n frozenNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	body, w := io.Pipe()
+	switch n.status {
+	case 0:
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	case http.StatusOK:
+		context.AfterFunc(r.Context(), func() { w.CloseWithError(r.Context().Err()) })
+	default:
+		w.Close()
+	}
+	return &http.Response{StatusCode: n.status, Body: body}, nil
+}
+
+func TestReadingFromAFrozenNodeEndsWhenItIsLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1"}, fsm.Node{ID: "n2", ClusterAddr: "n2:1"})
+		open := func(status int) (io.ReadCloser, error) {
+			v := &Volumes{Node: "n1", Replica: log.FSM, Peers: peer.Members{Client: peer.Client{HTTP: &http.Client{Transport: frozenNode{status}}},
+				Addr: func(string) (string, bool) { return "n2:1", true }}}
+			r, _, err := v.Open(context.Background(), "n2", "db", func() {}) // never cancelled, so that a leaked goroutine fails the test
+			return r, err
+		}
+		for _, status := range []int{0, http.StatusOK} {
+			log.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeAway})
+			done := make(chan error, 1)
+			go func() {
+				r, err := open(status)
+				if err == nil {
+					defer r.Close()
+					_, err = io.ReadAll(r)
+				}
+				done <- err
+			}()
+			select {
+			case err := <-done:
+				t.Fatalf("status %d: the read ended before the node was lost: %v", status, err)
+			case <-time.After(24 * time.Hour):
+			}
+			log.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+			if err := <-done; errs.CodeOf(err) != errs.Unavailable || !strings.Contains(err.Error(), "n2 is lost") {
+				t.Errorf("status %d: got %v", status, err)
+			}
+		}
+		log.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+		if _, err := open(http.StatusConflict); err == nil {
+			t.Error("a refused request succeeded")
+		}
+		r, err := open(http.StatusOK)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Close()
+	})
 }
