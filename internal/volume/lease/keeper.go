@@ -59,11 +59,13 @@ type Keeper struct {
 	// Only the goroutine that renews uses these.
 	guarded   map[string]bool // the projects whose existing containers are under their lease
 	unwritten bool            // whether the last committed renewal could not be written
+	// unrestored holds, by project, the containers of released leases whose restart policy has yet to be restored.
+	unrestored map[string][]string
 }
 
 // NewKeeper returns a Keeper that continues with the leases of the node's previous process.
 func NewKeeper(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, sync: syncAny, guarded: map[string]bool{}, replacing: make(chan struct{}, 1)}
+	k := &Keeper{cfg: cfg, sync: syncAny, guarded: map[string]bool{}, unrestored: map[string][]string{}, replacing: make(chan struct{}, 1)}
 	if cfg.Sync != nil {
 		k.sync = cfg.Sync
 	}
@@ -319,24 +321,26 @@ func (k *Keeper) release(ctx context.Context, wanted map[string]fsm.Millis) erro
 		ctx, cancel = context.WithTimeout(ctx, interval(wanted)*renewalsPerLease/3)
 		defer cancel()
 	}
+	level := slog.LevelDebug // only the first failure is a warning
 	for project, g := range k.snapshot() {
 		if _, keep := wanted[project]; keep {
+			delete(k.unrestored, project)
 			k.guarded[project] = k.guarded[project] && len(g.Containers) < maxContainers
 			continue
 		}
 		delete(k.guarded, project)
-		// Ignore a watchdog that does not respond: it reads the file when it starts.
 		if err := k.write(func(all grants) { delete(all, project) }); err != nil {
 			return err
 		}
-		// If the volumes have left this node, the engine must never start the old containers again.
-		p := k.cfg.Replica.State().Project(project)
-		restart := p != nil && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Node == k.cfg.Node })
-		for _, id := range g.Containers {
-			if err := k.cfg.Engine.SetAutoRestart(ctx, id, restart); err != nil {
-				return err
-			}
+		_, _ = k.remaining(ctx) // a watchdog that does not respond reads the file when it starts
+		k.unrestored[project], level = append(k.unrestored[project], g.Containers...), slog.LevelWarn
+	}
+	// The grants end first. On a hung engine they would expire, and the watchdog would kill healthy containers.
+	if err := k.restorePolicies(ctx); err != nil {
+		if len(wanted) == 0 {
+			return err
 		}
+		k.cfg.Logger.Log(ctx, level, "cannot restore the restart policy of containers whose lease has ended", "error", err)
 	}
 	if len(wanted) > 0 || !k.dirty.Load() {
 		return nil
@@ -349,6 +353,22 @@ func (k *Keeper) release(ctx context.Context, wanted map[string]fsm.Millis) erro
 	}
 	k.dirty.Store(false)
 	return os.RemoveAll(k.cfg.Dir)
+}
+
+// restorePolicies restores the restart policy of the containers of released leases.
+func (k *Keeper) restorePolicies(ctx context.Context) error {
+	for project, ids := range k.unrestored {
+		// If the volumes have left this node, the engine must never start the old containers again.
+		p := k.cfg.Replica.State().Project(project)
+		restart := p != nil && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Node == k.cfg.Node })
+		for _, id := range ids {
+			if err := k.cfg.Engine.SetAutoRestart(ctx, id, restart); err != nil {
+				return err
+			}
+		}
+		delete(k.unrestored, project)
+	}
+	return nil
 }
 
 // maxContainers is the number of containers under one lease from which each renewal forgets those that were removed.

@@ -331,6 +331,32 @@ func TestReleasingALeaseOnAHungEngineLetsNoOtherExpire(t *testing.T) {
 	})
 }
 
+func TestTheRestartPolicyIsRestoredOnceTheEngineResponds(t *testing.T) {
+	for _, enabledAgain := range []bool{false, true} {
+		onMachine(t, func(m *machine) {
+			m.set(func() { m.hung = true })
+			m.deploy(fsm.FailoverPolicy{})
+			m.after(2*testLease, "a")
+			if enabledAgain {
+				m.stop() // so that the keeper next sees the lease and the engine together
+				m.deploy(fsm.FailoverPolicy{MaxLoss: 3_600_000})
+				m.set(func() { m.hung = false })
+				if err := m.keeper.renew(m.t.Context()); err != nil {
+					m.t.Fatal(err)
+				}
+			} else {
+				m.set(func() { m.hung = false })
+				m.after(testLease, "a")
+			}
+			m.set(func() {
+				if m.noRestart["a"] != enabledAgain || (m.watchdog != nil) != enabledAgain {
+					m.t.Errorf("enabled again: %t: restart is disabled for %v, and the watchdog is %v", enabledAgain, m.noRestart, m.watchdog)
+				}
+			})
+		})
+	}
+}
+
 // The leader waits only for the shorter lease as soon as it is committed, even if the node never learns of the commit.
 func TestAShorterLeaseAppliesBeforeItIsCommitted(t *testing.T) {
 	onMachine(t, func(m *machine) {
