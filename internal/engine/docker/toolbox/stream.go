@@ -42,8 +42,14 @@ func (tb *Toolbox) StartAttached(ctx context.Context, id string, stdin bool) (At
 		return Attached{Detach: func() {}}, err
 	}
 	waiting, cancel := context.WithCancel(ctx)
+	detach := func() { cancel(); conn.Close() }
 	exited := make(chan Exit, 1)
+	// ContainerWait blocks until the response's headers arrive. Only the body may take as long as the container.
+	limit := time.AfterFunc(tb.Limits.Call, cancel)
 	removed, failed := tb.API.ContainerWait(waiting, id, container.WaitConditionRemoved) // before the start, because it is removed as soon as it exits
+	if !limit.Stop() {
+		return Attached{Detach: detach}, daemon.WrapError("wait for container "+id, context.DeadlineExceeded)
+	}
 	go func() {
 		select {
 		case r := <-removed:
@@ -52,7 +58,7 @@ func (tb *Toolbox) StartAttached(ctx context.Context, id string, stdin bool) (At
 			exited <- Exit{Err: daemon.WrapError("wait for container "+id, err)}
 		}
 	}()
-	return Attached{conn, exited, func() { cancel(); conn.Close() }}, tb.StartContainer(ctx, id)
+	return Attached{conn, exited, detach}, tb.StartContainer(ctx, id)
 }
 
 // WhileResponsive runs an operation that waits for a container. It cancels it with DockerTimeout if the engine does not respond for Limits.Idle,

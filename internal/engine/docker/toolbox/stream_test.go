@@ -107,3 +107,14 @@ func TestStreamTimesOutOnlyIfTheEngineIsFrozen(t *testing.T) {
 		})
 	}
 }
+
+func TestStartAttachedTimesOutIfTheEngineIgnoresTheWaitRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tb, began := fakeEngine{delays: map[string]time.Duration{"wait": never}}.open(t), time.Now()
+		at, err := tb.StartAttached(t.Context(), "run", false)
+		defer at.Detach()
+		if errs.CodeOf(err) != errs.DockerTimeout || time.Since(began) != tb.Limits.Call {
+			t.Errorf("returned after %s: %v", time.Since(began), err)
+		}
+	})
+}
