@@ -70,7 +70,8 @@ func composeDoubt(tree fs.FS, spec fsm.Spec, file, finding string) *Doubt {
 
 // SuggestBuild extends the error of a default compose file if tree holds an application that can be deployed without it.
 func SuggestBuild(failed error, tree fs.FS, spec fsm.Spec) error {
-	if _, ambiguous := failed.(*fsm.AmbiguousError); ambiguous || errs.CodeOf(failed) != errs.Invalid || !Defaults(spec) {
+	ambiguous, _ := failed.(*fsm.AmbiguousError)
+	if errs.CodeOf(failed) != errs.Invalid || !Defaults(spec) || ambiguous != nil && errs.From(failed).Field == "build" { // a doubt has that hint
 		return failed
 	}
 	plan, err := Detect(tree, spec)
@@ -78,7 +79,11 @@ func SuggestBuild(failed error, tree fs.FS, spec fsm.Spec) error {
 		return failed
 	}
 	e := *errs.From(failed)
-	return e.WithHint("%s. If the compose file is only for development, deploy the application (%s) without it: %s", e.Hint, plan.Stack, useAuto)
+	extended := e.WithHint("%s. If the compose file is only for development, deploy the application (%s) without it: %s", e.Hint, plan.Stack, useAuto)
+	if ambiguous != nil { // the live deployment may still decide it
+		return &fsm.AmbiguousError{Accepts: ambiguous.Accepts, Err: extended}
+	}
+	return extended
 }
 
 // ProcfileOf returns the path of the Procfile that belongs to a spec's build.

@@ -1,9 +1,11 @@
 package detect
 
 import (
+	"strings"
 	"testing"
 	"testing/fstest"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -38,4 +40,19 @@ func TestProcfileThatRepeatsTheImageCommandGetsNoWarning(t *testing.T) {
 			t.Errorf("%q: got %q", lines, got)
 		}
 	}
+}
+
+func TestRouteErrorSuggestsTheApplicationAndStaysAmbiguous(t *testing.T) {
+	tree, spec := treeOf(nodeFiles("express", "start", "node app.js")), fsm.DefaultSpec()
+	got := SuggestBuild(&fsm.AmbiguousError{Accepts: fsm.ShapeCompose, Err: errs.New(errs.Invalid, "no route").WithHint("choose one")}, tree, spec)
+	if a, ok := got.(*fsm.AmbiguousError); !ok || a.Accepts != fsm.ShapeCompose || !strings.Contains(errs.From(got).Hint, "choose one. If the compose file is only") {
+		t.Errorf("got %#v", got)
+	}
+	if got := errs.From(SuggestBuild(ComposeDoubt(tree, spec, "compose.yaml").Err(), tree, spec)).Hint; strings.Count(got, useAuto) != 1 {
+		t.Errorf("a doubt has the hint %q", got)
+	}
+}
+
+func treeOf(input string) fstest.MapFS {
+	return parseCase(input, func(text string) []byte { return []byte(text) })
 }

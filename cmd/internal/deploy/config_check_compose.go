@@ -57,10 +57,15 @@ func (k *configCheckCmd) runCompose(ctx context.Context, flags *pflag.FlagSet, p
 	project, err := config.FindProjectFile(dir)
 	switch {
 	case uses:
-		if _, err := k.scan(ctx, flags, dir, p); errors.As(err, new(*fsm.AmbiguousError)) && errs.From(err).Field == "build" {
-			warnings = append(warnings, errs.From(err).Message+"; "+errs.From(err).Hint)
+		_, doubt := k.scan(ctx, flags, dir, p)
+		if !errors.As(doubt, new(*fsm.AmbiguousError)) || errs.From(doubt).Field != "build" {
+			return true, k.checkCompose(folder, p, warnings, nil)
 		}
-		return true, k.checkCompose(folder, p, warnings, nil)
+		warning := errs.From(doubt).Message + "; " + errs.From(doubt).Hint
+		if err = k.checkCompose(folder, p, append(warnings, warning), nil); err != nil {
+			k.app.Warn(warning) // kontiki deploy reports this first
+		}
+		return true, err
 	case files == nil, p.Spec.Build != nil, err == nil && folder.Has(filepath.Base(project)):
 		return false, nil
 	}

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"io/fs"
 	"path"
 	"reflect"
 	"slices"
@@ -94,7 +95,19 @@ var configurationFiles = []string{".conf", ".cnf", ".cfg", ".ini", ".json", ".to
 
 // usesSource reports whether the service builds an image or mounts something from the source that may be code.
 func (s *service) usesSource() bool {
-	return s.in.Build != nil || !s.isDatastore() && slices.ContainsFunc(s.compose.TreePaths(), func(name string) bool {
-		return !slices.Contains(configurationFiles, path.Ext(name))
-	})
+	return s.in.Build != nil || !s.isDatastore() && slices.ContainsFunc(s.compose.TreePaths(), s.mayBeCode)
+}
+
+// mayBeCode reports whether a path is neither a configuration file nor a small subfolder that has only such files and hidden ones.
+func (s *service) mayBeCode(root string) bool {
+	if slices.Contains(configurationFiles, path.Ext(root)) {
+		return false
+	}
+	entries := 0
+	return root == "." || fs.WalkDir(s.tree, root, func(name string, entry fs.DirEntry, err error) error {
+		if entries++; err == nil && entries <= 100 && (entry.IsDir() || entry.Name()[0] == '.' || slices.Contains(configurationFiles, path.Ext(name))) {
+			return nil
+		}
+		return fs.ErrInvalid
+	}) != nil
 }

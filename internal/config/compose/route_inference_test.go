@@ -52,3 +52,10 @@ func TestPortsOfInternalServicesAreNotPublished(t *testing.T) {
 	equal(t, "live ports", live.Services[0].Spec.Network.Ports, ports)
 	contains(t, strings.Join(live.Warnings, "\n"), "port 2222/tcp stays published")
 }
+
+func TestFolderOfConfigurationFilesIsNotCode(t *testing.T) {
+	for file, want := range map[string]bool{"login/realms/b.json": true, "login/.gitkeep": true, "login/realms/b.php": false} {
+		f := files{"compose.yaml": "services: {login: {image: a, ports: ['80:80'], volumes: ['./login:/import']}}", "login/a.yaml": "", file: ""}
+		equal(t, file, mustLoad(t, f, Options{}).OnlyImages, want)
+	}
+}
