@@ -59,10 +59,16 @@ func TestAdviceOnExampleValues(t *testing.T) {
 		"SIGNING_KEY=9f2c61d0b7":                             "",
 		"SIGNING_KEY=$OWN":                                   "",
 		"SIGNING_KEY=/run/secrets/key":                       "",
+		"ADMIN_PASSWORD=password":                            weak + "ADMIN_PASSWORD.",
+		"FEEDBACK_PASSWORD=password":                         weak + "FEEDBACK_PASSWORD.",
+		"PGPASSWORD=password":                                "",
+		"SHOP_POSTGRES_PASSWORD=password":                    "",
+		"SPRING_DATASOURCE_PASSWORD=password":                "",
+		"STORE_PASSWORD=password":                            "",
 		"DB_PASSWORD=password":                               "",
 	} {
 		f := files{"compose.yaml": "services: {web: {image: a, ports: ['8080:80'], environment: ['" + variable + "']}," +
-			"db: {image: postgres, ports: ['5432:5432'], environment: [POSTGRES_PASSWORD=password]}}"}
+			"store: {image: postgres, ports: ['5432:5432'], environment: [POSTGRES_PASSWORD=password]}}"}
 		wantWarning(t, f, Options{Variables: map[string]string{"OWN": "my-secret"}}, want)
 	}
 	wantWarning(t, files{"Dockerfile": "FROM a", "compose.yaml": "services: {web: {ports: ['80:80'], build: {args: [API=http://127.0.0.1/api]}}}"}, Options{}, local+"API.")

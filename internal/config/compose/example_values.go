@@ -25,6 +25,7 @@ var (
 	publicHost    = regexp.MustCompile(`\w\.[a-z]{2,}(?:$|[\s,:/"'])`)
 	domainName    = regexp.MustCompile(`(?i)(DOMAIN|SERVER_?NAME|ALLOWED_HOSTS|FQDN)$`)
 	listenName    = regexp.MustCompile(`(?i)LISTEN|BIND|HEALTH|INTERNAL`)
+	databaseName  = regexp.MustCompile(`(db|sql|(^|-)pg)(-|$|pass|pw)|data-?(base|source)|jdbc|dsn`)
 	replaceMe     = regexp.MustCompile(`(?i)(^|[^a-z])(change|replace)[ _-]?(me|this|with)`)
 	exampleSecret = regexp.MustCompile(`(?i)secret|insecure|password|example|^admin|^1234|^0000`)
 )
@@ -117,7 +118,7 @@ func (s *service) lacksAllVariables() bool {
 // warnOfExampleValues points out the variables and build arguments whose values only suit the author's machine.
 func (c *converter) warnOfExampleValues() {
 	webPorts := map[string]bool{"": true, "443": true} // the host ports that browsers may use
-	exempt := map[string]bool{}                        // the project's own secrets, and the passwords of private databases
+	exempt := map[string]bool{}                        // the project's own secrets
 	for _, value := range c.Variables {
 		exempt[value] = true
 	}
@@ -125,9 +126,6 @@ func (c *converter) warnOfExampleValues() {
 		endpoints := s.endpoints()
 		for _, p := range s.in.Ports {
 			webPorts[p.Published] = webPorts[p.Published] || hasPort(endpoints, int(p.Target))
-		}
-		for name, value := range s.out.Env {
-			exempt[value] = exempt[value] || strings.Contains(name, "PASS") && s.isDatastore()
 		}
 	}
 	_, host, _ := strings.Cut(c.URL, "://")
@@ -160,7 +158,8 @@ func (c *converter) warnOfExampleValues() {
 				local = append(local, name)
 			}
 			published := isSecretName(name) && value != "" && samples[name] == value
-			if !exempt[value] && (published || (replaceMe.MatchString(value) || (isSecretName(name) || strings.HasSuffix(name, "_PIN")) && exampleSecret.MatchString(value)) && !strings.Contains(value, "/")) {
+			if !exempt[value] && (published || (replaceMe.MatchString(value) || (isSecretName(name) || strings.HasSuffix(name, "_PIN")) && exampleSecret.MatchString(value)) && !strings.Contains(value, "/")) &&
+				!slices.ContainsFunc(c.services, func(db *service) bool { return db.hasPassword(name, value) }) {
 				weak = append(weak, name)
 			}
 		}
@@ -174,6 +173,22 @@ func (c *converter) warnOfExampleValues() {
 		c.warn(at, "these variables appear to have example values: %s. "+
 			"Replace them, and use random values for secrets. If a service has already stored one, change it there too", listNames(weak))
 	}
+}
+
+// hasPassword reports whether s is a datastore, and another service's variable holds its password. An equal value is not enough,
+// because the datastore is private and an account of the application is not.
+func (s *service) hasPassword(variable, value string) bool {
+	if !s.isDatastore() {
+		return false
+	}
+	words := slug(variable)
+	refers := databaseName.MatchString(words) || strings.Contains("-"+words+"-", "-"+slug(s.in.Name)+"-") || slices.ContainsFunc(strings.Split(words, "-"), datastoreImage.MatchString)
+	for name, password := range s.out.Env {
+		if password == value && strings.Contains(name, "PASS") && (refers || name == variable) {
+			return true
+		}
+	}
+	return false
 }
 
 func listNames(names []string) string { return errs.ClipTo(strings.Join(sortedSet(names), ", "), 300) }
