@@ -11,8 +11,10 @@ import (
 const legacyZones = `(?:US|Canada|Brazil|Mexico|Chile)/[\w-]{1,20}|Asia/(?:Calcutta|Katmandu|Rangoon|Saigon)|Europe/Kiev|America/Buenos_Aires|` +
 	`Egypt|GB|Hongkong|Iran|Israel|Japan|NZ|Poland|Portugal|PRC|ROK|Singapore|Turkey`
 
+// settingsModule matches the default settings in manage.py or wsgi.py.
+const settingsModule = `DJANGO_SETTINGS_MODULE["']\s*,\s*["']([\w.]+)`
+
 func (p *project) django(manage string, uses func(string) bool) {
-	const settingsModule = `DJANGO_SETTINGS_MODULE["']\s*,\s*["']([\w.]+)`
 	module := cmp.Or(find(settingsModule, p.read(manage)), find(`["'](\w+(?:\.\w+)*\.settings[\w.]*)["']`, p.read(manage)))
 	if module == "" && !uses("django") {
 		p.pythonApplication(uses)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -174,16 +175,13 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 		p.reportLaravelImage(stage, nil, nil) // the values in spec.Env are encrypted
 	}
 	p.reportVolumeOwner(dockerfile, stage)
-	// A Dockerfile's plan has no notes. A script in the image may create the secrets.
-	if (stage.Entrypoint+stage.Command != "" || stage.isApache()) && find(`(SECRET)`, dockerfile+p.scriptsOf(stage)) == "" {
-		sources := p.readSources(p.nearestFiles())
-		p.noteDefaultSecrets(sources)
-		p.noteFixedSecrets(sources)
+	if stage.Entrypoint+stage.Command != "" || stage.isApache() || bareImage.MatchString(stage.base) && spec.Build.Output == "" {
+		p.checkSettings(dockerfile, stage, nil)
 	}
 	if bareImage.MatchString(stage.base) && stage.Entrypoint+stage.Command != "" && spec.Build.Output == "" {
 		p.noteDefaultModes(p.readSources(p.nearestFiles()), dockerfile+"\n"+p.scriptsOf(stage)+strings.Join(spec.Container.Command, " "))
 	}
-	return append(p.warnings, p.reasons...)
+	return append(p.warnings, p.reasons...) // a Dockerfile's plan has no notes
 }
 
 // ServiceWarnings is like SourceWarnings for a service of a compose file, which has the variables env and keeps data at mounts.
@@ -192,6 +190,50 @@ func ServiceWarnings(dockerfile string, tree fs.FS, build fsm.Build, env map[str
 	p.reportArchivedPackages(dockerfile)
 	p.reportLaravelImage(ParseStage(dockerfile, build.Target), env, mounts)
 	return p.warnings
+}
+
+// ServiceSettings checks the source of a built service that has a route, the variables env and the mounts at the given paths.
+func ServiceSettings(dockerfile string, tree fs.FS, build fsm.Build, env map[string]string, mounts []string) (notes, warnings []string) {
+	p := project{tree: &limitedTree{tree: tree}, dir: build.Context}
+	stage := ParseStage(dockerfile, build.Target)
+	// Another base may be a proxy that is built from the application's folder, and a mount may replace the settings.
+	if (bareImage.MatchString(stage.base) || stage.isApache()) && find(`(settings|config)`, strings.Join(mounts, " ")) == "" {
+		p.checkSettings(dockerfile, stage, env)
+	}
+	for i, note := range p.reasons {
+		if strings.Contains(note, "kontiki env set") || strings.HasPrefix(note, "the variable ") {
+			p.reasons[i] += `. The service gets only the variables that the compose file passes to it`
+		}
+	}
+	return p.reasons, p.warnings
+}
+
+// checkSettings reports the secrets and Django's settings in the source that a stage runs. env overrides the stage's variables.
+func (p *project) checkSettings(dockerfile string, stage Stage, env map[string]string) {
+	const variable = "DJANGO_SETTINGS_MODULE"
+	_, encrypted := p.spec.Env[variable]
+	module := cmp.Or(env[variable], find(`(?s).*^`+variable+`='?([^'\n]+)`, strings.Join(stage.env, "\n")))
+	set := map[string]fsm.Sealed{}
+	maps.Copy(set, p.spec.Env)
+	for _, assignment := range slices.AppendSeq(slices.Clone(stage.env), maps.Keys(env)) {
+		name, _, _ := strings.Cut(assignment, "=")
+		set[name] = fsm.Sealed{}
+	}
+	p.spec.Env = set
+	// The Dockerfile or a script may create the secrets, or replace the settings.
+	image := dockerfile + p.scriptsOf(stage)
+	if !strings.Contains(image, "SECRET") {
+		sources := p.readSources(p.nearestFiles())
+		p.noteDefaultSecrets(sources)
+		p.noteFixedSecrets(sources)
+	}
+	manage := cmp.Or(p.glob("manage.py", "*/manage.py")...)
+	replaced := slices.ContainsFunc(findAll(`^([^#\n]*(?i:settings).*)`, image), func(line string) bool { return module == "" || !strings.Contains(line, variable) })
+	if manage != "" && !encrypted && !replaced && find(`\b(python|pip|uv)`, dockerfile) != "" {
+		dir := path.Dir(manage)
+		module = cmp.Or(module, find(settingsModule, p.read(cmp.Or(p.glob(path.Join(dir, "*/wsgi.py"))...))), find(settingsModule, p.read(manage)))
+		p.checkDjangoSettings(path.Join(dir, strings.ReplaceAll(module, ".", "/")+".py"))
+	}
 }
 
 // scriptsOf returns the text of the source's shell scripts that have the names of those that a stage starts.

@@ -234,3 +234,18 @@ func TestDevelopmentServerOmitsArguments(t *testing.T) {
 		}
 	}
 }
+
+func TestDjangoSettingsOfADockerfileAreChecked(t *testing.T) {
+	tree := treeOf(djangoFiles + files("shop/settings.py", "ALLOWED_HOSTS = ['shop.example']", "shop/live.py", "ALLOWED_HOSTS = ['*']"))
+	for lines, want := range map[string]bool{
+		"CMD gunicorn shop.wsgi":               true,
+		"":                                     true,
+		"ENV DJANGO_SETTINGS_MODULE=shop.live": false,
+		"ENV DJANGO_SETTINGS_MODULE=shop.live\nENV DJANGO_SETTINGS_MODULE=shop.settings": true,
+		"RUN cp shop/live.py shop/settings.py":                                           false,
+	} {
+		if got := SourceWarnings("FROM python\nCOPY . .\n"+lines, tree, fsm.DefaultSpec()); strings.Contains(strings.Join(got, ""), "status 400") != want {
+			t.Errorf("%q: got %q", lines, got)
+		}
+	}
+}

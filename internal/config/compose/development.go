@@ -73,7 +73,7 @@ func (s *service) warnOfDevelopment() {
 	}
 }
 
-// warnOfImage points out a build that fails, and data that the image stores outside the service's volumes.
+// warnOfImage points out a build that fails, unsafe settings in a public service's source, and data outside the service's volumes.
 func (s *service) warnOfImage() {
 	dockerfile := s.dockerfile()
 	if dockerfile == "" {
@@ -90,6 +90,15 @@ func (s *service) warnOfImage() {
 	}
 	if !s.out.OneShot && (!s.compose.Worker || s.in.Command == nil) { // other services usually repeat the application's image
 		for _, warning := range detect.ServiceWarnings(dockerfile, s.tree, s.spec.Build, s.out.Env, kept) {
+			s.warn(s.at("build"), "%s", warning)
+		}
+	}
+	if !s.compose.Worker {
+		notes, warnings := detect.ServiceSettings(dockerfile, s.tree, s.spec.Build, s.out.Env, mounts)
+		for _, note := range notes {
+			s.note(s.at("build"), "%s", note)
+		}
+		for _, warning := range warnings {
 			s.warn(s.at("build"), "%s", warning)
 		}
 	}

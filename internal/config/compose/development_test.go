@@ -242,3 +242,23 @@ func TestArchivedPackagesOfAServiceAreReported(t *testing.T) {
 	app := mustLoad(t, files{"compose.yaml": "services: {web: {build: .}}", "Dockerfile": "FROM debian:10\nRUN apt-get update"}, Options{})
 	contains(t, strings.Join(app.Warnings, "\n"), "whose Debian release is archived")
 }
+
+func TestSourceOfARoutedServiceIsChecked(t *testing.T) {
+	const web = "ports: ['80:80'], "
+	for _, c := range []struct {
+		base, service string
+		secret, hosts bool
+	}{
+		{"python", web, true, true},
+		{"python", web + "environment: [SECRET_KEY=9f2c61d0b7], ", false, true},
+		{"python", web + "environment: [DJANGO_SETTINGS_MODULE=shop.live], ", true, false},
+		{"python", "", false, false},
+		{"nginx", web, false, false},
+	} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {" + c.service + "build: .}}", "Dockerfile": "FROM " + c.base + "\nCOPY . .",
+			"manage.py": "setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')", "shop/live.py": "ALLOWED_HOSTS = ['*']",
+			"shop/settings.py": "SECRET_KEY = os.getenv('SECRET_KEY', 'abc')\nALLOWED_HOSTS = ['localhost']"}, Options{})
+		equal(t, c.base+" "+c.service+"secret", strings.Contains(strings.Join(app.Notes, ""), "can read: SECRET_KEY"), c.secret)
+		equal(t, c.base+" "+c.service+"hosts", strings.Contains(strings.Join(app.Warnings, ""), "status 400"), c.hosts)
+	}
+}
