@@ -92,13 +92,14 @@ func ProcfileOf(spec fsm.Spec) string { return path.Join(spec.Build.Context, "Pr
 // UnusedProcfile returns a warning about the processes of a Procfile that do not run because the source has a Dockerfile.
 func UnusedProcfile(text, dockerfile string, spec fsm.Spec) []string {
 	processes, _ := parseProcfile(text) // a file that cannot be parsed belongs to another tool
+	stage := ParseStage(dockerfile, spec.Build.Target)
 	var names, fixes []string
 	for _, p := range processes {
 		fix := "run workers as services of a compose file"
 		switch c := spec.Container; {
 		case p.Name == Web && len(c.Command) > 0, p.Name == "release" && len(c.Release) > 0, p.Name == "console", p.Name == "rake":
 			continue
-		case p.Name == Web && ParseStage(dockerfile, spec.Build.Target).runs(p.Command):
+		case p.Name == Web && stage.runs(p.Command):
 			continue
 		case p.Name == Web:
 			fix = `set "command" in kontiki.yaml to replace the image's command`
@@ -112,8 +113,12 @@ func UnusedProcfile(text, dockerfile string, spec fsm.Spec) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("the source has a Dockerfile, so these lines of its Procfile are ignored: %s. To use them, %s. To use the Procfile instead of the Dockerfile, %s",
-		errs.ClipTo(strings.Join(names, ", "), 200), strings.Join(fixes, "; "), useAuto)}
+	advice := " To use them, " + strings.Join(fixes, "; ") + "."
+	if stage.lacksSource(dockerfile) { // the commands would not find the application
+		advice = ""
+	}
+	return []string{fmt.Sprintf("the source has a Dockerfile, so these lines of its Procfile are ignored: %s.%s To use the Procfile instead of the Dockerfile, %s",
+		errs.ClipTo(strings.Join(names, ", "), 200), advice, useAuto)}
 }
 
 // runs reports whether a shell command is the stage's own, apart from quotes and the shell that starts it.

@@ -123,6 +123,12 @@ func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 	return warnings
 }
 
+// lacksSource reports whether a stage on a plain base copies nothing, and shows no sign of getting an application in another way.
+func (s Stage) lacksSource(dockerfile string) bool {
+	const fetches = `^[^#\n]*(--mount|git clone|(?:curl|wget)\b[^&;\n]*://|\b(?:pip[3x]?|tool|go|cargo) install|npm \w+ (?:-g|--global)|npx )`
+	return bareImage.MatchString(s.base) && !strings.Contains(s.base, "onbuild") && len(s.copies) == 0 && find(fetches, lineBreak.ReplaceAllString(dockerfile, " ")) == ""
+}
+
 // unkeptDatabase returns the absolute path of the first SQLite file that the stage's variables or command name and no volume keeps, or "".
 func (s Stage) unkeptDatabase(spec fsm.Spec) string {
 	kept := slices.Concat(s.volumes, mountedPaths(spec), []string{"/tmp"})
@@ -141,6 +147,16 @@ func (s Stage) unkeptDatabase(spec fsm.Spec) string {
 // and the settings for other platforms that are not applied.
 func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 	p := project{tree: &limitedTree{tree: tree}, dir: cmp.Or(spec.Build.Context, "."), spec: spec}
+	stage := ParseStage(dockerfile, spec.Build.Target)
+	if stage.lacksSource(dockerfile) && spec.Build.Output == "" {
+		if plan, err := Detect(tree, spec); err == nil { // any other advice would be for an image that cannot work
+			fix := "To deploy the application, " + useAuto
+			if compose := cmp.Or(p.glob(composeFiles...)...); compose != "" {
+				fix += ". If " + compose + " mounts the source, you can pass -f " + path.Join(p.dir, compose) + " instead"
+			}
+			return []string{"the Dockerfile copies none of the source, so the image lacks the application (" + plan.Stack + "). " + fix}
+		}
+	}
 	copied := findAll(`^[ \t]*(?:COPY|ADD)[ \t]+(?:--(?:chown|chmod|link)\S*[ \t]+)*(?:\./)?(\w[\w.-]*(?:/\w[\w.-]*)*)[/ \t]`, dockerfile)
 	if i := slices.IndexFunc(copied, func(name string) bool { return p.stat(name) == nil }); i >= 0 && p.tree.err == nil {
 		p.warn("the Dockerfile copies %s, which is not in the source, so a build that includes that step fails. Create it first, "+
@@ -152,7 +168,6 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 	}
 	p.reportArchivedPackages(dockerfile)
 	p.reportIgnoredSpringSettings()
-	stage := ParseStage(dockerfile, spec.Build.Target)
 	if bareImage.MatchString(stage.base) && stage.Entrypoint+stage.Command == "" && len(spec.Container.Command)+len(spec.Container.Runtime.Entrypoint) == 0 && spec.Build.Output == "" {
 		p.reportNoCommand()
 	}

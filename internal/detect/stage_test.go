@@ -111,10 +111,10 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"development mode":        {image + "ENV APP_ENV development\nENV A=b DEBUG='1'", "", "production value for APP_ENV, DEBUG with"},
 		"mode of the code":        {image, mode, "development mode, which can reveal code and secrets: APP_ENV;"},
 		"mode of the image":       {image + "ENV APP_ENV production", mode, ""},
-		"mode of Next.js":         {image, nodeFiles("next") + files("a.js", "process.env.NODE_ENV || 'development'"), ""},
+		"mode of Next.js":         {image + "COPY . .", nodeFiles("next") + files("a.js", "process.env.NODE_ENV || 'development'"), ""},
 		"quoted mode":             {image + `ENV A="" APP_ENV="dev"`, "", "production value for APP_ENV with"},
 		"later mode":              {image + "ENV NODE_ENV=development\nENV NODE_ENV=production", "", ""},
-		"mode of a script":        {image + "ENV NODE_ENV=development", files("package.json", `{"scripts": {"start": "NODE_ENV=production node a"}}`), ""},
+		"mode of a script":        {image + "COPY . .\nENV NODE_ENV=development", files("package.json", `{"scripts": {"start": "NODE_ENV=production node a"}}`), ""},
 		"development server":      {image + "COPY . .\nCMD npm start", scripts, "a development server (nodemon)"},
 		"copied manifest":         {image + "COPY package*.json ./\nCMD npm start", scripts, "(nodemon)"},
 		"server's manifest":       {image + "COPY server/ .\nCMD npm start", scripts, ""},
@@ -246,6 +246,27 @@ func TestDjangoSettingsOfADockerfileAreChecked(t *testing.T) {
 	} {
 		if got := SourceWarnings("FROM python\nCOPY . .\n"+lines, tree, fsm.DefaultSpec()); strings.Contains(strings.Join(got, ""), "status 400") != want {
 			t.Errorf("%q: got %q", lines, got)
+		}
+	}
+}
+
+func TestImageWithoutTheApplicationIsReported(t *testing.T) {
+	tree := treeOf(nodeFiles("express", "start", "node app.js") + files("compose.yaml", ""))
+	for dockerfile, lacks := range map[string]bool{
+		"FROM node:24\nRUN apt-get install curl":       true,
+		"FROM node AS a\nCOPY . .\nFROM node":          true,
+		"FROM node AS a\nCOPY . .\nFROM a":             false,
+		"FROM node\nCOPY --from=a /app /app":           false,
+		"FROM node\nRUN --mount=target=/src npm ci":    false,
+		"FROM node\nRUN npm install -g shop\nCMD shop": false,
+		"FROM example/shop":                            false,
+	} {
+		got := SourceWarnings(dockerfile, tree, fsm.DefaultSpec())
+		if text := strings.Join(got, ""); strings.Contains(text, "lacks the application") != lacks || lacks && (len(got) != 1 || !strings.Contains(text, "-f compose.yaml")) {
+			t.Errorf("%q: got %q", dockerfile, got)
+		}
+		if got := UnusedProcfile("web: node app.js", dockerfile, fsm.DefaultSpec()); strings.Contains(got[0], `"command"`) == lacks {
+			t.Errorf("%q: got %q for the Procfile", dockerfile, got)
 		}
 	}
 }
