@@ -37,6 +37,7 @@ func detectPython(p *project) error {
 	}
 	p.artifacts = []string{"COPY --from=build /opt/venv /opt/venv"}
 	dependencies := strings.ToLower(p.installPython(text, manifest))
+	p.pretendVersion(text)
 	uses := func(name string) bool {
 		return find(`(?:^|["'])[ \t]*(`+strings.ReplaceAll(name, "-", "[-_.]")+`)(?:[ \t"'\[=<>~!;@]|$)`, dependencies) != ""
 	}
@@ -167,6 +168,20 @@ func (p *project) installPython(text string, manifest pyproject) string {
 		p.prepare = []string{"pip install --editable ."}
 	}
 	return text
+}
+
+// pretendVersion gives a version to a package that would read it from .git, which no build has. Only the step that installs the
+// package gets the variable, because it also applies to dependencies that are built from source.
+func (p *project) pretendVersion(pyproject string) {
+	const variable = "SETUPTOOLS_SCM_PRETEND_VERSION"
+	text, step := pyproject+"\n"+p.read("setup.py"), p.prepare
+	if slices.Contains(p.manifests, ".") { // the requirements list the package itself
+		step = p.install
+	}
+	if len(step) > 0 && find(`^[^#\n]*(["']setuptools[-_]scm|["']hatch[-_]vcs|use_scm_version)`, text) != "" && find(`(fallback[-_]version)`, text) == "" && !p.has("PKG-INFO") {
+		step[0] = variable + `="${` + variable + `:-0.0.0}" ` + step[0]
+		p.because("the package's version is 0.0.0 unless %s is set, because the build has no Git history", variable)
+	}
 }
 
 // requirementsFile returns the requirements for production, or "". Those that all environments share count only if nothing else

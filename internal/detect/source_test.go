@@ -550,3 +550,18 @@ func TestFrameworkVariablesAreNamed(t *testing.T) {
 		"selected profile": {spring + files("Procfile", "web: java -Dspring.profiles.active=live -jar target/a.jar"), []string{"!Spring profiles"}},
 	})
 }
+
+func TestPackageWithAVersionFromGitIsInstalled(t *testing.T) {
+	const pretend = `SETUPTOOLS_SCM_PRETEND_VERSION="${SETUPTOOLS_SCM_PRETEND_VERSION:-0.0.0}" `
+	project := func(tool, more string) string {
+		return files("main.py", "", "pyproject.toml", "[build-system]\nrequires = ['"+tool+"']\n[project]\ndependencies = ['bottle']\n"+more)
+	}
+	checkCases(t, map[string]productionCase{
+		"pip":           {project("setuptools_scm>=8", ""), []string{pretend + "pip install --editable .", "&& pip install bottle"}},
+		"uv":            {project("hatch-vcs", "") + files("uv.lock", ""), []string{pretend + "/opt/tools/bin/uv sync --frozen --no-dev --inexact\n"}},
+		"requirements":  {project("hatch-vcs", "") + files("requirements.txt", "-e ."), []string{pretend + "pip install -r"}},
+		"not installed": {project("hatch-vcs", "") + files("requirements.txt", "bottle"), []string{"!PRETEND"}},
+		"fallback":      {project("setuptools-scm", "[tool.setuptools_scm]\nfallback_version = '1'"), []string{"!PRETEND"}},
+		"fixed version": {project("setuptools", ""), []string{"!PRETEND"}},
+	})
+}
