@@ -11,7 +11,7 @@ import (
 
 // variableReads matches, by file extension, the lookups of a variable that have no default.
 var variableReads = map[string]string{
-	".py":  `(?:environ\[|\b(?:config|env(?:\.\w+)?)\()["']([A-Z][A-Z0-9_]+)["'](?:\][ \t]*(?:[^= \t]|$)|\)|, *cast=[\w()]+\))`,
+	".py":  `(?:os\.environ\[|\b(?:config|env(?:\.\w+)?)\()["']([A-Z][A-Z0-9_]+)["'](?:\][ \t]*(?:[^= \t]|$)|\)|, *cast=[\w()]+\))`,
 	".rb":  `ENV\.fetch\(["']([A-Z][A-Z0-9_]+)["']\)[ \t]*(?:[^{d \t]|$)`,
 	".php": `[(,=>.]\s*\$_ENV\[["']([A-Z][A-Z0-9_]+)["']\]\s*[,;).]`,
 	".rs":  `\bvar\("([A-Z][A-Z0-9_]+)"\)\s*(?:\.expect\(|\.unwrap\(\)|\?)`,
@@ -38,7 +38,14 @@ func clapVariables(text string) (names []string) {
 // the stored variables.
 func (p *project) noteVariables(sources []sourceFile) {
 	var names []string
+	settings := ""
 	for _, s := range sources {
+		if extension(s.name) == ".py" && s.hasAny("environ", "from_envvar") {
+			if find(`^from os import (\*|.*\benviron\b|\([^)]*\benviron\b)`, s.text) != "" { // any other environ is a request of WSGI
+				s.text = regexp.MustCompile(`([^.\w])environ\[`).ReplaceAllString(s.text, "${1}os.environ[")
+			}
+			settings = cmp.Or(settings, find(`\.from_envvar\(["'](\w+)["']`, s.text))
+		}
 		if pattern := variableReads[extension(s.name)]; pattern != "" && !isToolConfig(s.name) {
 			names = slices.Concat(names, findAll(pattern, s.text), findAll(`^SECRET_KEY *= *os\.(?:getenv|environ\.get)\(["'](\w+)["']\)$`, s.text))
 		}
@@ -52,6 +59,9 @@ func (p *project) noteVariables(sources []sourceFile) {
 				}
 			}
 		}
+	}
+	if _, set := p.spec.Env[settings]; !set && settings != "" {
+		p.because("Flask reads its settings from the file that the variable %s names; if the project does not have it, add a file for production and set its path with kontiki env set", settings)
 	}
 	noted := strings.Join(p.reasons, "\n")
 	names = slices.DeleteFunc(names, func(name string) bool {

@@ -7,6 +7,9 @@ func TestVariablesWithoutADefaultAreNamed(t *testing.T) {
 	checkCases(t, map[string]productionCase{
 		"Python":            {flaskWith("a = os.environ['B_KEY']\nb = config('A_HOSTS', cast=Csv())"), []string{"without a default: A_HOSTS, B_KEY;"}},
 		"Python defaults":   {flaskWith("os.environ['TZ'] = 'UTC'\nconfig('DEBUG', default=False)\nos.environ['PORT']"), []string{silent}},
+		"WSGI":              {flaskWith("a = environ['PATH_INFO']\nb = request.environ['REMOTE_USER']"), []string{silent}},
+		"imported environ":  {flaskWith("from os import environ\na = environ['A_KEY']\nb = request.environ['REMOTE_USER']"), []string{"without a default: A_KEY;"}},
+		"Flask's settings":  {flaskWith("app.config.from_envvar('SHOP_SETTINGS')"), []string{"the variable SHOP_SETTINGS names"}},
 		"tool's settings":   {expressWith("") + files("e2e.config.ts", "{url: process.env.TARGET_URL}"), []string{silent}},
 		"PHP":               {files("index.php", `connect($_ENV["DB_HOST"], $_ENV["DB_PORT"] ?? 1); load(".env");`), []string{"without a default: DB_HOST;", "touch .env"}},
 		"Node.js":           {expressWith("connect(process.env.STORE_URI)"), []string{"without a default: STORE_URI;"}},
