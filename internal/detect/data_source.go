@@ -280,22 +280,37 @@ func (p *project) addGuess(dir, file, line string) {
 // findSystemData records the directories outside the application that the code creates, or names in a setting for data.
 func (p *project) findSystemData(sources []sourceFile) {
 	const (
-		use     = `(?i)^(.{0,200}(?:(?:data|stor(?:age|e)|state|\bdb|database)[_.-]?(?:dir|directory|folder|path|root|home)["'\]]* ?(?::?=|:)|(?:mkdir|makedirs|create_?dir)\w*\().{0,200})`
+		use     = `(?i)^(.{0,200}(?:(?:data|stor(?:age(?:_[a-z]+)?|e)|state|\bdb|database)[_.-]?(?:dir|directory|folder|path|root|home)["'\]]* ?(?::?=|:)|(?:mkdir|makedirs|create_?dir)\w*\().{0,200})`
 		literal = `(?:["'\x60]|^[\w.-]+ ?[=:] ?|\$\{[\w.]+:)(/[\w./-]+)`
 		// relativeTo matches a literal that is appended to another path.
 		relativeTo = `((?:[+.]|(?:__dirname|cwd\(\)|[jJ]oin\([\w.]+),) ?["'\x60]/)`
 	)
 	for _, s := range sources {
-		if isToolConfig(s.name) || !s.hasAny("/data", "/srv", "/mnt", "/storage", "/media", "/uploads", "/var/", "/opt/") || find(`(?i)(compose|deploy|ansible|helm|k8s)`, s.name) != "" {
+		if isToolConfig(s.name) || !s.hasAny("/data", "/srv", "/mnt", "/storage", "/media", "/uploads", "/var/", "/opt/", "/tmp") || find(`(?i)(compose|deploy|ansible|helm|k8s)`, s.name) != "" {
 			continue
 		}
 		lines := findAll(use, s.text)
 		for _, line := range lines[:min(len(lines), 10)] {
 			dir := path.Clean(find(literal, line))
-			if path.Ext(dir) == "" && isFreeDirectory(dir) && find(relativeTo, line) == "" {
+			switch {
+			case path.Ext(dir) != "" || find(relativeTo, line) != "":
+			case isFreeDirectory(dir):
 				p.addGuess(dir, s.name, line)
+			case within(dir, "/tmp"):
+				p.reportTemporaryStorage(s.name, line, dir)
 			}
 		}
+	}
+}
+
+// reportTemporaryStorage warns about a line that sets the application's storage to a directory in /tmp. A project with a volume has
+// probably overridden the setting.
+func (p *project) reportTemporaryStorage(file, line, dir string) {
+	setting := find(`(?i)([\w.-]*storage[\w.-]*)["'\]]* ?(?::?=|:)`, line)
+	_, overridden := p.spec.Env[find(variableLookup, line)]
+	if setting != "" && find(`(?i)(te?mp|cache|session|lock|test|dev)`, setting+" "+file+strings.TrimPrefix(dir, "/tmp")) == "" && !overridden &&
+		len(mountedPaths(p.spec)) == 0 && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
+		p.reportUnkept("data", []string{dir + " (" + setting + " in " + file + ")"}, "Unless production overrides the setting, add", "")
 	}
 }
 

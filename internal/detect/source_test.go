@@ -374,6 +374,9 @@ func TestDataOutsideTheApplicationIsWritable(t *testing.T) {
 		"properties":        {springWith("shop.data-dir=/opt/shop"), []string{`["shop:/opt/shop"]`}},
 		"Django's database": {djangoFiles + files("shop/settings.py", "DATABASES = {'ENGINE': 'django.db.backends.sqlite3',\n'NAME': '/var/lib/shop/a.db'}"), []string{created, "VOLUME"}},
 		"beside other data": {flaskWith("os.makedirs('/var/shop')\nfolder = 'data'") + files(".gitignore", "data/"), []string{"in /var/shop,", "in /app/data,"}},
+		"storage in /tmp":   {flaskWith("STORAGE_DISK_DIRECTORY = '/tmp/'"), []string{"the data in /tmp (STORAGE_DISK_DIRECTORY in app.py)"}},
+		"moved from /tmp":   {flaskWith("STORAGE_DIR = '/tmp'") + files("kontiki.yaml", `volumes: ["data:/data"]`), []string{silent}},
+		"temporary files":   {flaskWith("CACHE_STORAGE_DIR = '/tmp'\nos.makedirs('/tmp/shop')"), []string{silent}},
 		"appended":          {expressWith("const dataDir = __dirname + '/data'\nconst dbPath = path.join(root, '/storage')"), []string{silent}},
 		"image's own":       {flaskWith("DATA_DIR = '/var/lib'\nos.makedirs('/opt/venv/a')\nDB_PATH = '/etc/shop'"), []string{"/home/app /app\n"}},
 	})
