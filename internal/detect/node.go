@@ -65,6 +65,7 @@ func detectNode(p *project) error {
 		return err
 	}
 	p.noteAuthVariables(manifest)
+	p.reportPrerenderedQueries(manifest)
 	if manifest.Dependencies["puppeteer"] != "" && p.output == "" && p.settings.Image+p.settings.RuntimeImage == "" { // its own download stays in the build stage
 		p.runtimePackages = append(p.runtimePackages, "chromium")
 		p.env = append(p.env, "PUPPETEER_SKIP_DOWNLOAD=true")

@@ -147,6 +147,29 @@ func (p *project) describeSite(manifest packageJSON, f framework) {
 	}
 }
 
+// reportPrerenderedQueries warns about a page of Next.js that appears to query a database server during the build.
+func (p *project) reportPrerenderedQueries(manifest packageJSON) {
+	const (
+		clients  = "@prisma/client pg postgres mysql2 mariadb redis ioredis"
+		exported = `^export (?:const|(?:async )?function) (getStaticPaths|getStaticProps|generateStaticParams)\b`
+		imported = `^import (?:[^t]|t[^y])[^"']*from ["']((?:[^"']*[/@])?(?:prisma|db|database|drizzle)(?:[/.][^"']*)?)["']`
+		onDemand = `(paths: \[\]|return \[\])`
+	)
+	if !manifest.uses("next") || p.output != "" || !slices.ContainsFunc(strings.Fields(clients), manifest.uses) || find(`(provider\s*=\s*"(?:sqlite|mongodb)")`, p.read("prisma/schema.prisma")) != "" {
+		return
+	}
+	page := regexp.MustCompile(`^(src/)?(pages/.*|app/(.*/)?(page|layout))\.[jt]sx?$`)
+	for _, s := range p.readSources(slices.DeleteFunc(p.nearestFiles(), func(name string) bool {
+		return !page.MatchString(name) || within(strings.TrimPrefix(name, "src/"), "pages/api")
+	})) {
+		if function := find(exported, s.text); function != "" && find(imported, s.text) != "" && find(onDemand, s.text) == "" {
+			p.warn("%s appears to query the database in %s, which runs during the build, and a build cannot reach a database from kontiki db add. "+
+				"Render the page on request, with getServerSideProps or an empty list of paths (and fallback: \"blocking\" in getStaticPaths), or use a database server that the build can reach", s.name, function)
+			return
+		}
+	}
+}
+
 // hasFunctions reports whether the project has serverless functions for Netlify or Vercel.
 func (p *project) hasFunctions() bool {
 	const setting = `^(?:\[functions\][^\[]*?^[ \t]*directory|[ \t]*functions)[ \t]*=[ \t]*["']([\w./-]+)`

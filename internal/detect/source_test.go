@@ -568,3 +568,16 @@ func TestPackageWithAVersionFromGitIsInstalled(t *testing.T) {
 		"fixed version": {project("setuptools", ""), []string{"!PRETEND"}},
 	})
 }
+
+func TestQueriesDuringTheBuildGetAWarning(t *testing.T) {
+	const warning, query = "a build cannot reach a database", "import {\n list,\n} from '@/lib/db'\n"
+	next := nodeFiles("next pg")
+	checkCases(t, map[string]productionCase{
+		"pages":       {next + files("src/pages/[id]/index.js", query+"export const getStaticProps = list"), []string{"[id]/index.js appears to query the database in getStaticProps"}},
+		"app":         {next + files("app/[id]/page.tsx", query+"export async function generateStaticParams() {}"), []string{warning}},
+		"on demand":   {next + files("app/[id]/page.tsx", query+"export function generateStaticParams() { return [] }"), []string{"!" + warning}},
+		"on request":  {next + files("pages/a.js", query+"export const getServerSideProps = list"), []string{"!" + warning}},
+		"only a type": {next + files("pages/a.tsx", "import type {A} from '../db'\nimport a from '../feedback'\nexport const getStaticProps = a"), []string{"!" + warning}},
+		"no client":   {nodeFiles("next") + files("pages/a.js", query+"export const getStaticProps = list"), []string{"!" + warning}},
+	})
+}
