@@ -5,6 +5,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"kontiki/errs"
 )
 
 // legacyZones matches the common time zone names that are in Debian's tzdata-legacy package.
@@ -58,11 +60,14 @@ func (p *project) django(manage string, uses func(string) bool) {
 	}
 	served := file(cmp.Or(find(settingsModule, p.read(wsgi)), module))
 	p.checkDjangoSettings(served + ".py")
-	if production := find(settingsModule, p.read(wsgi)); module != "" && production != "" && production != module {
-		p.requireVariable("DJANGO_SETTINGS_MODULE", "set it to "+production+", or the build and migrations use "+module+", the default in "+manage)
-	}
 	if choices := p.glob(served + "/[a-z]*.py"); choices != nil && strings.TrimSpace(p.read(served+"/__init__.py")) == "" {
-		p.requireVariable("DJANGO_SETTINGS_MODULE", "the default, "+served+", has no settings, so set it to the module for production, and add the project's domains to its ALLOWED_HOSTS")
+		for i, name := range choices {
+			choices[i] = strings.ReplaceAll(strings.TrimSuffix(relative(dir, name), ".py"), "/", ".")
+		}
+		p.requireVariable("DJANGO_SETTINGS_MODULE", "the default, "+served+", has no settings, so set it to the module for production (one of "+
+			errs.ClipTo(strings.Join(choices, ", "), 200)+"), and add the project's domains to its ALLOWED_HOSTS")
+	} else if production := find(settingsModule, p.read(wsgi)); module != "" && production != "" && production != module {
+		p.requireVariable("DJANGO_SETTINGS_MODULE", "set it to "+production+", or the build and migrations use "+module+", the default in "+manage)
 	}
 	if urls := path.Join(dir, top, "urls.py"); find(`^[^#\n]*\b(static)\(\s*settings\.MEDIA_URL`, p.read(urls)) != "" && !strings.Contains(p.read(urls), "<path>") &&
 		slices.ContainsFunc(p.stores, func(s store) bool { return s.what == uploadData }) {

@@ -214,6 +214,7 @@ func TestDjangoSettingsInSeveralModules(t *testing.T) {
 	checkCases(t, map[string]productionCase{
 		"included pins":    {split("", ""), []string{"FROM python:3.11-slim", "COPY requirements/common.txt"}},
 		"two defaults":     {split("", ""), []string{"set it to shop.settings.live, or the build and migrations use shop.settings.dev"}},
+		"empty package":    {split("", "") + files("shop/wsgi.py", `setdefault("DJANGO_SETTINGS_MODULE", "shop.settings")`), []string{"(one of shop.settings.base, shop.settings.dev, shop.settings.live)", "!set it to shop.settings,"}},
 		"inherited":        {split("DEBUG = True\nALLOWED_HOSTS = []", ""), []string{"sets DEBUG = True", "status 400"}},
 		"assigned again":   {split("DEBUG = True\nALLOWED_HOSTS = []", "DEBUG = False\nALLOWED_HOSTS += ['a.example']"), []string{"!DEBUG", "!status 400"}},
 		"default of DEBUG": {split(`DEBUG = env.bool("SHOP_DEBUG", default=True)`, ""), []string{"the variable SHOP_DEBUG is required"}},
