@@ -29,7 +29,7 @@ func (s sourceFile) mayUseLoopback() bool {
 func (p *project) reportLocalDatabase(sources []sourceFile) {
 	const lookup = `(?i)((?:env|\$\{|\bconfig\().{0,40}(?:db|database|mongo|sql|redis|postgres|pg|ur[il]|host)|dj_database_url|heroku|BaseSettings)`
 	var found []string
-	fix := "read its address from a variable such as DATABASE_URL"
+	create, fix := "Create one with kontiki db add", "read its address from a variable such as DATABASE_URL"
 	for _, s := range sources {
 		if !s.mayUseLoopback() {
 			continue
@@ -46,6 +46,10 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 				continue
 			}
 			fix = "override the address with variables, such as SPRING_DATASOURCE_URL (a jdbc: URL), SPRING_DATASOURCE_USERNAME and SPRING_DATASOURCE_PASSWORD"
+		} else if scheme := strings.ToLower(find(`^(\w+)`, address)); found == nil && scheme == "redis" {
+			create, fix = "Create one with kontiki db add PROJECT redis", "read its address from a variable such as REDIS_URL"
+		} else if found == nil && scheme == "mongodb" { // kontiki db add has no such engine
+			create, fix = "Run MongoDB as a service of a compose file", "read its address from a variable such as MONGODB_URI"
 		}
 		found = append(found, s.name)
 	}
@@ -55,7 +59,7 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 	if len(found) > 1 {
 		fix += ". The same applies to " + errs.ClipTo(strings.Join(found[1:], ", "), 200)
 	}
-	p.warn("%s connects to a database on localhost, and none runs in the container. Create one with kontiki db add or use another server, and %s", found[0], fix)
+	p.warn("%s connects to a database on localhost, and none runs in the container. %s or use another server, and %s", found[0], create, fix)
 }
 
 // reportLocalURLs warns about the files that have a fixed URL on localhost, and show no sign of choosing another one in production.

@@ -57,6 +57,8 @@ func TestLoopbackAddressesGetAWarning(t *testing.T) {
 	const connects, listens = "connects to a database on localhost", "listens only on the loopback address"
 	checkCases(t, map[string]productionCase{
 		"URL":            {flaskWith("URI = 'mysql+pymysql://root:hunter2@localhost/shop'"), []string{"app.py " + connects, "!hunter2"}},
+		"Redis":          {flaskWith("CACHE = 'redis://127.0.0.1:6379/1'"), []string{"db add PROJECT redis", "REDIS_URL", "!DATABASE_URL"}},
+		"MongoDB":        {flaskWith("URI = 'mongodb://localhost/shop'"), []string{"MONGODB_URI", "!db add"}},
 		"options":        {files("index.php", "$host = '127.0.0.1';\nnew mysqli($host);"), []string{connects}},
 		"Django":         {djangoFiles + files("shop/settings.py", "DATABASES = {'default': {\n'HOST': 'localhost'}}"), []string{connects}},
 		"Spring Boot":    {springWith("spring.datasource.url=jdbc:postgresql://localhost/shop"), []string{connects, "SPRING_DATASOURCE_URL"}},
