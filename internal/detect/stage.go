@@ -110,9 +110,7 @@ func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 	if !bareImage.MatchString(s.base) {
 		return nil
 	}
-	if len(s.ports) == 0 && c.Port == 0 && len(spec.Network.Ports) == 0 {
-		warnings = append(warnings, "the Dockerfile exposes no port, so the project gets no URL. If it serves HTTP, set port in kontiki.yaml, or pass --port")
-	} else if len(s.ports) == 1 && find(`^(8?443)(?:/tcp)?$`, s.ports[0]) != "" && c.Port == 0 && len(spec.Network.Ports) == 0 {
+	if len(s.ports) == 1 && find(`^(8?443)(?:/tcp)?$`, s.ports[0]) != "" && c.Port == 0 && len(spec.Network.Ports) == 0 {
 		warnings = append(warnings, "the Dockerfile exposes only port "+s.ports[0]+", and Kontiki terminates TLS and sends plain HTTP to it. "+
 			"Turn off TLS in the application, and set port in kontiki.yaml to its HTTP port")
 	}
@@ -157,6 +155,7 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 			return []string{"the Dockerfile copies none of the source, so the image lacks the application (" + plan.Stack + "). " + fix}
 		}
 	}
+	p.reportNoPort(stage)
 	copied := findAll(`^[ \t]*(?:COPY|ADD)[ \t]+(?:--(?:chown|chmod|link)\S*[ \t]+)*(?:\./)?(\w[\w.-]*(?:/\w[\w.-]*)*)[/ \t]`, dockerfile)
 	if i := slices.IndexFunc(copied, func(name string) bool { return p.stat(name) == nil }); i >= 0 && p.tree.err == nil {
 		p.warn("the Dockerfile copies %s, which is not in the source, so a build that includes that step fails. Create it first, "+

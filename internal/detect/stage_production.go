@@ -132,17 +132,49 @@ func (p *project) reportMountedSettings(dockerfile string, stage Stage) {
 	}
 }
 
-// builtServices returns the text of the services in a compose file that are built from the file's own folder.
-func builtServices(compose string) string {
+// composeServices returns the text of each service in a compose file.
+func composeServices(compose string) []string {
 	services := find(`^services:.*\n((?:(?:[ #].*)?(?:\n|\z))*)`, compose)
 	indent := find(`^( +)[^\s#]`, services)
 	if indent == "" || len(indent) > 16 {
-		return ""
+		return nil
 	}
-	blocks := regexp.MustCompile(`(?m)^`+indent+`[^\s#]`).Split(services, 100)
-	return strings.Join(slices.DeleteFunc(blocks, func(block string) bool {
-		return find(`^[^#\n]*\b(build|context): *["']?\./?["']?(?:[\s,}]|$)`, block) == ""
-	}), "\n")
+	return regexp.MustCompile(`(?m)^`+indent+`[^\s#]`).Split(services, 100)
+}
+
+// isBuilt reports whether the text of a service builds it from the compose file's own folder.
+func isBuilt(service string) bool {
+	return find(`^[^#\n]*\b(build|context): *["']?\./?["']?(?:[\s,}]|$)`, service) != ""
+}
+
+// builtServices returns the text of the services in a compose file that are built from the file's own folder.
+func builtServices(compose string) string {
+	return strings.Join(slices.DeleteFunc(composeServices(compose), func(service string) bool { return !isBuilt(service) }), "\n")
+}
+
+// reportNoPort warns about an image without a port, and names the port if fly.toml or the compose file has exactly one for it.
+// A service counts if it builds the Dockerfile, or runs an image with a mount in the stage's working directory.
+func (p *project) reportNoPort(stage Stage) {
+	if !bareImage.MatchString(stage.base) || len(stage.ports) > 0 || p.spec.Container.Port != 0 || len(p.spec.Network.Ports) > 0 {
+		return
+	}
+	file, ports := "fly.toml", findAll(`^[ \t]*internal_port *= *(\d{2,5})\b`, p.read("fly.toml"))
+	if ports == nil {
+		file = cmp.Or(p.glob(composeFiles...)...)
+		for _, service := range composeServices(p.read(file)) {
+			dockerfile := cmp.Or(find(`^[^#\n]*\bdockerfile: *["']?([\w./-]+)`, service), "Dockerfile")
+			if isBuilt(service) && path.Join(p.dir, dockerfile) == cmp.Or(p.spec.Build.Dockerfile, path.Join(p.dir, "Dockerfile")) ||
+				!strings.Contains(service, "build:") && len(stage.workdir) > 1 && strings.Contains(service, ":"+stage.workdir+"/") {
+				list := find(`^ +ports:(.*(?:\n *[-#].*)*)`, service)
+				ports = append(ports, findAll(`(?:- |[\[ ]["']|\[|\S:|target: )(\d{2,5})(?:/tcp)?["']? *(?:[,\]#]|$)`, regexp.MustCompile(`#.*`).ReplaceAllString(list, ""))...)
+			}
+		}
+	}
+	fix := "set port in kontiki.yaml, or pass --port"
+	if ports = slices.Compact(ports); len(ports) == 1 {
+		fix = "set port: " + ports[0] + " in kontiki.yaml, or pass --port " + ports[0] + " (the port in " + file + ")"
+	}
+	p.warn("the Dockerfile exposes no port, so the project gets no URL. If it serves HTTP, %s", fix)
 }
 
 // reportDataVariable warns about a variable or command-line option of the image that points to /data, if nothing is copied or mounted there.

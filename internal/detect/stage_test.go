@@ -23,7 +23,7 @@ func TestDockerfileWarnings(t *testing.T) {
 		"FROM alpine\nEXPOSE 80\nVOLUME $DATA\n" + database:                   "",
 		"FROM python\nEXPOSE 80\nENV A=b \\\n URL=sqlite:////srv/a/b.sqlite3": "no volume keeps /srv/a/b.sqlite3,",
 	} {
-		got := strings.Join(ParseStage(dockerfile, "").Warnings(fsm.DefaultSpec()), "\n")
+		got := strings.Join(append(ParseStage(dockerfile, "").Warnings(fsm.DefaultSpec()), SourceWarnings(dockerfile+"\nCMD shop", fstest.MapFS{}, fsm.DefaultSpec())...), "\n")
 		if !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%q: got %q, want %q", dockerfile, got, want)
 		}
@@ -54,7 +54,7 @@ func TestDockerfileIsComparedWithItsSource(t *testing.T) {
 		"FROM node:24\nVOLUME /srv/shop/data":                 "no volume keeps public/uploads (",
 		"FROM node:24\nVOLUME /srv/shop/public/uploads/":      "",
 	} {
-		got := strings.Join(SourceWarnings(dockerfile+start, tree, fsm.DefaultSpec()), "\n")
+		got := strings.Join(SourceWarnings(dockerfile+start, tree, specWithPort()), "\n")
 		if !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%q: got %q, want %q", dockerfile, got, want)
 		}
@@ -172,7 +172,7 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"fixed secret":            {image, files("app.js", "use(session({secret: 'unsafe'}))"), "read the secret key in app.js"},
 		"inherited command":       {"FROM nginx", data, ""},
 	} {
-		got := strings.Join(SourceWarnings(c.dockerfile, parseCase(c.tree, func(text string) []byte { return []byte(text) }), fsm.DefaultSpec()), "\n")
+		got := strings.Join(SourceWarnings(c.dockerfile, parseCase(c.tree, func(text string) []byte { return []byte(text) }), specWithPort()), "\n")
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
@@ -180,7 +180,7 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 }
 
 func TestUnwritableVolumeIsReported(t *testing.T) {
-	spec := fsm.DefaultSpec()
+	spec := specWithPort()
 	spec.Container.Volumes = []fsm.Volume{{Name: "state", Path: "/srv/state"}}
 	for lines, want := range map[string]bool{
 		"USER 1000:1000":               true,
@@ -206,7 +206,7 @@ func TestUnwritableVolumeIsReported(t *testing.T) {
 }
 
 func TestSettingsDecideDockerfileWarnings(t *testing.T) {
-	spec := fsm.DefaultSpec()
+	spec := specWithPort()
 	spec.Env = map[string]fsm.Sealed{"RACK_ENV": {}}
 	if got := SourceWarnings("FROM ruby\nCMD rails s", fstest.MapFS{}, spec); got != nil {
 		t.Errorf("with RACK_ENV: %q", got)
@@ -244,7 +244,7 @@ func TestDjangoSettingsOfADockerfileAreChecked(t *testing.T) {
 		"ENV DJANGO_SETTINGS_MODULE=shop.live\nENV DJANGO_SETTINGS_MODULE=shop.settings": true,
 		"RUN cp shop/live.py shop/settings.py":                                           false,
 	} {
-		if got := SourceWarnings("FROM python\nCOPY . .\n"+lines, tree, fsm.DefaultSpec()); strings.Contains(strings.Join(got, ""), "status 400") != want {
+		if got := SourceWarnings("FROM python\nCOPY . .\n"+lines, tree, specWithPort()); strings.Contains(strings.Join(got, ""), "status 400") != want {
 			t.Errorf("%q: got %q", lines, got)
 		}
 	}
@@ -261,12 +261,38 @@ func TestImageWithoutTheApplicationIsReported(t *testing.T) {
 		"FROM node\nRUN npm install -g shop\nCMD shop": false,
 		"FROM example/shop":                            false,
 	} {
-		got := SourceWarnings(dockerfile, tree, fsm.DefaultSpec())
+		got := SourceWarnings(dockerfile, tree, specWithPort())
 		if text := strings.Join(got, ""); strings.Contains(text, "lacks the application") != lacks || lacks && (len(got) != 1 || !strings.Contains(text, "-f compose.yaml")) {
 			t.Errorf("%q: got %q", dockerfile, got)
 		}
-		if got := UnusedProcfile("web: node app.js", dockerfile, fsm.DefaultSpec()); strings.Contains(got[0], `"command"`) == lacks {
+		if got := UnusedProcfile("web: node app.js", dockerfile, specWithPort()); strings.Contains(got[0], `"command"`) == lacks {
 			t.Errorf("%q: got %q for the Procfile", dockerfile, got)
+		}
+	}
+}
+
+func specWithPort() fsm.Spec {
+	spec := fsm.DefaultSpec()
+	spec.Container.Port = 8080
+	return spec
+}
+
+func TestMissingPortIsTakenFromOtherFiles(t *testing.T) {
+	const unknown = "set port in"
+	compose := func(web string) string {
+		return files("compose.yaml", "services:\n  db:\n    image: postgres\n    ports:\n      - 5432:5432\n  web:\n    "+strings.ReplaceAll(web, "\n", "\n    "))
+	}
+	for tree, want := range map[string]string{
+		files("fly.toml", "[http_service]\n  internal_port = 4000"):               "--port 4000 (the port in fly.toml)",
+		compose("build: .\nports:\n  - '80:4000'\n  # - 81:81"):                   "--port 4000 (the port in compose.yaml)",
+		compose("build: .\nports: ['${PORT:-80}:4000']"):                          "port: 4000 ",
+		compose("image: shop\nports:\n- 4000:4000\nvolumes:\n- a:/srv/shop/a"):    "port: 4000 ",
+		compose("image: mail\nports: [8025]"):                                     unknown,
+		compose("build: .\nports: ['80:4000', '81:4001']"):                        unknown,
+		compose("build: {context: ., dockerfile: Dockerfile.proxy}\nports: [80]"): unknown,
+	} {
+		if got := SourceWarnings("FROM alpine\nWORKDIR /srv/shop\nCMD shop", treeOf(tree), fsm.DefaultSpec()); len(got) == 0 || !strings.Contains(got[0], want) {
+			t.Errorf("%s: got %q, want %q", tree, got, want)
 		}
 	}
 }
