@@ -18,6 +18,7 @@ type store struct {
 	file    string // the name of a database in dir; "" if the data is the whole directory
 	setting string // the setting that selects the place
 	unless  string // a variable that may select another place, or ""
+	base    string // the name in the code of an unknown directory that dir is relative to, or ""
 	driver  bool   // unless selects the kind of database, and may select SQLite
 	hasCode bool   // a volume at dir would hide the code of later deployments
 	unused  bool   // nothing appears to write there, so only a live project's existing volume is kept

@@ -116,7 +116,7 @@ func uploadStore(file, expression string, named bool) (s store, ok bool) {
 		case hasBase && find(`(process\.cwd|os\.getcwd)\(\), *$`, before) != "":
 			s.dir = path.Join(".", dir)
 		case hasBase: // the directory is unknown, so the fix is to set another one
-			s.dir, s.hasCode = path.Join(".", dir), true
+			s.dir, s.hasCode, s.base = path.Join(".", dir), true, find(`(\w+)\W*$`, before)
 		}
 		return s, true
 	}

@@ -318,6 +318,17 @@ func (p *project) reportNoCommand() {
 // relativeDatabase matches a variable and the relative path of an SQLite file. The application decides what the path is relative to.
 const relativeDatabase = `(?m)^(\w+)='?(?:file:|(?:jdbc:)?sqlite[\w+]*:(?:///)?)?([\w.][\w./-]*\.(?:db|sqlite3?))(?:['?]|$)`
 
+// isBelowData reports whether a store is relative to a setting that the stage points to a volume, or to one that a warning asks for.
+// The setting and its variable must have the same name, as config.dataDir and DATA_DIR do.
+func (p *project) isBelowData(stage Stage, s store) bool {
+	volumes := slices.Concat(stage.volumes, findAll(`\["\w+:(/[^"]+)"\]`, strings.Join(p.warnings, "\n")))
+	return s.base != "" && slices.ContainsFunc(stage.env, func(assignment string) bool {
+		name, dir, _ := strings.Cut(assignment, "=")
+		return strings.EqualFold(strings.ReplaceAll(name, "_", ""), strings.ReplaceAll(s.base, "_", "")) &&
+			slices.ContainsFunc(volumes, func(volume string) bool { return within(dir, volume) })
+	})
+}
+
 // reportUnkeptFiles warns about the data that the code stores outside the volumes of a stage.
 func (p *project) reportUnkeptFiles(stage Stage) {
 	if strings.Contains(stage.base, "node") {
@@ -335,7 +346,7 @@ func (p *project) reportUnkeptFiles(stage Stage) {
 	}
 	for _, s := range search.stores {
 		// The application's directory in the image is uncertain, so a volume counts if it has the name of any part of the path.
-		if s.unless != "" || slices.ContainsFunc(stage.volumes, func(volume string) bool { return slices.Contains(strings.Split(s.dir, "/"), path.Base(volume)) }) ||
+		if s.unless != "" || p.isBelowData(stage, s) || slices.ContainsFunc(stage.volumes, func(volume string) bool { return slices.Contains(strings.Split(s.dir, "/"), path.Base(volume)) }) ||
 			s.what != uploadData && path.Dir(stage.unkeptDatabase(p.spec)) == "/"+relative(appDir, s.dir) { // Stage.Warnings reports it
 			continue
 		}

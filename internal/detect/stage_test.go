@@ -296,3 +296,17 @@ func TestMissingPortIsTakenFromOtherFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestUploadsBelowADataVariableGetNoWarning(t *testing.T) {
+	tree := treeOf(files("app.js", "const uploadDir = path.join(config.stateDir, 'uploads')"))
+	for lines, want := range map[string]bool{
+		"ENV STATE_DIR=/data/shop/\nVOLUME /data": false,
+		"ENV STATE_DIR=/data/shop/":               false, // the warning about /data covers them
+		"ENV STATE_DIR=/srv\nVOLUME /data":        true,
+		"ENV OTHER_DIR=/data\nVOLUME /data":       true,
+	} {
+		if got := SourceWarnings("FROM node\nCMD node app.js\n"+lines, tree, specWithPort()); strings.Contains(strings.Join(got, ""), "keeps uploads") != want {
+			t.Errorf("%q: got %q", lines, got)
+		}
+	}
+}
