@@ -37,7 +37,7 @@ func (a *Agent) waitsHere(d *fsm.Deployment) bool {
 	return step == nil || step.State == fsm.StepDone
 }
 
-// restartWaiting starts the container of such a deployment if it has exited or is gone, as after a reboot.
+// restartWaiting starts the container of such a deployment if it has stopped or is gone, as after a reboot.
 func (a *Agent) restartWaiting(ctx context.Context, project, id string, log *stepLog) error {
 	unlock, err := a.locks.Shared(ctx, project, nil)
 	if err != nil {
@@ -46,7 +46,8 @@ func (a *Agent) restartWaiting(ctx context.Context, project, id string, log *ste
 	defer unlock()
 	all, err := a.cfg.Apps.Containers.Containers(ctx, project)
 	d := a.cfg.Replica.State().Deployment(id)
-	if c := best(all, project, id, ""); err != nil || !a.waitsHere(d) || c != nil && (c.State != "exited" || c.Finished) {
+	stopped := []string{"created", "exited", "dead"} // not paused: a snapshot does that
+	if c := best(all, project, id, ""); err != nil || !a.waitsHere(d) || c != nil && (c.Finished || !slices.Contains(stopped, c.State)) {
 		return err
 	}
 	env, _, err := a.prepareContainer(ctx, d, log)
