@@ -38,6 +38,8 @@ type SnapshotChoice struct {
 	Skipped  []SkippedSnapshot // the newer snapshots of the volumes, newest first; at most maxSkipped
 	// Migration is the number of the newest deployment that ran a migration after Snapshot was taken, or 0.
 	Migration uint64
+	// BeforeShrink is the number of an earlier snapshot from before a volume lost most of its content, or 0.
+	BeforeShrink uint64
 }
 
 // SkippedSnapshot is a snapshot that a recovery does not use, although it is newer than the chosen one.
@@ -64,7 +66,7 @@ func (s *State) ChooseSnapshot(q SnapshotQuery) (c SnapshotChoice) {
 		}
 		reason := q.unusable(v)
 		if reason == "" {
-			c.Snapshot, c.Migration = v, s.migrationAfter(v)
+			c.Snapshot, c.Migration, c.BeforeShrink = v, s.migrationAfter(v), beforeShrink(snapshots, v, q.Volumes)
 			break
 		}
 		if len(c.Skipped) < maxSkipped {
@@ -122,6 +124,9 @@ func containsAny(set, names []string) bool {
 func (c SnapshotChoice) Warnings() (out []string) {
 	if c.Migration != 0 {
 		out = append(out, fmt.Sprintf("snapshot %d predates the migration of deployment #%d; redeploy to run the migration again", c.Snapshot.Number, c.Migration))
+	}
+	if c.BeforeShrink != 0 {
+		out = append(out, fmt.Sprintf("snapshot %d has less than half the data of snapshot %d; if that loss was not intended, restore the earlier one afterwards", c.Snapshot.Number, c.BeforeShrink))
 	}
 	for _, x := range c.Skipped {
 		out = append(out, fmt.Sprintf("skipped snapshot %d: %s", x.Number, x.Reason))

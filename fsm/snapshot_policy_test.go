@@ -229,7 +229,45 @@ func TestRoutineShrinksKeepFewSnapshots(t *testing.T) {
 		l.snapshotAfter(0, fsm.SnapshotOrder{Node: "n1"}, i%2)
 	}
 	if held := slices.DeleteFunc(l.State().VolumeSnapshots("db"), func(v *fsm.VolumeSnapshot) bool { return v.Shrunk == nil }); len(held) != 10 || held[0].Number != 2 {
-		t.Errorf("%d snapshots are held, want the first 10", len(held))
+		t.Errorf("%d snapshots are held, want 10 with the first", len(held))
+	}
+	l.snapshotAfter(0, fsm.SnapshotOrder{Node: "n1"}, 100<<20)
+	for i := range int64(5) {
+		l.snapshotAfter(0, fsm.SnapshotOrder{Node: "n1"}, i%2)
+	}
+	if v := l.State().VolumeSnapshot("db", 41); len(v.Shrunk) != 1 {
+		t.Errorf("routine shrinks hide a real loss: %+v", v.Shrunk)
+	}
+}
+
+func TestADeletionThatSpansSnapshotsKeepsTheCompleteOne(t *testing.T) {
+	for _, c := range []struct {
+		sizes  []int64 // in MiB
+		held   []uint64
+		warned uint64
+	}{
+		{[]int64{90, 100, 60, 0, 0}, []uint64{2, 3}, 2},
+		{[]int64{100, 100, 80, 60, 45, 44}, []uint64{2}, 2},
+		{[]int64{100, 97, 94, 0}, []uint64{3}, 3},
+		{[]int64{100, 60, 60, 40}, nil, 0},
+		{[]int64{100, 0, 70}, []uint64{1}, 0},
+	} {
+		l := newPolicyLog(t, fsm.Level9)
+		l.deployWith(api.Spec{})
+		for _, size := range c.sizes {
+			l.snapshotAfter(0, fsm.SnapshotOrder{Node: "n1"}, size<<20)
+		}
+		var held []uint64
+		s := l.State()
+		for _, v := range s.VolumeSnapshots("db") {
+			if v.Shrunk != nil {
+				held = append(held, v.Number)
+			}
+		}
+		choice := s.ChooseSnapshot(fsm.SnapshotQuery{Project: "db", Volumes: []string{"data"}})
+		if !slices.Equal(held, c.held) || choice.BeforeShrink != c.warned || c.warned != 0 && (len(choice.Warnings()) != 1 || !s.StillShrunk(s.VolumeSnapshot("db", c.warned), "data")) {
+			t.Errorf("%+v: %v are held, and a recovery warns %q", c, held, choice.Warnings())
+		}
 	}
 }
 

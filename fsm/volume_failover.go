@@ -34,9 +34,10 @@ type FailoverPlan struct {
 	// NotReplayed lists the volumes with a database that is not rolled forward, and whose WAL archive may have later commits than Snapshot.
 	// For those that are also in Replays, the node only reports whether it has any.
 	NotReplayed []string `json:"not_replayed,omitempty"`
-	// Skipped and Migration are as in SnapshotChoice.
-	Skipped   []SkippedSnapshot `json:"skipped,omitempty"`
-	Migration uint64            `json:"migration,omitempty"`
+	// Skipped, Migration and BeforeShrink are as in SnapshotChoice.
+	Skipped      []SkippedSnapshot `json:"skipped,omitempty"`
+	Migration    uint64            `json:"migration,omitempty"`
+	BeforeShrink uint64            `json:"before_shrink,omitempty"`
 	// OtherImage says why a database's live image cannot open the data in Snapshot, and which image can.
 	OtherImage string `json:"other_image,omitempty"`
 	MaxLoss    Millis `json:"max_loss,omitempty"` // 0 unless the project fails over automatically
@@ -96,7 +97,8 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 	}
 	f.unleased = s.unleasedWriter(p, from, f.Volumes)
 	choice, err := s.failoverSnapshot(f, snapshot)
-	if f.Snapshot, f.Skipped, f.Migration, f.Refused = choice.Snapshot, choice.Skipped, choice.Migration, err; err != nil {
+	f.Snapshot, f.Skipped, f.Migration, f.BeforeShrink = choice.Snapshot, choice.Skipped, choice.Migration, choice.BeforeShrink
+	if f.Refused = err; err != nil {
 		return f
 	}
 	if replays := s.PlanAllReplays(f.Snapshot, f.Volumes); len(replays) > 0 && f.Snapshot == s.chooseForFailover(f, f.Volumes, 0).Snapshot {
@@ -153,7 +155,7 @@ func (f FailoverPlan) RolledForward() (names []string) {
 
 // Warnings describes what the failover would leave out, apart from the writes after its snapshot.
 func (f FailoverPlan) Warnings() []string {
-	warnings := SnapshotChoice{f.Snapshot, f.Skipped, f.Migration}.Warnings()
+	warnings := SnapshotChoice{f.Snapshot, f.Skipped, f.Migration, f.BeforeShrink}.Warnings()
 	for _, name := range f.NotReplayed {
 		warnings = append(warnings, "the database in volume "+name+" is not rolled forward from this snapshot; kontiki db status shows whether later commits can be recovered")
 	}

@@ -67,7 +67,7 @@ type VolumeSnapshot struct {
 	Discarded []string `json:"discarded,omitempty" level:"9,optional"`
 	// Generations is set for a snapshot of stale volumes, and identifies each of them; see StaleVolumeSnapshot.
 	Generations map[string]uint64 `json:"generations,omitempty" level:"9,optional"`
-	// Shrunk lists the volumes that had lost most of their content by the next snapshot. Retention then keeps this one longer.
+	// Shrunk lists the volumes that lost most of their content after this snapshot. Retention then keeps this one longer.
 	Shrunk []VolumeShrink `json:"shrunk,omitempty" level:"9,optional"`
 	// Bases lists the databases that were copied without a pause, and can be rolled forward from this snapshot.
 	Bases []DatabaseBase `json:"bases,omitempty" level:"9,optional"`

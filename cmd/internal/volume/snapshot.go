@@ -242,6 +242,9 @@ func confirmSnapshotDelete(ctx context.Context, a *cli.App, c *client.Client, pr
 	if all.ConditionalDelete {
 		index = s.CreateIndex
 	}
+	for _, x := range s.Shrunk {
+		a.Notice("warning: volume %s lost data after this snapshot, which may be the only copy of that data", x.Volume)
+	}
 	return index, a.Confirm(false, fmt.Sprintf("Permanently delete snapshot %d of %s (%s, created %s)?", number, project, strings.Join(s.Volumes, ", "), cli.Age(s.CreatedAt)))
 }
 
