@@ -150,6 +150,9 @@ func applyVolumeDelete(t *tx, cmd Command, b VolumeDelete) (any, error) {
 	return nil, nil
 }
 
+// TrashedAfterFailure is the Reason of an entry with a failed deployment's volume that the project does not use.
+const TrashedAfterFailure = "left by a failed deployment"
+
 func applyVolumeKeep(t *tx, _ Command, b VolumeKeep) (any, error) {
 	s := t.state()
 	p, d := s.Project(b.Project), s.Deployment(b.Deployment)
@@ -177,7 +180,7 @@ func applyVolumeKeep(t *tx, _ Command, b VolumeKeep) (any, error) {
 	}
 	if nodes := collect(s.Nodes()); slices.ContainsFunc(p.Volumes, elsewhere) || slices.ContainsFunc(nodes, receives) ||
 		!s.expectsVolume(p, b.Name, b.Node) && slices.ContainsFunc(nodes, retried) {
-		t.trashVolume(p.Name, b.Name, b.Node, "left by a failed deployment")
+		t.trashVolume(p.Name, b.Name, b.Node, TrashedAfterFailure)
 		return nil, nil
 	}
 	t.editVolumes(p.Name, func(p *Project) {

@@ -278,7 +278,9 @@ func TestRetryFindsTheVolumeOfAFailedDeployment(t *testing.T) {
 	failed := m.begin(exclusive(1), "n2")
 	m.until(failed, PhaseHealthCheck)
 	m.ok(DeploymentCancel{ID: failed})
+	m.ok(NodeStatus{ID: "n2", State: NodeAway})
 	m.wantVolumeNodes(failed, "n2") // before the node has looked at the volume
+	m.ok(NodeStatus{ID: "n2", State: NodeReady})
 	m.ok(VolumeKeep{Project: "blog", Deployment: failed, Name: "data", Node: "n2"})
 	m.finishAllRepairs()
 	m.wantVolumeNodes(failed, "n2")

@@ -52,11 +52,11 @@ func (s *State) startingNodes(d *Deployment) (nodes []string) {
 }
 
 // cleaningNodes returns the nodes that have yet to clean up after a failed deployment that shared a volume with d. They may
-// be about to record that the volume has data; see VolumeKeep.
+// be about to record that the volume has data; see VolumeKeep. A node that is only away counts too.
 func (s *State) cleaningNodes(d *Deployment) (nodes []string) {
 	for n := range s.Nodes() {
 		for r := range s.PendingRepairs(n.ID) {
-			if r.Kind != RepairCleanup || r.Project != d.Project || !n.TakesWork() {
+			if r.Kind != RepairCleanup || r.Project != d.Project || !n.TakesWork() && (n.State != NodeAway || n.Drain != "") {
 				continue
 			}
 			if w := s.Deployment(r.Deployment); w != nil && w.Status.InVain() && w.HasVolumes() && w.Spec.SharesVolume(d.Spec) && slices.Contains(w.Targets, n.ID) {

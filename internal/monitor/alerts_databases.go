@@ -38,21 +38,24 @@ func (o View) databaseAlerts() (out []api.Alert) {
 	return out
 }
 
-// savedDataAlerts returns an alert for each project whose trash has data from a removed container.
+// savedDataAlerts returns an alert for each project whose trash has data from a removed container or a failed deployment.
 func (o View) savedDataAlerts() (out []api.Alert) {
 	newest, count := map[string]*fsm.TrashEntry{}, map[string]int{}
 	for _, e := range o.State.Trash() {
-		if e.FromContainer() && !e.Purging && !o.State.ProjectDeleted(e) {
+		if (e.FromContainer() || e.Reason == fsm.TrashedAfterFailure) && !e.Purging && !o.State.ProjectDeleted(e) {
 			newest[e.Project] = e
 			count[e.Project]++
 		}
 	}
 	for _, project := range slices.Sorted(maps.Keys(newest)) {
-		e := newest[project]
+		e, then := newest[project], "add a volume for it"
+		if !e.FromContainer() {
+			then = "compare it with the current data of volume " + e.Name
+		}
 		a := api.Alert{Severity: api.SeverityWarning, Kind: api.AlertContainerDataSaved, Object: project, Project: project,
 			Message: fmt.Sprintf("project %s has data in the trash that was %s", project, e.Reason),
-			Hint: fmt.Sprintf("download it before %s with kontiki volume trash export %s -o data.tar, and add a volume for it. If you do not need it, run kontiki volume trash purge %[2]s",
-				e.ExpiresAt.Std().UTC().Format(time.DateOnly), e.ID)}
+			Hint: fmt.Sprintf("download it before %s with kontiki volume trash export %s -o data.tar, and %s. If you do not need it, run kontiki volume trash purge %[2]s",
+				e.ExpiresAt.Std().UTC().Format(time.DateOnly), e.ID, then)}
 		if count[project] > 1 {
 			a.Hint = fmt.Sprintf("there are %d such entries, and an older one may have more data; list them with kontiki volume trash list %s. For the newest, %s", count[project], project, a.Hint)
 		}
