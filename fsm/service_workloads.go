@@ -42,6 +42,18 @@ func (s *State) ActiveWorkloads(p *Project) []*Deployment {
 	return slices.DeleteFunc(s.Workloads(s.ActiveOf(p)), func(w *Deployment) bool { return w.OneShot })
 }
 
+// WorkloadsOn returns the workloads whose containers can use the project's volumes on a node now, without one-shot services. The
+// live ones come first, unless they have been displaced. Those that a deployment in progress has started follow.
+func (s *State) WorkloadsOn(p *Project, node string) []*Deployment {
+	all := s.ActiveWorkloads(p)
+	for w := range s.DeploymentsIn(StatusRunning) {
+		if w.Project == p.Name && !w.Preview && !w.OneShot && !w.Stopped && w.Serves(node) {
+			all = append(slices.DeleteFunc(all, func(old *Deployment) bool { return old.Status == StatusActive && s.Excludes(w, old) }), w)
+		}
+	}
+	return slices.DeleteFunc(all, func(w *Deployment) bool { return w.Stopped || !w.Serves(node) })
+}
+
 // Workload returns the workload of d that runs the first replica of a service, or nil. A plain deployment runs the service "". d may be nil.
 func (s *State) Workload(d *Deployment, service string) *Deployment {
 	if d == nil {

@@ -201,3 +201,14 @@ func (r *Replicated) Promote(node string) {
 		r.Must(r.t, fsm.DatabaseAdvance{Group: g.Ref(), From: g.Phase})
 	}
 }
+
+// ReplaceDatabase runs a deployment of PostgresServices until its database waits for web, and returns the database's workload.
+func (r *Replicated) ReplaceDatabase(services []fsm.Service) *fsm.Deployment {
+	r.t.Helper()
+	id, db := r.Create(), services[1].Name
+	services[0].DependsOn = []fsm.Dependency{{Service: db, Condition: fsm.ServiceHealthy}}
+	r.Advance(id, services, func(w *fsm.Deployment, _ fsm.StepReport) bool {
+		return w.Service == "web" && w.Phase == fsm.PhaseCopyingFiles
+	})
+	return r.State().Deployment(fsm.ChildID(id, db))
+}

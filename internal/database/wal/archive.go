@@ -175,13 +175,13 @@ func (a *Archive) start(key string, task func()) {
 	}
 }
 
-// supervised returns the project's supervised workloads that have a container on this node.
+// supervised returns the project's supervised workloads whose database has a container on this node.
 func (a *Archive) supervised(s *fsm.State, p *fsm.Project) (out []*fsm.Deployment) {
 	if a.Connect == nil || len(p.Volumes) == 0 {
 		return nil
 	}
 	for w := range s.WorkloadsOf(p.Name) {
-		if w.Supervised() && w.Live() && !w.Stopped && w.Serves(a.Node) {
+		if w.Supervised() && (w.Live() && !w.Stopped && w.Serves(a.Node) || len(a.successors(s, w)) > 0) {
 			out = append(out, w)
 		}
 	}

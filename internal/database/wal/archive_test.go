@@ -594,8 +594,55 @@ func TestWALIsCollectedFromAMemberThatAwaitsItsRevert(t *testing.T) {
 		}
 		return running(ctx, w)
 	}
-	if _, _, err := a.Server(t.Context(), live); err != nil {
+	if _, _, _, err := a.Server(t.Context(), live); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestWALIsCollectedFromASuccessorThatIsNotLiveYet(t *testing.T) {
+	for name, x := range map[string]struct {
+		service, archive string
+		stopped          bool
+		left             int // in the spool
+	}{
+		"an update":         {"db", first, false, 0},
+		"a renamed service": {"postgres", first, false, 0},
+		"a stopped project": {"db", first, true, 0},
+		"other data":        {"db", second, false, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, c := fsmtest.NewReplicated(t, 1), newCluster(t, "n1")
+			r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1"))
+			b := base(first, 1, 1).DatabaseBase
+			b.Service, b.Volume = "db", "data"
+			r.AddBases(t, "shop", "sha256:"+strings.Repeat("a", 64), b)
+			if x.stopped {
+				r.Must(t, fsm.ProjectStop{Project: "shop"})
+				r.Repair()
+			}
+			services := fsmtest.PostgresServices(fsm.PostgresArchived, "2", "2")
+			services[1].Name = x.service
+			running, a := r.ReplaceDatabase(services), c.nodes["n1"]
+			connect, next := a.Connect, running
+			c.Log, a.Replica, a.Propose = r.Log, r.FSM, r.Propose
+			a.Connect = func(ctx context.Context, w *fsm.Deployment) (archiver.Client, error) {
+				if w.ID != running.ID {
+					return archiver.Client{}, errors.New("the container is not running")
+				}
+				return connect(ctx, w)
+			}
+			c.status.Archive = x.archive
+			if c.write(1); len(c.status.Files) != x.left || c.project().LastSnapshot != 1 {
+				t.Errorf("%d files in the spool, and %d snapshots", len(c.status.Files), c.project().LastSnapshot)
+			}
+			if x.stopped || x.left > 0 {
+				return
+			}
+			r.Must(t, fsm.DeploymentCancel{ID: next.Parent})
+			running = r.Workload("db")
+			c.write(2)
+			c.want("n1", "[{100 201}] gaps [], node n1: 2")
+		})
 	}
 }
 

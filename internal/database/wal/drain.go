@@ -53,7 +53,7 @@ func creating(s *fsm.State, p *fsm.Project) bool {
 
 // drain moves the files in a workload's spool to this node. A database that is down is not an error: it has its own alerts.
 func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) error {
-	client, status, err := a.Server(ctx, w)
+	client, status, _, err := a.Server(ctx, w)
 	files := status.Files
 	own.state.Lock()
 	if status.Files = nil; err == nil {
@@ -89,17 +89,42 @@ func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) er
 	return nil
 }
 
-// Server returns the client and the status of a workload's database on this node. During an update or its revert, the member of a
-// replicated database may run in the container of another workload.
-func (a *Archive) Server(ctx context.Context, w *fsm.Deployment) (client archiver.Client, status archiver.Status, err error) {
-	for _, in := range slices.Compact([]*fsm.Deployment{w, cmp.Or(a.Replica.State().MemberWorkload(w, a.Node), w)}) {
-		if client, err = a.Connect(ctx, in); err == nil {
-			if status, err = client.Status(ctx); err == nil {
-				break
-			}
+// Server returns the client and the status of a workload's database on this node, and the workload whose container runs it. That is
+// another one during an update, and during the revert of a replicated database.
+func (a *Archive) Server(ctx context.Context, w *fsm.Deployment) (client archiver.Client, status archiver.Status, in *fsm.Deployment, err error) {
+	s := a.Replica.State()
+	for _, in := range slices.Compact([]*fsm.Deployment{w, cmp.Or(s.MemberWorkload(w, a.Node), w)}) {
+		if client, status, err = a.connect(ctx, in); err == nil {
+			return client, status, in, nil
 		}
 	}
+	for _, next := range a.successors(s, w) {
+		// Other data, such as that of another major version, has another archive. If the deployment failed, a failover would choose its base.
+		client, status, err := a.connect(ctx, next)
+		continues := func(b Base) bool { return b.Archive == status.Archive && s.SameDatabase(w, b.Service, b.Volume) }
+		if err == nil && slices.ContainsFunc(basesOf(s, w.Project, (*fsm.VolumeSnapshot).MayBeReadable), continues) {
+			return client, status, next, nil
+		}
+	}
+	return client, status, w, err
+}
+
+func (a *Archive) connect(ctx context.Context, w *fsm.Deployment) (client archiver.Client, status archiver.Status, err error) {
+	if client, err = a.Connect(ctx, w); err == nil {
+		status, err = client.Status(ctx)
+	}
 	return client, status, err
+}
+
+// successors returns the supervised workloads that a deployment in progress has started on this node with a volume of the active workload w.
+func (a *Archive) successors(s *fsm.State, w *fsm.Deployment) []*fsm.Deployment {
+	p := s.Project(w.Project)
+	if p == nil || w.Status != fsm.StatusActive {
+		return nil
+	}
+	return slices.DeleteFunc(s.WorkloadsOn(p, a.Node), func(next *fsm.Deployment) bool {
+		return next.Status != fsm.StatusRunning || !next.Supervised() || !next.Spec.SharesVolume(w.Spec)
+	})
 }
 
 // healthy reports whether a workload's replica on this node is healthy. w may be nil.
@@ -218,7 +243,7 @@ func (a *Archive) flushHere(ctx context.Context, workload string) error {
 	if w == nil || s.Project(w.Project) == nil || a.Connect == nil {
 		return errs.New(errs.NotFound, "the database does not run on node %s", a.Node)
 	}
-	client, _, err := a.Server(ctx, w)
+	client, _, _, err := a.Server(ctx, w)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ type baseBackups struct {
 	dirs      []snapshot.Online
 	bases     []fsm.DatabaseBase // complete after pause
 	paused    []string           // the result of pausing
-	services  []*fsm.Deployment  // all of the project's workloads
+	services  []*fsm.Deployment  // the project's workloads on this node
 }
 
 // startBackups starts a base backup of each supervised database whose data is in the given volumes. A database that cannot run one,
@@ -43,7 +43,7 @@ func (m *Snapshotter) startBackups(ctx context.Context, project string, volumes 
 	if m.Databases == nil || p == nil {
 		return all
 	}
-	all.services = s.ActiveWorkloads(p)
+	all.services = s.WorkloadsOn(p, m.Node)
 	for _, db := range s.Databases(p) {
 		if w := db.Workload; db.Mode() != "" && !w.Stopped && w.Serves(m.Node) {
 			if err := all.start(ctx, m.Databases.Archive, w, volumes, remote.ProjectURL(s, p)); err != nil {
@@ -55,8 +55,8 @@ func (m *Snapshotter) startBackups(ctx context.Context, project string, volumes 
 }
 
 func (all *baseBackups) start(ctx context.Context, archive *wal.Archive, w *fsm.Deployment, volumes []string, s3 string) error {
-	client, status, err := archive.Server(ctx, w)
-	volume, dir, _ := status.Volume(w)
+	client, status, in, err := archive.Server(ctx, w)
+	volume, dir, _ := status.Volume(in)
 	if err != nil || !slices.Contains(volumes, volume) || slices.ContainsFunc(all.bases, func(b fsm.DatabaseBase) bool { return b.Volume == volume }) {
 		return err
 	}
@@ -64,9 +64,9 @@ func (all *baseBackups) start(ctx context.Context, archive *wal.Archive, w *fsm.
 	if err != nil {
 		return err
 	}
-	all.backups, all.workloads = append(all.backups, backup), append(all.workloads, w)
+	all.backups, all.workloads = append(all.backups, backup), append(all.workloads, in)
 	all.dirs = append(all.dirs, snapshot.Online{Dir: path.Join(volume, dir), Exclude: archiver.Excluded, Overlay: backup.Overlay})
-	all.bases = append(all.bases, fsm.DatabaseBase{Service: w.Service, Volume: volume, Layout: status.Layout(w), S3: s3})
+	all.bases = append(all.bases, fsm.DatabaseBase{Service: w.Service, Volume: volume, Layout: status.Layout(in), S3: s3})
 	return nil
 }
 
@@ -85,7 +85,7 @@ func (all *baseBackups) sharesVolume(i int) bool {
 	volume := all.bases[i].Volume
 	return all.dirs[i].Dir != volume && slices.ContainsFunc(all.services, func(w *fsm.Deployment) bool {
 		writes := slices.ContainsFunc(w.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == volume && !v.ReadOnly })
-		return writes && w.ID != all.workloads[i].ID && !w.Stopped && !w.OneShot
+		return writes && w.Service != all.workloads[i].Service
 	})
 }
 
