@@ -45,10 +45,11 @@ type stuckHooks struct {
 	Engine
 	engine.Process
 	started int
+	in      string // the workload of the last command
 }
 
-func (e *stuckHooks) StartExec(context.Context, *fsm.Deployment, api.ExecCommand) (engine.Process, error) {
-	e.started++
+func (e *stuckHooks) StartExec(_ context.Context, w *fsm.Deployment, _ api.ExecCommand) (engine.Process, error) {
+	e.started, e.in = e.started+1, w.ID
 	return e, nil
 }
 
@@ -70,6 +71,27 @@ func TestAHookDoesNotRunBesideOneThatCouldNotBeStopped(t *testing.T) {
 	for range 2 {
 		if err := m.runHook(t.Context(), &fsm.VolumeSnapshot{Project: "db", Hook: &fsm.SnapshotHook{Volume: "dumps"}}); err == nil || e.started != 1 {
 			t.Errorf("%d hooks have started: %v", e.started, err)
+		}
+	}
+}
+
+func TestAHookRunsInTheContainerThatReplacedTheLiveOne(t *testing.T) {
+	for _, data := range []string{"data", "other"} {
+		services := func(input, data string) []fsm.Service {
+			all := fsmtest.PostgresServices("", input, input)
+			all[1].Spec.Container.Volumes = []fsm.Volume{{Name: data, Path: "/" + data}, {Name: "dumps", Path: "/dumps"}}
+			return all
+		}
+		r, e := fsmtest.NewReplicated(t, 1), new(stuckHooks)
+		r.Deploy(services("1", "data"))
+		want := r.ReplaceDatabase(services("2", data)).ID
+		if data != "data" {
+			want = "" // its dump would not have the omitted volume's data
+		}
+		m := &Snapshotter{Node: "n1", Replica: r.FSM, Engine: e, Logger: slog.New(slog.DiscardHandler)}
+		err := m.runHook(t.Context(), &fsm.VolumeSnapshot{Project: "shop", Hook: &fsm.SnapshotHook{Volume: "dumps"}, Omitted: []string{"data"}})
+		if e.in != want {
+			t.Errorf("with volume %s, the hook ran in %q, want %q: %v", data, e.in, want, err)
 		}
 	}
 }
