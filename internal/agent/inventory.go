@@ -235,14 +235,15 @@ func (a *Agent) inspectApps(ctx context.Context, apps []*fsm.Deployment, seen *s
 	return out
 }
 
-// inspectApp returns the status of a deployment's container. It returns nil if the container cannot be inspected, or if
-// another deployment has stopped it to take over its volumes.
+// inspectApp returns the status of a deployment's container. It returns nil if the container cannot be inspected. A displaced
+// container may be stopped at any time, so only its recovery is reported.
 func (a *Agent) inspectApp(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState, spreadUntil time.Time) *inventory.Holding {
-	if a.displaced(a.cfg.Replica.State(), d) {
+	serving := func(i fsm.Instance) bool { return i.Node == a.cfg.Node && i.Status.Serving() }
+	if a.displaced(a.cfg.Replica.State(), d) && (d.Replicated() || slices.ContainsFunc(d.Instances, serving)) {
 		return nil
 	}
 	c, ok := a.appHealth(ctx, d, all, spreadUntil)
-	if !ok {
+	if !ok || c.Health != fsm.HealthHealthy && a.displaced(a.cfg.Replica.State(), d) {
 		return nil
 	}
 	if stopped, err := a.withoutVolume(ctx, d, c); err != nil {

@@ -24,15 +24,14 @@ func (p *planner) planHealth() {
 			for i := range after {
 				after[i].Status, after[i].Reason = fsm.HealthHealthy, fsm.ReasonFinished
 			}
-		} else if !p.displaced(d) {
+		} else if p.s.GroupOf(d) == nil || !p.displaced(d) { // the members' status determines the order of an update, so it stays as it is
 			for i := range after {
 				if !p.s.AwaitsRevertTurn(d, after[i].Node) { // as during the update, the member runs in another container
 					p.updateInstance(d, &after[i], held[InstanceID{after[i].Node, d.ID}])
 				}
 			}
+			p.markStopped(d, after)
 			p.requireObservation(after)
-		} else if p.s.GroupOf(d) == nil && !p.markStopped(d, after) {
-			continue
 		}
 		note := fsm.HealthNote{Deployment: d.ID}
 		for i, x := range after {
@@ -48,7 +47,6 @@ func (p *planner) planHealth() {
 		note.Status, note.Reason = overall(after, p.desired(d))
 		if g := p.s.GroupOf(d); g != nil {
 			note.Status, note.Reason = p.groupHealth(g, after)
-			// The members' own status stays as it is during an update, because it determines their order.
 			if node := g.PrimaryNode(); note.Status.Serving() && p.o.Interrupted[InstanceID{node, d.ID}] && p.displaced(d) {
 				note.Status, note.Reason = fsm.HealthStarting, "the primary on "+node+" is not running, and an update is in progress"
 			}
@@ -64,22 +62,20 @@ func (p *planner) planHealth() {
 	}
 }
 
-// markStopped marks the instances of the active deployment that are not running while a new deployment takes over their volumes.
-// It reports whether there are any.
-func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) (stopped bool) {
+// markStopped marks the instances of the active deployment that are not running while a new deployment displaces them.
+func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) {
 	for _, next := range p.running()[d.Project] {
-		if d.Status != fsm.StatusActive || !d.HasVolumes() || next.Preview || !p.displaces(next, d) {
+		if d.Status != fsm.StatusActive || next.Preview || !p.displaces(next, d) {
 			continue
 		}
 		// The old container runs during part of copying_files, for example while the node fetches the image.
 		replaced := next.Phase.Order() > fsm.PhaseCopyingFiles.Order()
 		for i := range instances {
-			if x := &instances[i]; replaced && next.Serves(x.Node) || x.Status.Serving() && p.o.Interrupted[InstanceID{x.Node, d.ID}] {
-				x.Status, x.Reason, stopped = fsm.HealthStarting, fmt.Sprintf("stopped so that deployment #%d can use the same volumes", next.Number), true
+			if x := &instances[i]; replaced && next.Serves(x.Node) || x.Status != fsm.HealthUnhealthy && p.o.Interrupted[InstanceID{x.Node, d.ID}] {
+				x.Status, x.Reason = fsm.HealthStarting, fmt.Sprintf("not running while deployment #%d replaces it", next.Number)
 			}
 		}
 	}
-	return stopped
 }
 
 // requireObservation sets the health of the serving instances to unknown if the leader cannot observe any of them.
@@ -157,7 +153,7 @@ func (p *planner) examine() []*fsm.Deployment {
 			add(d)
 		}
 	}
-	if len(p.o.Inventories) > 0 { // displaced deployments have no holdings
+	if len(p.o.Inventories) > 0 { // displaced deployments usually have no holdings
 		for project := range p.running() {
 			for _, d := range p.active(project) {
 				if p.displaced(d) {

@@ -1,0 +1,39 @@
+package reconcile
+
+import (
+	"testing"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+// healthWithout commits and returns the health of the live service db, given the nodes on which none of its containers is running.
+func healthWithout(t *testing.T, r *fsmtest.Replicated, nodes ...string) fsm.HealthStatus {
+	t.Helper()
+	live := r.Workload("db").ID
+	o := Observation{Silent: map[string]time.Duration{"n1": 0, "n2": 0, "n3": 0}, Known: Known{Interrupted: map[InstanceID]bool{}}}
+	for _, node := range nodes {
+		o.Interrupted[InstanceID{node, live}] = true
+	}
+	for _, b := range Plan(r.State(), o) {
+		if note, ok := b.(fsm.HealthNote); ok {
+			r.Must(t, note)
+		}
+	}
+	return r.State().Deployment(live).Health.Status
+}
+
+func copiesDatabase(w *fsm.Deployment, _ fsm.StepReport) bool {
+	return w.Service == "db" && w.Phase == fsm.PhaseCopyingFiles
+}
+
+func TestADisplacedServiceWithoutVolumesIsNotHealthyWhileItIsDown(t *testing.T) {
+	r, first := fsmtest.NewReplicated(t, 1), fsmtest.PostgresServices("", "1", "1")
+	first[1].Spec.Container.Volumes = nil
+	r.Deploy(first)
+	r.Advance(r.Create(), fsmtest.PostgresServices("", "1", "2"), copiesDatabase)
+	if up, down := healthWithout(t, r), healthWithout(t, r, "n1"); up != fsm.HealthHealthy || down != fsm.HealthStarting {
+		t.Errorf("the service is %s while it runs, and %s while it does not", up, down)
+	}
+}
