@@ -218,6 +218,7 @@ func (a *Agent) sweep(ctx context.Context, s *fsm.State) {
 	}
 	a.sweepSteps(ctx, s)
 	a.sweepWaiting(ctx, s)
+	a.sweepDisplaced(ctx, s)
 	a.sweepRepairs(ctx, s)
 	a.sweepActive(ctx, s)
 	a.sweepImages(ctx, s)

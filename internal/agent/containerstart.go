@@ -119,7 +119,9 @@ func (a *Agent) whenReady(ctx context.Context, d *fsm.Deployment, log *stepLog, 
 	}
 	defer release()
 	if a.mustNotStart(d) {
-		return errReplaced
+		if ok, err := a.exitedUntouched(ctx, d); !ok {
+			return cmp.Or[error](err, errReplaced)
+		}
 	}
 	if err := a.requirePort(ctx, d); err != nil {
 		return err
@@ -181,7 +183,8 @@ func (a *Agent) requirePort(ctx context.Context, d *fsm.Deployment) error {
 }
 
 // mustNotStart reports whether the deployment's container must not start on this node. That is the case if the
-// deployment has ended, or if it is live and a deployment in progress needs exclusive use of its volumes.
+// deployment has ended, or if it is live and a deployment in progress needs exclusive use of its volumes. See
+// exitedUntouched for the exception.
 func (a *Agent) mustNotStart(d *fsm.Deployment) bool {
 	s := a.cfg.Replica.State()
 	now := s.Deployment(d.ID)
@@ -195,11 +198,16 @@ func (a *Agent) mustNotStart(d *fsm.Deployment) bool {
 // needs exclusive use of the volumes is starting on this node.
 func (a *Agent) displaced(s *fsm.State, d *fsm.Deployment) bool {
 	for w := range s.DeploymentsIn(fsm.StatusRunning) {
-		if w.Project == d.Project && w.Phase.Order() >= fsm.PhaseCopyingFiles.Order() && slices.Contains(w.Targets, a.cfg.Node) && s.Excludes(w, d) {
+		if a.startsBeside(w, d) && s.Excludes(w, d) {
 			return true
 		}
 	}
 	return false
+}
+
+// startsBeside reports whether w, which is in progress, belongs to d's project and may have started a container on this node.
+func (a *Agent) startsBeside(w, d *fsm.Deployment) bool {
+	return w.Project == d.Project && w.Phase.Order() >= fsm.PhaseCopyingFiles.Order() && slices.Contains(w.Targets, a.cfg.Node)
 }
 
 // stopOthers stops the containers on this node that must not overlap with the deployment's container. The caller holds the

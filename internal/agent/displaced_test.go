@@ -1,8 +1,11 @@
 package agent
 
 import (
+	"context"
 	"testing"
+	"time"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/inventory"
 )
@@ -28,4 +31,96 @@ func TestOnlyTheRecoveryOfADisplacedContainerIsReported(t *testing.T) {
 			t.Errorf("the report is %+v", r)
 		}
 	})
+}
+
+// delaySnapshots makes deployments wait for their snapshot until proceed is called.
+func (s *stage) delaySnapshots() (proceed func()) {
+	open := make(chan struct{})
+	s.failSnapshots(func(ctx context.Context) error {
+		select {
+		case <-open:
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	})
+	return func() { close(open) }
+}
+
+func TestALiveContainerIsRestartedUntilItsReplacementStopsIt(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		proceed := s.delaySnapshots()
+		s.run(1, withVolume)
+		pass(time.Minute)
+		s.run(2, withVolume, withRelease(1))
+		s.exit(1)
+		pass(20 * time.Second)
+		s.wantRunning(1)
+
+		s.stop()
+		s.exit(1)
+		s.start()
+		pass(time.Second)
+		s.wantRunning(1)
+
+		proceed()
+		pass(time.Minute)
+		s.stop()
+		s.start()
+		pass(time.Minute)
+		s.wantRunning(2) // the release command
+		s.finishTask(id(2), "")
+		pass(time.Minute)
+		if s.want(2, fsm.StatusActive); s.disk.overlapped["shop"] {
+			t.Error("both ran at the same time")
+		}
+	})
+}
+
+// The new container may have run and be gone, which leaves no trace in the state.
+func TestALiveContainerThatItsReplacementHasStoppedIsNotRestarted(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.run(1, withVolume)
+		s.disk.on(func(_ context.Context, call string) error {
+			if call == "Containers.EnsureContainer" {
+				return errs.New(errs.Invalid, "cannot start")
+			}
+			return nil
+		})
+		s.run(2, withVolume)
+		s.failed(2, errs.Invalid)
+		s.stop()
+		s.disk.on(nil)
+		s.start()
+		pass(time.Minute)
+		s.wantRunning()
+	})
+}
+
+func TestALiveContainerIsNotRestartedOnceAMigrationMayHaveRun(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.delaySnapshots()
+		s.run(1, withVolume)
+		pass(time.Minute)
+		s.run(2, withVolume, withRelease(1))
+		s.must(fsm.TaskReport{Deployment: id(2), Node: "n1", Running: true})
+		s.exit(1)
+		pass(time.Minute)
+		s.wantRunning()
+	})
+}
+
+func TestALiveContainerIsNotRestartedOnDataThatAnotherNewServiceUses(t *testing.T) {
+	for volume, want := range map[string]bool{"data": false, "other": true} {
+		atLevel8(t, func(s *stage) {
+			mount := func(spec *fsm.Spec) { spec.Container.Volumes = []fsm.Volume{{Name: volume, Path: "/data"}} }
+			s.compose(1, false, s.service("web", 1, nil, withVolume))
+			s.want(1, fsm.StatusActive)
+			s.disk.on(hanging("Containers.StopContainer"))
+			s.compose(2, false, s.service("web", 2, nil, withVolume), s.service("worker", 2, nil, mount))
+			state := s.f.State()
+			if got := s.agent.awaitsReplacement(state, state.Deployment(fsm.ChildID(id(1), "web"))); got != want {
+				t.Errorf("with a new service on volume %s, the container may restart: %t", volume, got)
+			}
+		})
+	}
 }
