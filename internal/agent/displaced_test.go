@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/inventory"
 )
 
@@ -122,5 +123,18 @@ func TestALiveContainerIsNotRestartedOnDataThatAnotherNewServiceUses(t *testing.
 				t.Errorf("with a new service on volume %s, the container may restart: %t", volume, got)
 			}
 		})
+	}
+}
+
+func TestAMemberMayBeRestartedWhileItWaitsForItsTurn(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 3)
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	r.Protect("n2", "n3")
+	db := startDatabase(r, fsm.PostgresReplicated, "2")
+	r.Advance(db.Parent, nil, func(_ *fsm.Deployment, next fsm.StepReport) bool { return next.Node == "n3" })
+	for node, want := range map[string]bool{"n1": true, "n2": false, "n3": true} {
+		if got := databaseAgent(r, node).awaitsReplacement(r.State(), r.Workload("db")); got != want {
+			t.Errorf("the old member on %s may restart: %t", node, got)
+		}
 	}
 }

@@ -37,3 +37,29 @@ func TestADisplacedServiceWithoutVolumesIsNotHealthyWhileItIsDown(t *testing.T) 
 		t.Errorf("the service is %s while it runs, and %s while it does not", up, down)
 	}
 }
+
+func TestAStandbyThatIsDownDuringAnUpdateIsNotHealthy(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 3)
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	r.Protect("n2", "n3")
+	r.Must(t, fsm.HealthNote{Deployment: r.Workload("db").ID, Status: fsm.HealthHealthy,
+		Instances: []fsm.InstanceNote{{Node: "n2", Status: fsm.HealthHealthy}, {Node: "n3", Status: fsm.HealthHealthy}}})
+	r.Advance(r.Create(), fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "2"), copiesDatabase)
+	want := func(status fsm.HealthStatus, down ...string) {
+		t.Helper()
+		if got := healthWithout(t, r, down...); got != status {
+			t.Errorf("without %v the database is %s, want %s", down, got, status)
+		}
+	}
+	want(fsm.HealthDegraded, "n3")
+	want(fsm.HealthUnhealthy, "n2", "n3")
+	want(fsm.HealthHealthy)
+
+	// The primary keeps waiting while the new container fails on n2.
+	_, next := r.State().GroupWorkloads(r.Group())
+	r.Must(t, fsm.NetworkAttach{Node: "n2", Deployment: next.ID})
+	want(fsm.HealthDegraded, "n2", "n3")
+	if order := r.State().UpdateOrder(next); len(order) != 3 || order[0] != "n2" {
+		t.Errorf("the order is %v", order)
+	}
+}

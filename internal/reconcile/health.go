@@ -46,10 +46,7 @@ func (p *planner) planHealth() {
 		}
 		note.Status, note.Reason = overall(after, p.desired(d))
 		if g := p.s.GroupOf(d); g != nil {
-			note.Status, note.Reason = p.groupHealth(g, after)
-			if node := g.PrimaryNode(); note.Status.Serving() && p.o.Interrupted[InstanceID{node, d.ID}] && p.displaced(d) {
-				note.Status, note.Reason = fsm.HealthStarting, "the primary on "+node+" is not running, and an update is in progress"
-			}
+			note.Status, note.Reason = p.groupHealth(d, g, after)
 			note.Reason = errs.ClipTo(errs.Line(note.Reason), 900)
 		}
 		if d.Health.Finished() || len(after) > 0 && !slices.ContainsFunc(after, func(x fsm.Instance) bool { return !x.Finished() }) {

@@ -91,7 +91,7 @@ func (p *planner) blocksStart(d *fsm.Deployment, g *fsm.DatabaseGroup, node stri
 }
 
 // groupHealth returns the health of a replicated database: whether it accepts writes, and whether it tolerates the loss of a node.
-func (p *planner) groupHealth(g *fsm.DatabaseGroup, instances []fsm.Instance) (fsm.HealthStatus, string) {
+func (p *planner) groupHealth(d *fsm.Deployment, g *fsm.DatabaseGroup, instances []fsm.Instance) (fsm.HealthStatus, string) {
 	if g.Routed() == nil && g.Phase == fsm.GroupAdopting {
 		return fsm.HealthStarting, "the primary is starting"
 	}
@@ -112,6 +112,12 @@ func (p *planner) groupHealth(g *fsm.DatabaseGroup, instances []fsm.Instance) (f
 			c = fsm.Condition{Status: fsm.HealthUnknown, Reason: "the node is lost"}
 		case p.unobservable(m.Node) != "":
 			c = fsm.Condition{Status: fsm.HealthUnknown, Reason: p.unobservable(m.Node)}
+		case c.Status.Serving() && p.o.Interrupted[InstanceID{m.Node, d.ID}] && p.displaced(d):
+			c = fsm.Condition{Status: fsm.HealthStarting, Reason: "not running, and an update is in progress"}
+			// An outage ends the order of the update. A new container that fails on a standby must not reach the primary that way.
+			if w, _ := p.s.MemberContainer(g, m.Node); m.Name != g.Primary && w != nil && w.Status == fsm.StatusRunning && !w.Serves(m.Node) {
+				c.Status = fsm.HealthDegraded
+			}
 		case c.Status == fsm.HealthHealthy && m.State != fsm.MemberEligible:
 			c = fsm.Condition{Status: fsm.HealthDegraded, Reason: string(m.State)}
 		}
