@@ -5,6 +5,7 @@ package wal
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -67,6 +68,7 @@ type project struct {
 	stoppedAt atomic.Uint64 // local.changes when a primary last stopped here; the node sends those files as if it still ran
 
 	state     sync.Mutex
+	resumed   bool                 // see resume
 	gap       spool.Gap            // the last damaged file that was dropped from a spool
 	servers   map[string]server    // by workload
 	targets   map[store]*target    // by destination
@@ -193,8 +195,13 @@ func (a *Archive) maintain(ctx context.Context, s *fsm.State, p *fsm.Project) {
 	own, workloads, destinations := a.project(dirName(p)), a.supervised(s, p), a.destinations(s, p)
 	current, self := map[string]bool{}, s.Node(a.Node)
 	leaving := self != nil && self.State == fsm.NodeLeaving
+	earlier := own.resume(p.ArchiveProblem(a.Node))
 	attempt := func(what string, task func() error) {
-		current[what] = true
+		if current[what] = true; earlier != nil {
+			own.state.Lock()
+			own.failures[what] = *earlier
+			own.state.Unlock()
+		}
 		a.start(what+" "+dirName(p), func() {
 			if err := task(); ctx.Err() == nil && own.note(what, err) {
 				a.Logger.Warn("cannot archive WAL; retrying", "project", p.Name, "error", err)
@@ -217,6 +224,23 @@ func (a *Archive) maintain(ctx context.Context, s *fsm.State, p *fsm.Project) {
 			_ = a.commit(ctx, fsm.ArchiveStatus{Project: p.Name, Problem: problem}) // the next pass retries
 		})
 	}
+}
+
+// resume takes over what the node's previous process has reported, so that a restart resolves no alert. On the first pass, it
+// returns the failure that applies to each task until that succeeds, if there was one.
+func (p *project) resume(reported fsm.ArchiveProblem) *failure {
+	p.state.Lock()
+	defer p.state.Unlock()
+	if p.resumed {
+		return nil
+	}
+	if p.resumed = true; reported.Gap != "" {
+		p.gap = spool.Gap{Time: time.Now(), Reason: reported.Gap}
+	}
+	if reported.Failing == "" {
+		return nil
+	}
+	return &failure{time.Now().Add(-reportAfter), errors.New(reported.Failing)}
 }
 
 // review forgets the workloads and destinations that are gone, and returns what the others have to report.

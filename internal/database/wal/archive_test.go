@@ -295,6 +295,13 @@ func TestUnreachableStoreIsReportedAndCatchesUp(t *testing.T) {
 		t.Errorf("%d more log entries, and the warnings %q", c.State().Index-index, warnings)
 	}
 
+	// A restart resolves nothing.
+	c.nodes["n1"].projects.Clear()
+	c.nodes["n1"].maintain(t.Context(), c.State(), c.project())
+	if c.nodes["n1"].tasks.Wait(); c.State().Index != index {
+		t.Errorf("after a restart, the problems are %v", c.project().ArchiveProblems)
+	}
+
 	// The other node completes S3 when the database's node is lost.
 	c.down.Delete("S3")
 	c.down.Store("n1", true)
