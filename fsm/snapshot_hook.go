@@ -69,9 +69,9 @@ func (d *Deployment) checkSnapshotHook(services []Service) *errs.Error {
 		WithHint("mount the volume read-only in every service except the one that runs the hook")
 }
 
-// HookWorkload returns the workload that runs a snapshot's hook on a node now, or nil. One that is not live yet must use the volumes
+// CurrentHookWorkload returns the workload that runs a snapshot's hook on a node now, or nil. One that is not live yet must use the volumes
 // that the dump stands for, or the snapshot would have a dump of other data instead of them.
-func (s *State) HookWorkload(p *Project, v *VolumeSnapshot, node string) *Deployment {
+func (s *State) CurrentHookWorkload(p *Project, v *VolumeSnapshot, node string) *Deployment {
 	for _, w := range s.WorkloadsOn(p, node) {
 		unused := func(volume string) bool { return !w.Spec.writesTo(volume) }
 		if w.Spec.writesTo(v.Hook.Volume) && (w.Live() || !slices.ContainsFunc(v.Omitted, unused)) {
@@ -81,8 +81,8 @@ func (s *State) HookWorkload(p *Project, v *VolumeSnapshot, node string) *Deploy
 	return nil
 }
 
-// liveHookWorkload returns the live workload that runs a hook on a node, or nil.
-func (s *State) liveHookWorkload(p *Project, h *SnapshotHook, node string) *Deployment {
+// HookWorkload returns the live workload that runs a hook on a node, or nil.
+func (s *State) HookWorkload(p *Project, h *SnapshotHook, node string) *Deployment {
 	for _, w := range s.ActiveWorkloads(p) {
 		if !w.OneShot && !w.Stopped && w.Serves(node) && w.Spec.writesTo(h.Volume) {
 			return w
@@ -97,7 +97,7 @@ func (s *State) withHook(v VolumeSnapshot, h *SnapshotHook) VolumeSnapshot {
 	if h == nil || !slices.Contains(v.Volumes, h.Volume) {
 		return v
 	}
-	w, all := s.liveHookWorkload(s.Project(v.Project), h, v.Node), v.Volumes
+	w, all := s.HookWorkload(s.Project(v.Project), h, v.Node), v.Volumes
 	if w == nil {
 		return v
 	}

@@ -26,7 +26,7 @@ func (m *Snapshotter) runHook(ctx context.Context, v *fsm.VolumeSnapshot) error 
 	var w *fsm.Deployment
 	s := m.Replica.State()
 	if p := s.Project(v.Project); p != nil {
-		w = s.HookWorkload(p, v, m.Node)
+		w = s.CurrentHookWorkload(p, v, m.Node)
 	}
 	if w == nil {
 		return errs.New(errs.NotFound, "cannot run the snapshot hook: no running service mounts volume %q", v.Hook.Volume).WithHint("try again when the service that mounts the volume is running")
