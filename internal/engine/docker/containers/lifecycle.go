@@ -2,6 +2,7 @@ package containers
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -106,11 +107,11 @@ func (sv *Supervisor) CreateContainer(ctx context.Context, want daemon.Blueprint
 	if err != nil {
 		made.ID, err = sv.adopt(ctx, want, err)
 	}
-	if err == nil {
-		err = sv.CheckCreated(ctx, made.ID, want.Host.Mounts)
-	}
 	if err != nil {
 		return "", err
+	}
+	if err := sv.CheckMounted(ctx, want.Host.Mounts); err != nil {
+		return "", errors.Join(err, sv.RemoveContainer(context.WithoutCancel(ctx), want.Part, made.ID, 0))
 	}
 	sv.Config.Logger.Info("container created", want.Part.Attrs("container", want.Name)...)
 	return made.ID, fault.Point("docker.create.after")

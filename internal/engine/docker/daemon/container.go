@@ -181,22 +181,20 @@ func MountsVolume(mounts []container.MountPoint) bool {
 	return slices.ContainsFunc(mounts, func(m container.MountPoint) bool { return m.Type == mount.TypeVolume })
 }
 
-// CheckCreated removes a container that has just been created, and returns an error, if one of Kontiki's volumes was removed
-// before the container could refer to it. The engine has then put an empty volume without labels in its place.
-func (cli *Client) CheckCreated(ctx context.Context, id string, mounts []mount.Mount) error {
+// CheckMounted returns an error if one of Kontiki's volumes was removed before a container that has just been created could refer to
+// it. The engine has then put an empty volume without labels in its place.
+func (cli *Client) CheckMounted(ctx context.Context, mounts []mount.Mount) error {
 	for _, m := range mounts {
 		if m.Type != mount.TypeVolume || !strings.HasPrefix(m.Source, "kontiki") || m.VolumeOptions != nil && m.VolumeOptions.DriverConfig != nil {
 			continue
 		}
 		v, err := Query(ctx, cli, "inspect volume "+m.Source, func(ctx context.Context) (volume.Volume, error) { return cli.API.VolumeInspect(ctx, m.Source) })
-		if err == nil && v.Labels[LabelCluster] == "" {
-			err = errs.New(errs.Conflict, "Docker volume %s was removed on node %s just before its use, and Docker has replaced it with an empty one", m.Source, cli.Config.NodeID).
-				WithHint("do not prune Docker's volumes on a node. Remove the empty volume: docker volume rm %s", m.Source)
-		}
 		if err != nil {
-			return errors.Join(err, cli.Call(context.WithoutCancel(ctx), "remove container "+id, func(ctx context.Context) error {
-				return cli.API.ContainerRemove(ctx, id, container.RemoveOptions{})
-			}))
+			return err
+		}
+		if v.Labels[LabelCluster] == "" {
+			return errs.New(errs.Conflict, "Docker volume %s was removed on node %s just before its use, and Docker has replaced it with an empty one", m.Source, cli.Config.NodeID).
+				WithHint("do not prune Docker's volumes on a node. Remove the empty volume: docker volume rm %s", m.Source)
 		}
 	}
 	return nil

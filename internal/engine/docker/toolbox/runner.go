@@ -132,7 +132,10 @@ func (tb *Toolbox) CreateHelper(ctx context.Context, h Helper) (id string, err e
 	if err != nil {
 		return "", err
 	}
-	return created.ID, tb.CheckCreated(context.WithoutCancel(ctx), created.ID, h.Host.Mounts)
+	if err := tb.CheckMounted(ctx, h.Host.Mounts); err != nil {
+		return "", errors.Join(err, tb.RemoveHelper(context.WithoutCancel(ctx), created.ID, h))
+	}
+	return created.ID, nil
 }
 
 // SweepHelpers removes the helper containers of earlier processes.
