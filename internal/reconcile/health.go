@@ -68,7 +68,13 @@ func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) {
 		// The old container runs during part of copying_files, for example while the node fetches the image.
 		replaced := next.Phase.Order() > fsm.PhaseCopyingFiles.Order()
 		for i := range instances {
-			if x := &instances[i]; replaced && next.Serves(x.Node) || x.Status != fsm.HealthUnhealthy && p.o.Interrupted[InstanceID{x.Node, d.ID}] {
+			x := &instances[i]
+			switch n := p.node(x.Node); {
+			case n == nil || n.State == fsm.NodeLost:
+			case !(replaced && next.Serves(x.Node) || x.Status != fsm.HealthUnhealthy && p.o.Interrupted[InstanceID{x.Node, d.ID}]):
+			case p.unobservable(x.Node) != "":
+				x.Status, x.Reason = fsm.HealthUnknown, p.unobservable(x.Node)
+			default:
 				x.Status, x.Reason = fsm.HealthStarting, fmt.Sprintf("not running while deployment #%d replaces it", next.Number)
 			}
 		}
