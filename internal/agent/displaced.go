@@ -5,42 +5,16 @@ import (
 	"slices"
 
 	"kontiki/fsm"
-	"kontiki/internal/base/backoff"
 )
 
 // sweepDisplaced restarts live containers that exit before their replacement has stopped them, for example while it fetches its
 // image or waits for its turn. The leader does not repair them, because it cannot tell how far the step has got.
 func (a *Agent) sweepDisplaced(ctx context.Context, s *fsm.State) {
 	for w := range s.DeploymentsIn(fsm.StatusRunning) {
-		d := s.ActiveFor(w)
-		if d == nil || !a.awaitsReplacement(s, d) {
-			continue
+		if d := s.ActiveFor(w); d != nil && a.awaitsReplacement(s, d) {
+			a.keepRunning(ctx, d, a.exitedUntouched)
 		}
-		a.start(ctx, jobKey{kind: "displaced", id: d.ID}, func(ctx context.Context) {
-			log := &stepLog{logger: a.cfg.Logger}
-			for backoff.For(ctx, a.cfg.Heartbeat) == nil {
-				if err := a.restartDisplaced(ctx, d, log); err != nil && !stale(err) && ctx.Err() == nil {
-					a.cfg.Logger.Warn("cannot restart a live container during a deployment", "project", d.Project, "deployment", d.ID, "error", log.masked(err.Error()))
-				}
-			}
-		})
 	}
-}
-
-func (a *Agent) restartDisplaced(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
-	unlock, err := a.locks.Shared(ctx, d.Project, nil)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	if ok, err := a.exitedUntouched(ctx, d); !ok {
-		return err
-	}
-	env, _, err := a.prepareContainer(ctx, d, log)
-	if err == nil {
-		_, err = a.startContainer(ctx, d, env, log)
-	}
-	return err
 }
 
 // awaitsReplacement reports whether the live workload d is displaced on this node only by a workload of its own service, which

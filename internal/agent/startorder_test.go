@@ -123,6 +123,10 @@ func TestAServiceThatWaitsForOthersIsRestarted(t *testing.T) {
 		if s.want(1, fsm.StatusRunning); !strings.Contains(s.running(), db) {
 			t.Errorf("%q runs after a reboot", s.running())
 		}
+		s.disk.set(func() { delete(s.disk.containers, db) })
+		if pass(time.Minute); strings.Contains(s.running(), db) {
+			t.Error("repeated restarts hide a crash loop")
+		}
 		s.must(fsm.DeploymentCancel{ID: id(1)})
 		pass(time.Minute)
 		s.wantRunning()

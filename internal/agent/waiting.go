@@ -13,17 +13,9 @@ import (
 // for its primary, and a migration for its database.
 func (a *Agent) sweepWaiting(ctx context.Context, s *fsm.State) {
 	for d := range s.DeploymentsIn(fsm.StatusRunning) {
-		if !a.waitsHere(d) {
-			continue
+		if a.waitsHere(d) {
+			a.keepRunning(ctx, d, a.stoppedWhileWaiting)
 		}
-		a.start(ctx, jobKey{kind: "waiting", id: d.ID}, func(ctx context.Context) {
-			log := &stepLog{logger: a.cfg.Logger}
-			for backoff.For(ctx, a.cfg.Heartbeat) == nil {
-				if err := a.restartWaiting(ctx, d.Project, d.ID, log); err != nil && !stale(err) {
-					a.cfg.Logger.Warn("cannot restart the container of a deployment in progress", "project", d.Project, "deployment", d.ID, "error", log.masked(err.Error()))
-				}
-			}
-		})
 	}
 }
 
@@ -37,22 +29,45 @@ func (a *Agent) waitsHere(d *fsm.Deployment) bool {
 	return step == nil || step.State == fsm.StepDone
 }
 
-// restartWaiting starts the container of such a deployment if it has stopped or is gone, as after a reboot.
-func (a *Agent) restartWaiting(ctx context.Context, project, id string, log *stepLog) error {
-	unlock, err := a.locks.Shared(ctx, project, nil)
-	if err != nil {
-		return err
+// stoppedWhileWaiting reports whether the container of such a deployment has stopped or is gone, as after a reboot. One that the
+// engine has restarted in vain stays down, so that the deployment fails.
+func (a *Agent) stoppedWhileWaiting(ctx context.Context, d *fsm.Deployment) (bool, error) {
+	all, err := a.cfg.Apps.Containers.Containers(ctx, d.Project)
+	if err != nil || !a.waitsHere(a.cfg.Replica.State().Deployment(d.ID)) {
+		return false, err
 	}
-	defer unlock()
-	all, err := a.cfg.Apps.Containers.Containers(ctx, project)
-	d := a.cfg.Replica.State().Deployment(id)
-	stopped := []string{"created", "exited", "dead"} // not paused: a snapshot does that
-	if c := best(all, project, id, ""); err != nil || !a.waitsHere(d) || c != nil && (c.Finished || !slices.Contains(stopped, c.State)) {
-		return err
+	c := best(all, d.Project, d.ID, "")
+	return c == nil || !c.Finished && c.Restarts == 0 && slices.Contains([]string{"created", "exited", "dead"}, c.State), nil
+}
+
+// keepRunning starts a job that restarts d's container whenever stopped says so. A deployment in progress gets only one restart,
+// because more would hide a crash loop from its last health check.
+func (a *Agent) keepRunning(ctx context.Context, d *fsm.Deployment, stopped func(context.Context, *fsm.Deployment) (bool, error)) {
+	log := &stepLog{logger: a.cfg.Logger}
+	restart := func(ctx context.Context) (restarted bool, _ error) {
+		unlock, err := a.locks.Shared(ctx, d.Project, nil)
+		if err != nil {
+			return false, err
+		}
+		defer unlock()
+		if ok, err := stopped(ctx, d); !ok {
+			return false, err
+		}
+		env, _, err := a.prepareContainer(ctx, d, log)
+		if err == nil {
+			_, err = a.startContainer(ctx, d, env, log)
+		}
+		return err == nil, err
 	}
-	env, _, err := a.prepareContainer(ctx, d, log)
-	if err == nil {
-		_, err = a.startContainer(ctx, d, env, log)
-	}
-	return err
+	a.start(ctx, jobKey{kind: "keep running", id: d.ID, phase: d.Phase}, func(ctx context.Context) {
+		for backoff.For(ctx, a.cfg.Heartbeat) == nil {
+			restarted, err := restart(ctx)
+			if err != nil && !stale(err) && ctx.Err() == nil {
+				a.cfg.Logger.Warn("cannot restart a container during a deployment", "project", d.Project, "deployment", d.ID, "error", log.masked(err.Error()))
+			}
+			if restarted && d.Status == fsm.StatusRunning {
+				<-ctx.Done() // keeps the job from running again
+			}
+		}
+	})
 }
