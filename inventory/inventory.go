@@ -68,7 +68,18 @@ type Holding struct {
 	UnreachableService string `json:"unreachable_service,omitempty"`
 	// DatabaseFiles names the first databases and upload directories that the container has written outside its volumes.
 	DatabaseFiles string `json:"database_files,omitempty"`
+	// Unscanned is set if DatabaseFiles is unknown, because the node has not completed a scan of the container since the node started.
+	Unscanned ScanState `json:"unscanned,omitempty"`
 }
+
+// ScanState is the reason why a container has no scan result.
+type ScanState string
+
+// The values of ScanState.
+const (
+	ScanPending ScanState = "pending" // the node sends a hint when the scan ends
+	ScanFailed  ScanState = "failed"  // the scan failed or is overdue, so it is not worth waiting for
+)
 
 // Disk is the free and total space of the file system with the node's data, in bytes.
 type Disk struct {

@@ -140,7 +140,7 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to open the Docker engine: %w", err)
 	}
-	n.databases = agent.NewDatabaseScanner(e.DatabaseFiles, n.cfg.Logger)
+	n.databases = agent.NewDatabaseScanner(e.DatabaseFiles, func(project, what string) { n.hints.Notify(project, what) }, n.cfg.Logger)
 	n.proxy = proxy.New(e, n.cfg.Logger)
 	n.proxy.Failures = proxy.NewFailures(n.fsm.State, func(project, what string) { n.hints.Notify(project, what) })
 	n.onClose(n.proxy.Close)

@@ -15,12 +15,14 @@ import (
 const (
 	firstScan       = time.Minute
 	maxScanInterval = 6 * time.Hour
+	scanOverdue     = 5 * time.Minute // limits how long a slow engine keeps the leader waiting
 )
 
 // DatabaseScanner finds the databases and uploads that containers have written outside their volumes. It scans one container at a time, in the
 // background, so that it never delays a report.
 type DatabaseScanner struct {
 	find   func(ctx context.Context, container string) ([]string, error)
+	hint   func(project, what string)
 	logger *slog.Logger
 	queue  chan string
 
@@ -29,24 +31,35 @@ type DatabaseScanner struct {
 }
 
 type databaseScan struct {
-	found      string
-	next, seen time.Time
+	project, found    string
+	unscanned         inventory.ScanState
+	first, next, seen time.Time // first is when the first scan was queued
 }
 
-// NewDatabaseScanner returns a scanner that calls find; see engine.Engine.DatabaseFiles.
-func NewDatabaseScanner(find func(ctx context.Context, container string) ([]string, error), logger *slog.Logger) *DatabaseScanner {
-	return &DatabaseScanner{find: find, logger: logger, queue: make(chan string, 64), scans: map[string]databaseScan{}}
+// NewDatabaseScanner returns a scanner that calls find; see engine.Engine.DatabaseFiles. It calls hint when a result changes; see Config.Hint.
+func NewDatabaseScanner(find func(ctx context.Context, container string) ([]string, error), hint func(project, what string), logger *slog.Logger) *DatabaseScanner {
+	return &DatabaseScanner{find: find, hint: hint, logger: logger, queue: make(chan string, 1024), scans: map[string]databaseScan{}}
 }
 
-// Lookup returns the database files that the last scan of a container found, or "". It queues a scan if one is due.
-func (s *DatabaseScanner) Lookup(c *inventory.Container, now time.Time) string {
+// Lookup returns the database files that the last scan of a container found, or the reason why there is no result. It queues a scan
+// if one is due. An unknown container is scanned at once, because it may have data from before the node restarted.
+func (s *DatabaseScanner) Lookup(project string, c *inventory.Container, now time.Time) (string, inventory.ScanState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	scan := s.scans[c.ID]
-	if uptime := now.Sub(c.StartedAt.Std()); c.State == "running" && uptime >= firstScan && !now.Before(scan.next) {
+	scan, known := s.scans[c.ID]
+	if !known {
+		if c.State != "running" {
+			return "", ""
+		}
+		scan = databaseScan{project: project, unscanned: inventory.ScanPending, first: now}
+	}
+	uptime := now.Sub(c.StartedAt.Std())
+	if due := c.State == "running" && uptime >= firstScan && !now.Before(scan.next); due || !known {
 		select {
 		case s.queue <- c.ID:
-			scan.next = now.Add(min(2*uptime, maxScanInterval))
+			if known = true; due {
+				scan.next = now.Add(min(2*uptime, maxScanInterval))
+			}
 			for id, other := range s.scans {
 				if now.Sub(other.seen) > maxScanInterval {
 					delete(s.scans, id)
@@ -55,11 +68,14 @@ func (s *DatabaseScanner) Lookup(c *inventory.Container, now time.Time) string {
 		default: // a later report queues it
 		}
 	}
-	if !scan.next.IsZero() {
+	if scan.unscanned == inventory.ScanPending && now.Sub(scan.first) >= scanOverdue {
+		scan.unscanned = inventory.ScanFailed
+	}
+	if known {
 		scan.seen = now
 		s.scans[c.ID] = scan
 	}
-	return scan.found
+	return scan.found, scan.unscanned
 }
 
 // Run scans the queued containers until ctx is done.
@@ -74,18 +90,25 @@ func (s *DatabaseScanner) Run(ctx context.Context) {
 	}
 }
 
-// scan keeps the previous result if the engine fails.
+// scan keeps the previous result if the engine fails. Without one, it retries sooner.
 func (s *DatabaseScanner) scan(ctx context.Context, id string) {
 	files, err := s.find(ctx, id)
-	if err != nil {
-		if ctx.Err() == nil && errs.CodeOf(err) != errs.NotFound {
-			s.logger.Warn("cannot check a container for databases outside its volumes", "container", id, "error", err)
-		}
-		return
+	if err != nil && ctx.Err() == nil && errs.CodeOf(err) != errs.NotFound {
+		s.logger.Warn("cannot check a container for databases outside its volumes", "container", id, "error", err)
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	scan := s.scans[id]
-	scan.found = trash.DescribePaths(files)
-	s.scans[id] = scan
+	before, known := s.scans[id]
+	scan := before
+	if err == nil {
+		scan.found, scan.unscanned = trash.DescribePaths(files), ""
+	} else if scan.unscanned != "" {
+		scan.unscanned, scan.next = inventory.ScanFailed, scan.seen.Add(min(firstScan+scan.seen.Sub(scan.first), maxScanInterval))
+	}
+	if known {
+		s.scans[id] = scan
+	}
+	s.mu.Unlock()
+	if known && (scan.found != before.found || scan.unscanned != before.unscanned) {
+		s.hint(scan.project, "a container was scanned for data outside its volumes")
+	}
 }

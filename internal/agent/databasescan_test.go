@@ -14,22 +14,23 @@ import (
 func TestDatabaseScansBackOff(t *testing.T) {
 	var files []string
 	var failure error
-	s := NewDatabaseScanner(func(context.Context, string) ([]string, error) { return files, failure }, slog.New(slog.DiscardHandler))
+	s := NewDatabaseScanner(func(context.Context, string) ([]string, error) { return files, failure }, func(string, string) {}, slog.New(slog.DiscardHandler))
 	start := time.Unix(1e9, 0)
 	c := &inventory.Container{ID: "c", State: "running", StartedAt: fsm.TimeOf(start)}
 	check := func(uptime time.Duration, scans int, want string) {
 		t.Helper()
-		s.Lookup(c, start.Add(uptime))
+		s.Lookup("shop", c, start.Add(uptime))
 		queued := len(s.queue)
 		if queued > 0 {
 			s.scan(t.Context(), <-s.queue)
 		}
-		if got := s.Lookup(c, start.Add(uptime)); got != want || queued != scans {
+		if got, _ := s.Lookup("shop", c, start.Add(uptime)); got != want || queued != scans {
 			t.Errorf("after %s: %d scans found %q, want %d and %q", uptime, queued, got, scans, want)
 		}
 	}
+	check(time.Second, 1, "")
 	files = []string{"/app/a\n.db"}
-	check(time.Second, 0, "")
+	check(2*time.Second, 0, "")
 	check(time.Minute, 1, `/app/a\n.db`)
 	check(2*time.Minute, 0, `/app/a\n.db`)
 	files, failure = nil, errors.New("timeout")
@@ -37,4 +38,32 @@ func TestDatabaseScansBackOff(t *testing.T) {
 	failure = nil
 	check(48*time.Hour, 1, "")
 	check(54*time.Hour, 1, "")
+}
+
+func TestAContainerIsUnscannedUntilAScanSucceeds(t *testing.T) {
+	failure, hints := errors.New("timeout"), ""
+	s := NewDatabaseScanner(func(context.Context, string) ([]string, error) { return []string{"/a.db"}, failure },
+		func(project, _ string) { hints += project }, slog.New(slog.DiscardHandler))
+	start := time.Unix(1e9, 0)
+	c := &inventory.Container{ID: "c", State: "running", StartedAt: fsm.TimeOf(start.Add(-24 * time.Hour))}
+	check := func(after time.Duration, want inventory.ScanState, queued int, hinted string) {
+		t.Helper()
+		if _, got := s.Lookup("p", c, start.Add(after)); got != want || len(s.queue) != queued || hints != hinted {
+			t.Fatalf("after %s: %q with %d queued scans and the hints %q", after, got, len(s.queue), hints)
+		}
+	}
+	check(0, inventory.ScanPending, 1, "")
+	s.scan(t.Context(), <-s.queue)
+	check(time.Second, inventory.ScanFailed, 0, "p")
+	check(time.Minute, inventory.ScanFailed, 1, "p")
+	failure = nil
+	s.scan(t.Context(), <-s.queue)
+	check(time.Hour, "", 0, "pp")
+	check(7*time.Hour, "", 1, "pp")
+	s.scan(t.Context(), <-s.queue)
+	check(7*time.Hour, "", 0, "pp")
+
+	c.ID = "slow"
+	check(8*time.Hour, inventory.ScanPending, 1, "pp")
+	check(8*time.Hour+scanOverdue, inventory.ScanFailed, 1, "pp")
 }

@@ -33,7 +33,7 @@ func (p *planner) planReturn() {
 			return
 		}
 	}
-	if finished {
+	if finished && !p.scheduler().Scanning(n) {
 		p.emit(fsm.NodeRebalanced{ID: n.ID, Index: n.RebalanceIndex})
 	}
 }
@@ -76,10 +76,11 @@ func (p *planner) planBalance(r *removals) {
 	}
 }
 
-// trim retires surplus replicas. It keeps a container on the node with its shared files, or else on one that is being rebalanced.
+// trim retires surplus replicas. It keeps a container on the node with its shared files, then those that may hold data outside their
+// volumes, then one on a node that is being rebalanced.
 // It first retires those that share a node with other replicas of their service. If one node has a much higher load than another,
-// trim retires the replica on that node next. Otherwise it retires the newest replicas. If the deployment has volumes, it always
-// retires the newest replicas, because the older replicas hold the original data.
+// trim retires the replica on that node next. Otherwise it retires the newest replicas. If the deployment has volumes, or all
+// replicas may hold data, it always retires the newest replicas, because the older replicas hold the original data.
 func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 	if len(p.placing(d)) > 0 || len(p.running()[d.Project]) > 0 || d.Replicated() {
 		return
@@ -98,14 +99,22 @@ func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 		}
 		all = append(all, i)
 	}
+	returned := ""
 	if home := p.filesHome(d); d.Serves(home) && !d.HasVolumes() {
 		all = slices.DeleteFunc(all, func(i fsm.Instance) bool { return i.Node == home })
-	} else if n := p.scheduler().Returned(); n != nil && d.IsImage() && !d.HasVolumes() {
-		all = slices.DeleteFunc(all, func(i fsm.Instance) bool { return i.Node == n.ID })
+	} else if n := p.scheduler().Returned(); n != nil && d.IsImage() {
+		returned = n.ID
 	}
 	for range surplus {
-		candidates := p.mostShared(d, all)
-		node := candidates[p.bestToRetire(candidates, d.HasVolumes())].Node
+		empty := slices.DeleteFunc(slices.Clone(all), func(i fsm.Instance) bool { return d.HasVolumes() || p.o.Hosts[i.Node].MayHoldData(d.ID) })
+		if len(empty) > 1 {
+			empty = slices.DeleteFunc(empty, func(i fsm.Instance) bool { return i.Node == returned })
+		}
+		candidates := all
+		if len(empty) > 0 {
+			candidates = p.mostShared(d, empty)
+		}
+		node := candidates[p.bestToRetire(candidates, len(empty) == 0)].Node
 		p.serving()[node]--
 		p.retire(d, node, "more replicas than desired", r)
 		all = slices.DeleteFunc(all, func(i fsm.Instance) bool { return i.Node == node })
@@ -115,9 +124,6 @@ func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 // mostShared returns the instances on the nodes with the most replicas of the deployment's service, not counting those that
 // this plan retires.
 func (p *planner) mostShared(d *fsm.Deployment, all []fsm.Instance) []fsm.Instance {
-	if d.HasVolumes() {
-		return all
-	}
 	count, most := map[string]int{}, 0
 	for _, i := range all {
 		for _, w := range p.s.Siblings(d) {
@@ -135,7 +141,7 @@ func (p *planner) mostShared(d *fsm.Deployment, all []fsm.Instance) []fsm.Instan
 }
 
 // bestToRetire returns the index of the best instance to retire.
-func (p *planner) bestToRetire(all []fsm.Instance, volumes bool) int {
+func (p *planner) bestToRetire(all []fsm.Instance, holdData bool) int {
 	load, most, last, lowest := p.serving(), 0, 0, 0
 	for i, x := range all {
 		if load[x.Node] > load[all[most].Node] {
@@ -148,7 +154,7 @@ func (p *planner) bestToRetire(all []fsm.Instance, volumes bool) int {
 			last = i
 		}
 	}
-	if !volumes && load[all[most].Node]-load[all[lowest].Node] > 1 {
+	if !holdData && load[all[most].Node]-load[all[lowest].Node] > 1 {
 		return most
 	}
 	return last

@@ -21,12 +21,14 @@ type Host struct {
 	Polled    time.Time      // when the last report was requested
 	// Databases holds, by deployment ID, the databases that a container has written outside its volumes. It is never modified.
 	Databases map[string]string
+	// Unscanned holds, by deployment ID, the containers for which that is unknown. It is never modified.
+	Unscanned map[string]inventory.ScanState
 }
 
 // Next returns the host's status after report r, which was requested at polled and received at now.
 func (h Host) Next(r inventory.Report, polled, now time.Time) Host {
 	next := Host{Disk: r.Disk, Usage: r.Usage, Engine: r.Engine, WasFull: h.Full(), recovered: h.recovered, outages: r.Recoveries, Polled: polled}
-	next.Databases = h.nextDatabases(r)
+	next.Databases, next.Unscanned = h.nextScans(r)
 	if r.Engine == "" && (h.Engine != "" || !h.Polled.IsZero() && r.Recoveries > h.outages) {
 		next.recovered = now
 	}
@@ -65,16 +67,25 @@ func (h Host) Unstable(now time.Time, warmUp time.Duration) bool {
 	return h.Engine != "" || !h.recovered.IsZero() && now.Sub(h.recovered) < warmUp
 }
 
-// nextDatabases returns the value of Databases after report r. A partial report leaves the containers that it omits as they are.
-func (h Host) nextDatabases(r inventory.Report) map[string]string {
-	next := map[string]string{}
+// MayHoldData reports whether the deployment's container has data outside its volumes, or has not been scanned for it.
+func (h Host) MayHoldData(deployment string) bool {
+	return h.Databases[deployment] != "" || h.Unscanned[deployment] != ""
+}
+
+// nextScans returns the values of Databases and Unscanned after report r. A partial report leaves the containers that it omits as they are.
+func (h Host) nextScans(r inventory.Report) (map[string]string, map[string]inventory.ScanState) {
+	databases, unscanned := map[string]string{}, map[string]inventory.ScanState{}
 	if len(r.Projects) > 0 || r.Engine != "" {
-		maps.Copy(next, h.Databases)
+		maps.Copy(databases, h.Databases)
+		maps.Copy(unscanned, h.Unscanned)
 	}
 	for _, holding := range r.Holdings {
-		if delete(next, holding.Deployment); holding.DatabaseFiles != "" {
-			next[holding.Deployment] = holding.DatabaseFiles
+		if delete(databases, holding.Deployment); holding.DatabaseFiles != "" {
+			databases[holding.Deployment] = holding.DatabaseFiles
+		}
+		if delete(unscanned, holding.Deployment); holding.Unscanned != "" {
+			unscanned[holding.Deployment] = holding.Unscanned
 		}
 	}
-	return next
+	return databases, unscanned
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kontiki/fsm"
+	"kontiki/inventory"
 )
 
 // Returned returns the schedulable node that has waited longest to get replicas back, or nil.
@@ -72,13 +73,12 @@ func (s *Scheduler) bestMove(from, to *fsm.Node, here, there []*fsm.Deployment) 
 			absent = append(absent, w)
 		}
 	}
-	fixed := func(all []*fsm.Deployment, on *fsm.Node) bool {
-		return slices.ContainsFunc(all, func(w *fsm.Deployment) bool { return !s.mayLeave(w, on) })
-	}
-	if len(absent) == 0 || fixed(here, from) || unfit(to, target, absent...) != "" || !s.hasRoom(to, absent...) {
+	stays := slices.ContainsFunc(here, func(w *fsm.Deployment) bool { return !s.mayLeave(w, from) })
+	if len(absent) == 0 || stays || unfit(to, target, absent...) != "" || !s.hasRoom(to, absent...) {
 		return move{}
 	}
-	if fixed(there, to) {
+	// A container that has not been scanned is no reason to move others to it.
+	if slices.ContainsFunc(there, func(w *fsm.Deployment) bool { return !movable(w) || s.Hosts[to.ID].Databases[w.ID] != "" }) {
 		return move{absent, gainTogether}
 	}
 	// The margin keeps a small difference in capacity from causing a move that only swaps the loads.
@@ -86,9 +86,16 @@ func (s *Scheduler) bestMove(from, to *fsm.Node, here, there []*fsm.Deployment) 
 	return move{absent, source.share(from) - margin - target.with(absent...).share(to)}
 }
 
-// mayLeave reports whether a running workload is movable, and its container on the node has not written a database.
+// mayLeave reports whether a running workload is movable, and its container on the node holds no data.
 func (s *Scheduler) mayLeave(w *fsm.Deployment, on *fsm.Node) bool {
-	return movable(w) && s.Hosts[on.ID].Databases[w.ID] == ""
+	return movable(w) && !s.Hosts[on.ID].MayHoldData(w.ID)
+}
+
+// Scanning reports whether a pending scan may still allow a move to the node.
+func (s *Scheduler) Scanning(to *fsm.Node) bool {
+	return slices.ContainsFunc(s.Nodes, func(n *fsm.Node) bool {
+		return n.ID != to.ID && s.Schedulable(n) && slices.Contains(slices.Collect(maps.Values(s.Hosts[n.ID].Unscanned)), inventory.ScanPending)
+	})
 }
 
 // movable reports whether a workload's container can be replaced by one on another node without losing or sharing anything.
