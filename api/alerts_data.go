@@ -11,7 +11,7 @@ const (
 
 // Kinds of alerts about data in a container's own file system.
 const (
-	AlertDatabaseOutsideVolume = "database_outside_volume" // a running container has a database or uploads there
+	AlertDatabaseOutsideVolume = "database_outside_volume" // a container has a database or uploads there
 	AlertContainerDataSaved    = "container_data_saved"    // the trash has such data from a removed container, or a failed deployment's volume
 	AlertContainerDataLost     = "container_data_lost"     // such data could not be saved
 )

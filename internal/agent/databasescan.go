@@ -42,13 +42,13 @@ func NewDatabaseScanner(find func(ctx context.Context, container string) ([]stri
 }
 
 // Lookup returns the database files that the last scan of a container found, or the reason why there is no result. It queues a scan
-// if one is due. An unknown container is scanned at once, because it may have data from before the node restarted.
+// if one is due. An unknown container is scanned at once, even if it is stopped, because it may have data from before the node restarted.
 func (s *DatabaseScanner) Lookup(project string, c *inventory.Container, now time.Time) (string, inventory.ScanState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	scan, known := s.scans[c.ID]
 	if !known {
-		if c.State != "running" {
+		if c.ID == "" || c.State == stateMissing || c.Finished {
 			return "", ""
 		}
 		scan = databaseScan{project: project, unscanned: inventory.ScanPending, first: now}

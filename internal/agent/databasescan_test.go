@@ -67,3 +67,24 @@ func TestAContainerIsUnscannedUntilAScanSucceeds(t *testing.T) {
 	check(8*time.Hour, inventory.ScanPending, 1, "pp")
 	check(8*time.Hour+scanOverdue, inventory.ScanFailed, 1, "pp")
 }
+
+func TestAStoppedContainerIsScannedOnce(t *testing.T) {
+	for want, failure := range map[inventory.ScanState]error{"": nil, inventory.ScanFailed: errors.New("input/output error")} {
+		s := NewDatabaseScanner(func(context.Context, string) ([]string, error) { return []string{"/a.db"}, failure }, func(string, string) {}, slog.New(slog.DiscardHandler))
+		now := time.Unix(1e9, 0)
+		c := &inventory.Container{ID: "c", State: "exited"}
+		s.Lookup("p", &inventory.Container{State: stateMissing}, now)
+		s.Lookup("p", &inventory.Container{ID: "task", State: "exited", Finished: true}, now)
+		if _, got := s.Lookup("p", c, now); got != inventory.ScanPending || len(s.queue) != 1 {
+			t.Fatalf("got %q with %d queued scans", got, len(s.queue))
+		}
+		s.scan(t.Context(), <-s.queue)
+		if found, got := s.Lookup("p", c, now.Add(time.Hour)); got != want || (found == "") != (failure != nil) || len(s.queue) > 0 {
+			t.Errorf("got %q and %q with %d queued scans, want %q", found, got, len(s.queue), want)
+		}
+		c.State, c.StartedAt = "running", fsm.TimeOf(now.Add(time.Hour))
+		if s.Lookup("p", c, now.Add(time.Hour+firstScan)); len(s.queue) != 1 {
+			t.Error("it is not scanned again after it has started")
+		}
+	}
+}

@@ -148,6 +148,7 @@ func TestAReplicaThatItsNodeCannotStartIsReplaced(t *testing.T) {
 		code     errs.Code
 		spec     []func(*fsm.Spec)
 		database string
+		scan     inventory.ScanState
 		want     int
 	}{
 		{nodes: 3, code: errs.DockerError, want: 2},
@@ -156,6 +157,8 @@ func TestAReplicaThatItsNodeCannotStartIsReplaced(t *testing.T) {
 		{nodes: 3, code: errs.Unhealthy, want: 1},
 		{nodes: 3, code: errs.DockerError, spec: []func(*fsm.Spec){withVolume}, want: 1},
 		{nodes: 3, code: errs.DockerError, database: "/app/db.sqlite", want: 1},
+		{nodes: 3, code: errs.DockerError, scan: inventory.ScanPending, want: 1},
+		{nodes: 3, code: errs.DockerError, scan: inventory.ScanFailed, want: 2},
 	} {
 		for _, kind := range []fsm.RepairKind{fsm.RepairPlace, fsm.RepairRestart} {
 			f := newFleet(t, fsm.LevelNewest, tt.nodes)
@@ -166,7 +169,7 @@ func TestAReplicaThatItsNodeCannotStartIsReplaced(t *testing.T) {
 			f.failRepairs(broken, string(tt.code)+": failed")
 			for range 4 { // only the other nodes' repairs succeed
 				o := f.observe()
-				o.Hosts = map[string]placement.Host{broken: {Databases: map[string]string{id: tt.database}}}
+				o.Hosts = map[string]placement.Host{broken: {Databases: map[string]string{id: tt.database}, Unscanned: map[string]inventory.ScanState{id: tt.scan}}}
 				for _, b := range Plan(f.f.State(), o) {
 					f.must(b)
 				}

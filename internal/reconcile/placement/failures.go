@@ -6,6 +6,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/inventory"
 )
 
 // ManyAttempts is the number of attempts after which the leader stops waiting for a repair. With the nodes' backoff,
@@ -61,8 +62,10 @@ func (s *Scheduler) failedEngines(group []*fsm.Deployment) (nodes []string) {
 func fixed(w *fsm.Deployment) bool { return !w.IsImage() || !movable(w) || w.MayHaveData() }
 
 // CannotStart reports whether the node keeps failing to start its replica of the workload, and another node may take over.
+// It waits for a pending scan of the container, but not for a failed one, because the node's storage may be broken.
 func (s *Scheduler) CannotStart(w *fsm.Deployment, node string) bool {
-	return !fixed(w) && s.Hosts[node].Databases[w.ID] == "" && slices.Contains(s.failingRepairs(w), node)
+	h := s.Hosts[node]
+	return !fixed(w) && h.Databases[w.ID] == "" && h.Unscanned[w.ID] != inventory.ScanPending && slices.Contains(s.failingRepairs(w), node)
 }
 
 // failingRepairs returns the nodes on which a place or restart repair of the workload keeps failing with an engine error or a full disk.
