@@ -74,6 +74,8 @@ type NodeSummary struct {
 	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // when the node last reported to this leader that it had verified the checksums of all blobs
 	// DatabaseFiles holds, by deployment ID, the databases that a container has written outside its volumes.
 	DatabaseFiles map[string]string `json:"database_files,omitempty"`
+	// Scanned holds the IDs of the reported deployments for which DatabaseFiles is known. It is never encoded.
+	Scanned map[string]bool `json:"-"`
 	// Lost lists such data of removed containers that the node could not save recently.
 	Lost []inventory.LostData `json:"lost,omitempty"`
 	// OOMKills lists the deployments in whose containers a process was recently killed for lack of memory.
@@ -95,6 +97,12 @@ func Summarise(r inventory.Report) NodeSummary {
 	for _, h := range r.Holdings {
 		if h.Container != nil {
 			out.Containers.count(h.Container)
+		}
+		if h.Unscanned == "" {
+			if out.Scanned == nil {
+				out.Scanned = make(map[string]bool, len(r.Holdings))
+			}
+			out.Scanned[h.Deployment] = true
 		}
 		if h.DatabaseFiles != "" {
 			if out.DatabaseFiles == nil {

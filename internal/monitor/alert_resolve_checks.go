@@ -33,7 +33,7 @@ var resolveChecks = map[string]resolveCheck{
 	// These alerts need no check: the leader either has all the information or never raises them.
 	"no_leader": fromState, "no_vote": fromState, "leader_silent": fromState, "upgrade_pending": fromState,
 
-	api.AlertDatabaseOutsideVolume: fromServing, api.AlertContainerDataSaved: fromState, api.AlertContainerDataLost: fromAllReports, api.AlertOutOfMemory: fromServing,
+	api.AlertDatabaseOutsideVolume: fromScans, api.AlertContainerDataSaved: fromState, api.AlertContainerDataLost: fromAllReports, api.AlertOutOfMemory: fromServing,
 
 	"node_silent": fromReport, "cluster_port_blocked": fromLaterReport, "leadership_flaps": fromStability, api.AlertErrorRate: fromErrorRate,
 
@@ -87,6 +87,13 @@ func fromServing(o View, a *fsm.Alert, _ time.Duration) bool {
 	// serving need to be confirmed by a node's report.
 	return p.Health.Status.Serving() && !slices.ContainsFunc(o.State.ActiveWorkloads(p), func(d *fsm.Deployment) bool {
 		return o.State.HealthOf(d).Status.Serving() && !slices.ContainsFunc(d.Instances, serving)
+	})
+}
+
+// fromScans requires, in addition to fromServing, that every container of the project was scanned for data outside its volumes.
+func fromScans(o View, a *fsm.Alert, led time.Duration) bool {
+	return fromServing(o, a, led) && !slices.ContainsFunc(o.State.ActiveWorkloads(o.State.Project(a.Object)), func(d *fsm.Deployment) bool {
+		return d.IsImage() && d.Live() && slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool { return !o.Leader.Nodes[i.Node].Scanned[d.ID] })
 	})
 }
 

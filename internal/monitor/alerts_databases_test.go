@@ -78,3 +78,29 @@ func TestContainerDataLostAlert(t *testing.T) {
 		t.Errorf("without paths, got %+v", got)
 	}
 }
+
+func TestDatabaseAlertResolvesOnlyAfterAScan(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	log.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+	id := log.State().Project("shop").Active
+	log.Must(t, fsm.HealthNote{Deployment: id, Status: fsm.HealthHealthy, Instances: []fsm.InstanceNote{{Node: "n1", Status: fsm.HealthHealthy}}})
+	resolves := func(holdings ...inventory.Holding) bool {
+		nodes := map[string]api.NodeSummary{"n1": api.Summarise(inventory.Report{Holdings: holdings})}
+		return View{State: log.State(), Leader: &api.LeaderStatus{Nodes: nodes}}.canResolve(&fsm.Alert{Kind: api.AlertDatabaseOutsideVolume, Object: "shop"}, 0)
+	}
+	for state, want := range map[inventory.ScanState]bool{"": true, inventory.ScanPending: false, inventory.ScanFailed: false} {
+		if got := resolves(inventory.Holding{Deployment: id, Unscanned: state}); got != want {
+			t.Errorf("%q: got %t", state, got)
+		}
+	}
+	if resolves() {
+		t.Error("a report that omits the container resolves the alert")
+	}
+	if log.Must(t, fsm.ProjectStop{Project: "shop"}); !resolves() {
+		t.Error("the alert of a stopped project stays open")
+	}
+	if log.Must(t, fsm.ProjectDelete{Name: "shop"}); !resolves() {
+		t.Error("the alert of a deleted project stays open")
+	}
+}
