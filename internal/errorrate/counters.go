@@ -45,6 +45,11 @@ func (c Counts) WorseThan(before Counts) bool {
 	return c.Responses >= minResponses && low > high+minIncrease
 }
 
+// inconclusive reports whether c may be worse than before, but there are too few responses to tell.
+func (c Counts) inconclusive(before Counts) bool {
+	return c.Responses < minResponses || before.Responses < minResponses && c.Rate() > minIncrease
+}
+
 // Counter counts the responses of one release.
 type Counter struct {
 	release           string

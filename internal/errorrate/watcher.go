@@ -1,10 +1,12 @@
 package errorrate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,7 +31,8 @@ type Watcher struct {
 	found atomic.Pointer[[]api.ErrorRate]
 }
 
-// Found returns the deployments that are clearly worse than their predecessors, but were not rolled back.
+// Found returns the deployments that are clearly worse than their predecessors, but were not rolled back, and those with an open alert
+// that are not known to have recovered.
 func (w *Watcher) Found() []api.ErrorRate {
 	if found := w.found.Load(); found != nil {
 		return *found
@@ -58,17 +61,24 @@ func (w *Watcher) pass(ctx context.Context, term uint64, now fsm.Time) {
 		}
 		before, open := s.Deployment(release.Replaced), now <= release.EndedAt()+fsm.Time(d.Spec.RollbackWindow)
 		open = open && !s.LeaseLapsed(d.Project, release.EndedAt(), now)
-		reported := s.OpenAlert(api.AlertErrorRate, d.Project) != nil || slices.ContainsFunc(w.Found(), func(r api.ErrorRate) bool { return r.Project == d.Project })
+		alert := s.OpenAlert(api.AlertErrorRate, d.Project)
+		reported := alert != nil || slices.ContainsFunc(w.Found(), func(r api.ErrorRate) bool { return r.Project == d.Project })
 		if before == nil || !open && !reported {
 			continue
 		}
 		counts := w.sum(ctx, s, d.Project)
 		is, was := counts[release.ID], counts[releaseOf(before)]
+		subject := fmt.Sprintf("requests to deployment #%d failed with a 5xx status", release.Number) // identifies the deployment in the alert
 		if !is.WorseThan(was) {
+			// Nodes lose their counts when they restart, which is no sign of recovery.
+			if alert != nil && strings.Contains(alert.Message, subject) && is.inconclusive(was) {
+				found = append(found, api.ErrorRate{Project: d.Project, Message: "many " + subject + ", and a low error rate has not been measured since",
+					Kept: cmp.Or(keptBecause(s, d, release, open), "there are too few responses to compare")})
+			}
 			continue
 		}
-		r := api.ErrorRate{Project: d.Project, Message: fmt.Sprintf("%.0f%% of requests to deployment #%d failed with a 5xx status, compared with %.0f%% to #%d",
-			100*is.Rate(), release.Number, 100*was.Rate(), before.Number)}
+		r := api.ErrorRate{Project: d.Project, Message: fmt.Sprintf("%.0f%% of %s, compared with %.0f%% to #%d",
+			100*is.Rate(), subject, 100*was.Rate(), before.Number)}
 		if r.Kept = keptBecause(s, d, release, open); r.Kept == "" {
 			r.Kept = w.rollBack(ctx, term, d, r.Message)
 		}
