@@ -215,7 +215,7 @@ func (t *tx) retireOn(node string, d *Deployment) {
 
 // clearLeftOut orders cleanup on nodes that were removed from the deployment's targets, because the state keeps no other
 // record that those nodes have the deployment's data. If such a node has to serve the deployment later, a placement repair
-// follows the cleanup.
+// follows the cleanup. A member of a replicated database keeps its container, because it may have recovered, or even be the primary.
 func (t *tx) clearLeftOut(d *Deployment) {
 	var nodes []string
 	for i := range d.Steps {
@@ -223,6 +223,16 @@ func (t *tx) clearLeftOut(d *Deployment) {
 		if s.State == StepAbandoned && d.RoleIn(s.Phase) == RoleTarget && !slices.Contains(d.Targets, s.Node) {
 			nodes = with(nodes, s.Node)
 		}
+	}
+	if g := t.state().GroupOf(d); g != nil {
+		nodes = slices.DeleteFunc(nodes, func(n string) bool {
+			m := g.MemberOn(n)
+			if m == nil || m.State == MemberDiscarded || !t.state().isReady(n) {
+				return false
+			}
+			t.orderOnce(&Repair{Kind: RepairPlace, Node: n, Project: d.Project, Deployment: d.ID, Reason: "the node has member " + m.Name + " of the database"})
+			return true
+		})
 	}
 	t.orderCleanups(d, nodes, t.sprintf("the node is no longer a target of the deployment"))
 }

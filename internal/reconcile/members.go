@@ -52,19 +52,25 @@ func (p *planner) dropAbsentMembers(d *fsm.Deployment) bool {
 		m := g.MemberOn(node)
 		return m != nil && m.State != fsm.MemberDiscarded && p.canContinue(d, node)
 	})
+	reason, live := "a member of the database is unavailable", p.s.ActiveFor(d)
+	starts := live != nil && live.Stopped
+	// No other container runs a stopped database's primary, and the standbys may be waiting for it.
+	if node := g.PrimaryNode(); starts && !slices.Contains(d.Targets, node) && p.ready(node) && p.o.Hosts[node].Engine == "" {
+		targets, reason = slices.Sorted(slices.Values(append(targets, node))), "the node of the database's primary has returned"
+	}
 	if i := slices.IndexFunc(targets, func(node string) bool { return p.blocksStart(d, g, node) }); i >= 0 && len(targets) == fsm.DatabaseGroupSize {
 		targets = slices.Delete(targets, i, i+1)
 	}
-	if live := p.s.ActiveFor(d); len(targets) == 1 && g.Synchronous && live != nil && live.Stopped && !isDone(d, targets[0]) {
+	if len(targets) == 1 && g.Synchronous && starts && !isDone(d, targets[0]) {
 		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Code: errs.Unhealthy,
 			Message: fmt.Sprintf("%s cannot start: it requires two members, and only the one on node %s is left", d.DisplayName(), targets[0]),
 			Hint:    "start the other members' nodes, and try again"}})
 		return true
 	}
-	if len(targets) == 0 || len(targets) == len(d.Targets) {
+	if len(targets) == 0 || slices.Equal(targets, d.Targets) {
 		return false
 	}
-	p.emit(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: targets[0], Targets: targets, Reason: "a member of the database is unavailable"})
+	p.emit(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: targets[0], Targets: targets, Reason: reason})
 	return true
 }
 

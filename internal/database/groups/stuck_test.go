@@ -57,6 +57,41 @@ func TestAStartContinuesWithoutOneMemberThatFails(t *testing.T) {
 	}
 }
 
+func TestAStartTakesItsPrimaryBack(t *testing.T) {
+	c := failedOver(t, 3)
+	c.stop()
+	w := c.beginStart()
+	for _, step := range []struct {
+		state   fsm.NodeState
+		targets string
+	}{{fsm.NodeAway, "n1 n3"}, {fsm.NodeReady, "n1 n2 n3"}} {
+		c.Must(t, fsm.NodeStatus{ID: "n2", State: step.state})
+		for _, b := range plan[fsm.DeploymentAssign](c) {
+			c.Must(t, b)
+		}
+		if got := strings.Join(c.State().Deployment(w.ID).Targets, " "); got != step.targets || len(plan[fsm.DeploymentAssign](c)) > 0 {
+			t.Errorf("while the primary's node is %s, the targets are %s", step.state, got)
+		}
+	}
+}
+
+func TestAMemberThatAStartSkippedKeepsItsContainer(t *testing.T) {
+	c := failedOver(t, 3)
+	c.stop()
+	w := c.beginStart()
+	c.Must(t, fsm.DeploymentAssign{ID: w.ID, Phase: w.Phase, Builder: "n1", Targets: []string{"n1", "n2"}, Reason: "slow"})
+	c.Advance(w.Parent, nil, nil)
+	var kinds []fsm.RepairKind
+	for r := range c.State().Repairs() {
+		if r.Node == "n3" && r.Deployment == w.ID {
+			kinds = append(kinds, r.Kind)
+		}
+	}
+	if !slices.Equal(kinds, []fsm.RepairKind{fsm.RepairPlace}) {
+		t.Errorf("the skipped node has the repairs %v", kinds)
+	}
+}
+
 func TestAStartDoesNotWaitLongForTheLastStandby(t *testing.T) {
 	c := failedOver(t, 3)
 	c.stop()
