@@ -53,6 +53,9 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 	}
 	switch {
 	case best.Workload != nil:
+		if kind != Run && kind != DatabaseImport && t.Deployment == "" {
+			best.Workload = currentWorkload(s, best.Workload, best.Node)
+		}
 		return best, best.Check(s)
 	case t.Replica != 0 || t.Node != "":
 		return best, errs.New(errs.NotFound, "no matching replica found").WithHint("list the replicas: kontiki ps %s", t.Project)
@@ -60,6 +63,16 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 		return best, errs.New(errs.Conflict, "no node can run the service").WithHint("check the project: kontiki status %s", t.Project)
 	}
 	return best, errs.New(errs.Conflict, "the service has no running replica").WithHint("start a new container: kontiki run %s", strings.TrimSpace(t.Project+" "+t.Service))
+}
+
+// currentWorkload returns the workload whose container runs a live replica on a node. A deployment in progress may have replaced it.
+func currentWorkload(s *fsm.State, live *fsm.Deployment, node string) *fsm.Deployment {
+	for _, w := range s.WorkloadsOn(s.Project(live.Project), node) {
+		if w.Service == live.Service && w.Replica == live.Replica {
+			return w
+		}
+	}
+	return live
 }
 
 // Check returns an error if the request would create a container that must not run. That is the case if the container

@@ -114,3 +114,14 @@ func TestRunEndsWhenItsVolumeGoesToTheTrash(t *testing.T) {
 	}
 	wantSelect(t, l, exec.Run, "")
 }
+
+func TestACommandRunsInTheContainerThatHasReplacedTheLiveOne(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 1)
+	r.Deploy(fsmtest.PostgresServices("", "1", "1"))
+	next := r.ReplaceDatabase(fsmtest.PostgresServices("", "2", "2"))
+	for service, want := range map[string]string{"db": next.ID, "web": r.Workload("web").ID} {
+		if got, err := exec.Select(r.State(), exec.Exec, api.ExecTarget{Project: "shop", Service: service}); err != nil || got.Workload.ID != want {
+			t.Errorf("%s: got %+v, %v", service, got.Workload, err)
+		}
+	}
+}
