@@ -102,7 +102,7 @@ func (a *Agent) snapshot(ctx context.Context, p *fsm.Project, owner *fsm.Deploym
 	s := a.cfg.Replica.State()
 	var lines []string
 	for i, n := range numbers {
-		lines = append(lines, fmt.Sprintf("created snapshot %d of the project's volumes; to return to it: kontiki volume restore %s --snapshot %[1]d", n, owner.Project))
+		lines = append(lines, fmt.Sprintf("created snapshot %d of the project's volumes; to return to it and discard later writes: kontiki volume restore %s --snapshot %[1]d", n, owner.Project))
 		if v := s.VolumeSnapshot(owner.Project, n); v != nil && v.Hook != nil && len(v.Omitted) > 0 {
 			lines[i] += fmt.Sprintf(", then load the hook's dump from volume %s, because the snapshot omits %s", v.Hook.Volume, strings.Join(v.Omitted, ", "))
 		}

@@ -126,6 +126,9 @@ func (rn *Runner) WaitTask(ctx context.Context, project, deployment string, outp
 			if failure == "" {
 				return err
 			}
+			if c.State.ExitCode == 255 {
+				failure += " (Docker also reports that code after a power failure or a crash of its engine, so the command may be half done)"
+			}
 			return endedError{errs.New(errs.Unhealthy, "%s", failure)}
 		}
 		if c, err = rn.InspectContainer(ctx, c.ID); cerrdefs.IsNotFound(err) {
