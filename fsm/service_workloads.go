@@ -162,7 +162,7 @@ func (s *State) View(w *Deployment) []Peer {
 		if n := s.Workload(active, m.Name); n != nil && active.IsParent() && !n.OneShot && every(peers, stopped) {
 			peers = s.replicas(*active.Member(m.Name))
 		}
-		if n := s.Workload(next, m.Name); n != nil && n.Spec.Exclusive() && !n.OneShot && (n.awaitsSwitch() || n.Rechecked && n.Status == StatusRunning) {
+		if n := s.Workload(next, m.Name); n != nil && n.StandsIn() {
 			peers = []*Deployment{n}
 		}
 		for _, peer := range peers {
@@ -170,6 +170,12 @@ func (s *State) View(w *Deployment) []Peer {
 		}
 	}
 	return out
+}
+
+// StandsIn reports whether a child deployment that is not live yet receives the connections of the live services, because its
+// predecessor had to stop; see View.
+func (d *Deployment) StandsIn() bool {
+	return d.Spec.Exclusive() && !d.OneShot && (d.awaitsSwitch() || d.Rechecked && d.Status == StatusRunning)
 }
 
 // awaitsSwitch reports whether a child deployment has passed its health check, or run to completion, and is waiting for

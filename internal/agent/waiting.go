@@ -60,13 +60,16 @@ func (a *Agent) keepRunning(ctx context.Context, d *fsm.Deployment, stopped func
 		return err == nil, err
 	}
 	a.start(ctx, jobKey{kind: "keep running", id: d.ID, phase: d.Phase}, func(ctx context.Context) {
-		for backoff.For(ctx, a.cfg.Heartbeat) == nil {
-			restarted, err := restart(ctx)
+		for restarted := false; backoff.For(ctx, a.cfg.Heartbeat) == nil; {
+			var err error
+			if !restarted || d.Live() {
+				restarted, err = restart(ctx)
+			}
 			if err != nil && !stale(err) && ctx.Err() == nil {
 				a.cfg.Logger.Warn("cannot restart a container during a deployment", "project", d.Project, "deployment", d.ID, "error", log.masked(err.Error()))
 			}
-			if restarted && d.Status == fsm.StatusRunning {
-				<-ctx.Done() // keeps the job from running again
+			if d.Status == fsm.StatusRunning && d.Spec.Exclusive() && a.cfg.Hint != nil { // the live service's health depends on this container
+				a.cfg.Hint(d.Project, "a new container is waiting for its deployment")
 			}
 		}
 	})

@@ -63,3 +63,12 @@ func TestAStandbyThatIsDownDuringAnUpdateIsNotHealthy(t *testing.T) {
 		t.Errorf("the order is %v", order)
 	}
 }
+
+func TestAServiceIsHealthyWhileItsReplacementStandsIn(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 1)
+	r.Deploy(fsmtest.PostgresServices("", "1", "1"))
+	r.ReplaceDatabase(fsmtest.PostgresServices("", "2", "2"))
+	if down, up := healthWithout(t, r, "n1"), healthWithout(t, r); up != fsm.HealthHealthy || down != fsm.HealthStarting {
+		t.Errorf("the service is %s while its replacement runs, and %s while it does not", up, down)
+	}
+}

@@ -74,11 +74,19 @@ func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) {
 			case !(replaced && next.Serves(x.Node) || x.Status != fsm.HealthUnhealthy && p.o.Interrupted[InstanceID{x.Node, d.ID}]):
 			case p.unobservable(x.Node) != "":
 				x.Status, x.Reason = fsm.HealthUnknown, p.unobservable(x.Node)
+			case next.Service == d.Service && next.StandsIn() && p.isInternal(d) && !p.o.Interrupted[InstanceID{x.Node, d.ID}]:
+				x.Status, x.Reason = fsm.HealthHealthy, ""
 			default:
 				x.Status, x.Reason = fsm.HealthStarting, fmt.Sprintf("not running while deployment #%d replaces it", next.Number)
 			}
 		}
 	}
+}
+
+// isInternal reports whether only other services connect to a live service. Connections from outside reach no replacement before it is live.
+func (p *planner) isInternal(d *fsm.Deployment) bool {
+	m := p.s.Owner(d).Member(d.Service)
+	return m != nil && len(m.Routes) == 0 && !m.Passthrough.Enabled() && len(d.Spec.Network.Ports) == 0
 }
 
 // requireObservation sets the health of the serving instances to unknown if the leader cannot observe any of them.
