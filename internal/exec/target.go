@@ -65,10 +65,11 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 	return best, errs.New(errs.Conflict, "the service has no running replica").WithHint("start a new container: kontiki run %s", strings.TrimSpace(t.Project+" "+t.Service))
 }
 
-// currentWorkload returns the workload whose container runs a live replica on a node. A deployment in progress may have replaced it.
+// currentWorkload returns the workload whose container runs a live replica on a node. A deployment in progress may have replaced it,
+// which counts only if it has the same data: a dump of a new, empty volume must not succeed.
 func currentWorkload(s *fsm.State, live *fsm.Deployment, node string) *fsm.Deployment {
 	for _, w := range s.WorkloadsOn(s.Project(live.Project), node) {
-		if w.Service == live.Service && w.Replica == live.Replica {
+		if w.Service == live.Service && w.Replica == live.Replica && s.DataChange(live, w) == "" {
 			return w
 		}
 	}

@@ -125,3 +125,13 @@ func TestACommandRunsInTheContainerThatHasReplacedTheLiveOne(t *testing.T) {
 		}
 	}
 }
+
+func TestADumpDoesNotReadAReplacementWithOtherData(t *testing.T) {
+	r, renamed := fsmtest.NewReplicated(t, 1), fsmtest.PostgresServices("", "2", "2")
+	r.Deploy(fsmtest.PostgresServices("", "1", "1"))
+	renamed[1].Spec.Container.Volumes[0].Name = "other"
+	r.ReplaceDatabase(renamed)
+	if got, err := exec.Select(r.State(), exec.DatabaseDump, api.ExecTarget{Project: "shop", Service: "db"}); err != nil || !got.Workload.Live() {
+		t.Errorf("got %+v, %v", got.Workload, err)
+	}
+}
