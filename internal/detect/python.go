@@ -178,7 +178,8 @@ func (p *project) pretendVersion(pyproject string) {
 	if slices.Contains(p.manifests, ".") { // the requirements list the package itself
 		step = p.install
 	}
-	if len(step) > 0 && find(`^[^#\n]*(["']setuptools[-_]scm|["']hatch[-_]vcs|use_scm_version)`, text) != "" && find(`(fallback[-_]version)`, text) == "" && !p.has("PKG-INFO") {
+	dynamic := find(`^[^#\n]*(dynamic\s*=|use_scm_version)`, text) != ""
+	if len(step) > 0 && dynamic && find(`^[^#\n]*(["']setuptools[-_]scm|["']hatch[-_]vcs|use_scm_version)`, text) != "" && find(`(fallback[-_]version)`, text) == "" && !p.has("PKG-INFO") {
 		step[0] = variable + `="${` + variable + `:-0.0.0}" ` + step[0]
 		p.because("the package's version is 0.0.0 unless %s is set, because the build has no Git history", variable)
 	}

@@ -560,7 +560,7 @@ func TestFrameworkVariablesAreNamed(t *testing.T) {
 func TestPackageWithAVersionFromGitIsInstalled(t *testing.T) {
 	const pretend = `SETUPTOOLS_SCM_PRETEND_VERSION="${SETUPTOOLS_SCM_PRETEND_VERSION:-0.0.0}" `
 	project := func(tool, more string) string {
-		return files("main.py", "", "pyproject.toml", "[build-system]\nrequires = ['"+tool+"']\n[project]\ndependencies = ['bottle']\n"+more)
+		return files("main.py", "", "pyproject.toml", "[build-system]\nrequires = ['"+tool+"']\n[project]\ndynamic = ['version']\ndependencies = ['bottle']\n"+more)
 	}
 	checkCases(t, map[string]productionCase{
 		"pip":           {project("setuptools_scm>=8", ""), []string{pretend + "pip install --editable .", "&& pip install bottle"}},
@@ -568,7 +568,7 @@ func TestPackageWithAVersionFromGitIsInstalled(t *testing.T) {
 		"requirements":  {project("hatch-vcs", "") + files("requirements.txt", "-e ."), []string{pretend + "pip install -r"}},
 		"not installed": {project("hatch-vcs", "") + files("requirements.txt", "bottle"), []string{"!PRETEND"}},
 		"fallback":      {project("setuptools-scm", "[tool.setuptools_scm]\nfallback_version = '1'"), []string{"!PRETEND"}},
-		"fixed version": {project("setuptools", ""), []string{"!PRETEND"}},
+		"fixed version": {strings.Replace(project("setuptools-scm", ""), "dynamic = ['version']", "version = '1'", 1), []string{"!PRETEND"}},
 	})
 }
 
