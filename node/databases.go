@@ -17,7 +17,7 @@ func (n *Node) addDatabases(r *inventory.Report) {
 		h := &r.Holdings[i]
 		d := s.Deployment(h.Deployment)
 		if h.Container != nil && d != nil && d.IsImage() && !d.OnDemand() && !d.DataIsDisposable() {
-			h.DatabaseFiles, h.Unscanned = n.databases.Lookup(h.Project, h.Container, now)
+			h.DatabaseFiles, h.Unscanned = n.databases.Lookup(d, h.Container, now)
 		}
 	}
 }

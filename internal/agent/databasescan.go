@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/internal/volume/trash"
 	"kontiki/inventory"
 )
@@ -21,10 +22,11 @@ const (
 // DatabaseScanner finds the databases and uploads that containers have written outside their volumes. It scans one container at a time, in the
 // background, so that it never delays a report.
 type DatabaseScanner struct {
-	find   func(ctx context.Context, container string) ([]string, error)
-	hint   func(project, what string)
-	logger *slog.Logger
-	queue  chan string
+	find    func(ctx context.Context, container string) ([]string, error)
+	hint    func(project, what string)
+	logger  *slog.Logger
+	queue   chan string
+	created fsm.Time
 
 	mu    sync.Mutex
 	scans map[string]databaseScan // by container ID
@@ -38,12 +40,13 @@ type databaseScan struct {
 
 // NewDatabaseScanner returns a scanner that calls find; see engine.Engine.DatabaseFiles. It calls hint when a result changes; see Config.Hint.
 func NewDatabaseScanner(find func(ctx context.Context, container string) ([]string, error), hint func(project, what string), logger *slog.Logger) *DatabaseScanner {
-	return &DatabaseScanner{find: find, hint: hint, logger: logger, queue: make(chan string, 1024), scans: map[string]databaseScan{}}
+	return &DatabaseScanner{find: find, hint: hint, logger: logger, created: fsm.Now(), queue: make(chan string, 1024), scans: map[string]databaseScan{}}
 }
 
 // Lookup returns the database files that the last scan of a container found, or the reason why there is no result. It queues a scan
-// if one is due. An unknown container is scanned at once, even if it is stopped, because it may have data from before the node restarted.
-func (s *DatabaseScanner) Lookup(project string, c *inventory.Container, now time.Time) (string, inventory.ScanState) {
+// if one is due. An unknown container is scanned at once, even if it is stopped, if its deployment is older than the scanner: it may have data
+// from before the node restarted.
+func (s *DatabaseScanner) Lookup(d *fsm.Deployment, c *inventory.Container, now time.Time) (string, inventory.ScanState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	scan, known := s.scans[c.ID]
@@ -51,7 +54,10 @@ func (s *DatabaseScanner) Lookup(project string, c *inventory.Container, now tim
 		if c.ID == "" || c.State == stateMissing || c.Finished {
 			return "", ""
 		}
-		scan = databaseScan{project: project, unscanned: inventory.ScanPending, first: now}
+		scan = databaseScan{project: d.Project, first: now}
+		if known = d.CreatedAt > s.created; !known {
+			scan.unscanned = inventory.ScanPending
+		}
 	}
 	uptime := now.Sub(c.StartedAt.Std())
 	if due := c.State == "running" && uptime >= firstScan && !now.Before(scan.next); due || !known {

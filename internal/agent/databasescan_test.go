@@ -19,12 +19,12 @@ func TestDatabaseScansBackOff(t *testing.T) {
 	c := &inventory.Container{ID: "c", State: "running", StartedAt: fsm.TimeOf(start)}
 	check := func(uptime time.Duration, scans int, want string) {
 		t.Helper()
-		s.Lookup("shop", c, start.Add(uptime))
+		s.Lookup(&fsm.Deployment{Project: "shop"}, c, start.Add(uptime))
 		queued := len(s.queue)
 		if queued > 0 {
 			s.scan(t.Context(), <-s.queue)
 		}
-		if got, _ := s.Lookup("shop", c, start.Add(uptime)); got != want || queued != scans {
+		if got, _ := s.Lookup(&fsm.Deployment{Project: "shop"}, c, start.Add(uptime)); got != want || queued != scans {
 			t.Errorf("after %s: %d scans found %q, want %d and %q", uptime, queued, got, scans, want)
 		}
 	}
@@ -48,7 +48,7 @@ func TestAContainerIsUnscannedUntilAScanSucceeds(t *testing.T) {
 	c := &inventory.Container{ID: "c", State: "running", StartedAt: fsm.TimeOf(start.Add(-24 * time.Hour))}
 	check := func(after time.Duration, want inventory.ScanState, queued int, hinted string) {
 		t.Helper()
-		if _, got := s.Lookup("p", c, start.Add(after)); got != want || len(s.queue) != queued || hints != hinted {
+		if _, got := s.Lookup(&fsm.Deployment{Project: "p"}, c, start.Add(after)); got != want || len(s.queue) != queued || hints != hinted {
 			t.Fatalf("after %s: %q with %d queued scans and the hints %q", after, got, len(s.queue), hints)
 		}
 	}
@@ -73,18 +73,29 @@ func TestAStoppedContainerIsScannedOnce(t *testing.T) {
 		s := NewDatabaseScanner(func(context.Context, string) ([]string, error) { return []string{"/a.db"}, failure }, func(string, string) {}, slog.New(slog.DiscardHandler))
 		now := time.Unix(1e9, 0)
 		c := &inventory.Container{ID: "c", State: "exited"}
-		s.Lookup("p", &inventory.Container{State: stateMissing}, now)
-		s.Lookup("p", &inventory.Container{ID: "task", State: "exited", Finished: true}, now)
-		if _, got := s.Lookup("p", c, now); got != inventory.ScanPending || len(s.queue) != 1 {
+		s.Lookup(&fsm.Deployment{Project: "p"}, &inventory.Container{State: stateMissing}, now)
+		s.Lookup(&fsm.Deployment{Project: "p"}, &inventory.Container{ID: "task", State: "exited", Finished: true}, now)
+		if _, got := s.Lookup(&fsm.Deployment{Project: "p"}, c, now); got != inventory.ScanPending || len(s.queue) != 1 {
 			t.Fatalf("got %q with %d queued scans", got, len(s.queue))
 		}
 		s.scan(t.Context(), <-s.queue)
-		if found, got := s.Lookup("p", c, now.Add(time.Hour)); got != want || (found == "") != (failure != nil) || len(s.queue) > 0 {
+		if found, got := s.Lookup(&fsm.Deployment{Project: "p"}, c, now.Add(time.Hour)); got != want || (found == "") != (failure != nil) || len(s.queue) > 0 {
 			t.Errorf("got %q and %q with %d queued scans, want %q", found, got, len(s.queue), want)
 		}
 		c.State, c.StartedAt = "running", fsm.TimeOf(now.Add(time.Hour))
-		if s.Lookup("p", c, now.Add(time.Hour+firstScan)); len(s.queue) != 1 {
+		if s.Lookup(&fsm.Deployment{Project: "p"}, c, now.Add(time.Hour+firstScan)); len(s.queue) != 1 {
 			t.Error("it is not scanned again after it has started")
+		}
+	}
+}
+
+func TestTheContainerOfANewDeploymentIsNotScannedAtOnce(t *testing.T) {
+	s, d := NewDatabaseScanner(nil, nil, nil), &fsm.Deployment{Project: "shop"}
+	d.CreatedAt = fsm.Now() + 1
+	c := &inventory.Container{ID: "new", State: "running", StartedAt: d.CreatedAt}
+	for queued, uptime := range []time.Duration{0, firstScan} {
+		if _, unscanned := s.Lookup(d, c, c.StartedAt.Std().Add(uptime)); unscanned != "" || len(s.queue) != queued {
+			t.Errorf("after %s, the state is %q, and %d scans are queued", uptime, unscanned, len(s.queue))
 		}
 	}
 }

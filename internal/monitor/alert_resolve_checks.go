@@ -90,10 +90,14 @@ func fromServing(o View, a *fsm.Alert, _ time.Duration) bool {
 	})
 }
 
-// fromScans requires, in addition to fromServing, that every container of the project was scanned for data outside its volumes.
+// fromScans requires, in addition to fromServing, that every container of the project was scanned for data outside its volumes,
+// except on lost nodes.
 func fromScans(o View, a *fsm.Alert, led time.Duration) bool {
 	return fromServing(o, a, led) && !slices.ContainsFunc(o.State.ActiveWorkloads(o.State.Project(a.Object)), func(d *fsm.Deployment) bool {
-		return d.IsImage() && d.Live() && slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool { return !o.Leader.Nodes[i.Node].Scanned[d.ID] })
+		return d.IsImage() && d.Live() && slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
+			n := o.State.Node(i.Node)
+			return n != nil && n.State != fsm.NodeLost && !o.Leader.Nodes[i.Node].Scanned[d.ID]
+		})
 	})
 }
 
