@@ -116,6 +116,8 @@ type Agent struct {
 	taskLocks map[string]bool // deployments whose task lock this node holds
 	stopOrder stopOrder
 
+	failingStandIns sync.Map // the IDs of the workloads that have failed checkStandIn
+
 	checks     checkHistory
 	liveChecks *liveChecks
 	replaced   replacedProcesses

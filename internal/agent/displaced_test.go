@@ -138,3 +138,21 @@ func TestAMemberMayBeRestartedWhileItWaitsForItsTurn(t *testing.T) {
 		}
 	}
 }
+
+func TestAReplacementThatFailsItsCheckDoesNotStandIn(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		s.compose(1, false, s.service("db", 1, nil, withVolume))
+		pass(time.Minute)
+		s.disk.on(hanging("Containers.WaitTask"))
+		s.compose(2, false, s.service("db", 2, nil, withVolume), s.service("migrate", 3, []string{"db"}))
+		pass(time.Minute)
+		for _, answer := range []string{"", "too many clients", ""} {
+			s.disk.set(func() { s.disk.http, s.disk.containers["shop/"+fsm.ChildID(id(2), "db")].answers = true, answer })
+			pass(time.Minute)
+			if got := s.look(inventory.Query{}).Interrupted; (len(got) == 1) != (answer != "") {
+				t.Errorf("with the error %q, %v are interrupted", answer, got)
+			}
+		}
+	})
+}

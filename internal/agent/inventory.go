@@ -254,7 +254,8 @@ func (a *Agent) inspectApp(ctx context.Context, d *fsm.Deployment, all []invento
 	return &inventory.Holding{Project: d.Project, Deployment: d.ID, Release: true, Current: true, Webroot: true, Server: serves(c), Container: c}
 }
 
-// interrupted returns the IDs of the displaced deployments for which no container is running; see inventory.Report.
+// interrupted returns the IDs of the displaced deployments for which no container is running, apart from a replacement that fails its
+// health check; see inventory.Report.
 func (a *Agent) interrupted(s *fsm.State, apps []*fsm.Deployment, all []inventory.ContainerState) (ids []string) {
 	for _, d := range apps {
 		runs := func(c inventory.ContainerState) bool {
@@ -262,7 +263,8 @@ func (a *Agent) interrupted(s *fsm.State, apps []*fsm.Deployment, all []inventor
 				return c.Running || c.State == "restarting"
 			}
 			w := s.Deployment(c.Deployment)
-			return c.Running && w != nil && w.Project == d.Project && w.Service == d.Service && s.Excludes(w, d)
+			_, failing := a.failingStandIns.Load(c.Deployment)
+			return c.Running && !failing && w != nil && w.Project == d.Project && w.Service == d.Service && s.Excludes(w, d)
 		}
 		if a.displaced(s, d) && !slices.ContainsFunc(all, runs) {
 			ids = append(ids, d.ID)

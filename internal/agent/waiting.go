@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"slices"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
@@ -29,15 +30,14 @@ func (a *Agent) waitsHere(d *fsm.Deployment) bool {
 	return step == nil || step.State == fsm.StepDone
 }
 
-// stoppedWhileWaiting reports whether the container of such a deployment has stopped or is gone, as after a reboot. One that the
-// engine has restarted in vain stays down, so that the deployment fails.
+// stoppedWhileWaiting reports whether the container of such a deployment has stopped or is gone, as after a reboot.
 func (a *Agent) stoppedWhileWaiting(ctx context.Context, d *fsm.Deployment) (bool, error) {
 	all, err := a.cfg.Apps.Containers.Containers(ctx, d.Project)
 	if err != nil || !a.waitsHere(a.cfg.Replica.State().Deployment(d.ID)) {
 		return false, err
 	}
 	c := best(all, d.Project, d.ID, "")
-	return c == nil || !c.Finished && c.Restarts == 0 && slices.Contains([]string{"created", "exited", "dead"}, c.State), nil
+	return c == nil || !c.Finished && slices.Contains([]string{"created", "exited", "dead"}, c.State), nil
 }
 
 // keepRunning starts a job that restarts d's container whenever stopped says so. A deployment in progress gets only one restart,
@@ -68,9 +68,26 @@ func (a *Agent) keepRunning(ctx context.Context, d *fsm.Deployment, stopped func
 			if err != nil && !stale(err) && ctx.Err() == nil {
 				a.cfg.Logger.Warn("cannot restart a container during a deployment", "project", d.Project, "deployment", d.ID, "error", log.masked(err.Error()))
 			}
-			if d.Status == fsm.StatusRunning && d.Spec.Exclusive() && a.cfg.Hint != nil { // the live service's health depends on this container
-				a.cfg.Hint(d.Project, "a new container is waiting for its deployment")
-			}
+			a.checkStandIn(ctx, d.ID)
 		}
+		a.failingStandIns.Delete(d.ID)
 	})
+}
+
+// checkStandIn checks a new container on which the health of the live service depends, and notifies the leader; see interrupted.
+func (a *Agent) checkStandIn(ctx context.Context, id string) {
+	s := a.cfg.Replica.State()
+	d := s.Deployment(id)
+	if d == nil || !d.StandsIn() || d.Replicated() || s.ActiveFor(d) == nil {
+		return
+	}
+	began := time.Now()
+	if err := a.checkApp(ctx, d); err == nil {
+		a.failingStandIns.Delete(id)
+	} else if !a.overlapsPause(ctx, d, began, err) {
+		a.failingStandIns.Store(id, true)
+	}
+	if a.cfg.Hint != nil {
+		a.cfg.Hint(d.Project, "a new container is waiting for its deployment")
+	}
 }
