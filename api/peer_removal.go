@@ -45,7 +45,7 @@ type PeerRemoval struct {
 // Digest identifies the data that the removal would lose, and whether it takes effect at once. A client compares it before and after
 // a user's confirmation.
 func (r PeerRemoval) Digest() string {
-	immediate := r.State == fsm.NodeAway || r.State == fsm.NodeLost
+	immediate := r.State.Unreachable()
 	sum := sha256.Sum256(fmt.Appendln(nil, immediate, r.Current, r.Stale, r.Trash, r.Unmanaged, len(r.Kept)))
 	return hex.EncodeToString(sum[:16])
 }

@@ -16,7 +16,7 @@ type ReplicaCount struct {
 
 // ReplicaHealth returns the health of an instance on a node. It is unknown while the node is unreachable.
 func ReplicaHealth(i fsm.Instance, n Peer) fsm.HealthStatus {
-	if i.Status == "" || !n.Reachable || n.State == fsm.NodeAway || n.State == fsm.NodeLost {
+	if i.Status == "" || !n.Reachable || n.State.Unreachable() {
 		return fsm.HealthUnknown
 	}
 	return i.Status

@@ -44,7 +44,7 @@ func applyNodeRemove(t *tx, _ Command, b NodeRemove) (any, error) {
 	for _, p := range collect(s.Projects("")) {
 		t.orphanVolumes(p, n.ID)
 	}
-	if n.State == NodeAway || n.State == NodeLost {
+	if n.State.Unreachable() {
 		t.left(n)
 		return nil, nil
 	}

@@ -164,7 +164,7 @@ func (t *tx) failMigratingDeployments(project, from string) {
 
 // CheckUnreachable returns an error unless the node is away, lost or removed, as a manual failover requires.
 func (s *State) CheckUnreachable(node string) error {
-	if n := s.Node(node); n == nil || n.State == NodeAway || n.State == NodeLost {
+	if n := s.Node(node); n == nil || n.State.Unreachable() {
 		return nil
 	}
 	return errs.New(errs.Conflict, "node %s is still reachable, and a failover would lose recent writes", node).

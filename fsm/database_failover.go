@@ -64,7 +64,7 @@ func (s *State) StandbyNodes(project, volume string) (nodes []string) {
 		return nil
 	}
 	for _, m := range g.Members {
-		if n := s.Node(m.Node); m.Name != g.Primary && m.State == MemberEligible && n != nil && n.State != NodeAway && n.State != NodeLost {
+		if n := s.Node(m.Node); m.Name != g.Primary && m.State == MemberEligible && n != nil && !n.State.Unreachable() {
 			nodes = with(nodes, m.Node)
 		}
 	}

@@ -101,7 +101,7 @@ func (n *NetworkState) splitSubnet(s *State) (Subnet, bool) {
 		if 2*len(node.Endpoints) <= upper.size()-2 {
 			rank[0] = 1
 		}
-		if member := s.Node(id); member != nil && member.State != NodeAway && member.State != NodeLost {
+		if member := s.Node(id); member != nil && !member.State.Unreachable() {
 			rank[1] = 1
 		}
 		if slices.Compare(rank, best) > 0 {

@@ -18,6 +18,9 @@ const (
 	NodeDrained  NodeState = "drained" // the node has no replicas and gets no work until it is undrained
 )
 
+// Unreachable reports whether the node is away or lost.
+func (s NodeState) Unreachable() bool { return s == NodeAway || s == NodeLost }
+
 // Node is a member of the cluster.
 type Node struct {
 	ID          string       `json:"id"`

@@ -83,7 +83,7 @@ func dependents(services []fsm.Member, service string) map[string]int {
 // instances, so its pending cleanups count instead.
 func stillRuns(s *fsm.State, w *fsm.Deployment) bool {
 	for n := range s.Nodes() {
-		if !reachable(n) {
+		if n.State.Unreachable() {
 			continue
 		}
 		if w.Serves(n.ID) {
@@ -97,8 +97,6 @@ func stillRuns(s *fsm.State, w *fsm.Deployment) bool {
 	}
 	return false
 }
-
-func reachable(n *fsm.Node) bool { return n.State != fsm.NodeAway && n.State != fsm.NodeLost }
 
 // stopOrder remembers each project's services, because the state no longer has them when the containers of a deleted project are
 // stopped. The zero value is ready to use.
@@ -159,7 +157,7 @@ func (sh shutdown) need(s *fsm.State, node, deployment string) time.Duration {
 	}
 	for id := range dependents(sh.services, sh.services[i].Name) {
 		for n := range s.Nodes() {
-			if _, runs := s.Network().Nodes[n.ID].Endpoint(id); runs && n.ID != node && reachable(n) {
+			if _, runs := s.Network().Nodes[n.ID].Endpoint(id); runs && n.ID != node && !n.State.Unreachable() {
 				return sh.limit
 			}
 		}

@@ -96,7 +96,7 @@ func node(v *request) (view, error) {
 	n := v.node(id)
 	p := nodePage{nodeRow: v.nodeRow(n, used), Plan: v.destinations(plan), Jobs: plan.Jobs, Levels: logLevels, Leaving: n.State == fsm.NodeLeaving}
 	p.matchContainers(plan.Moves, used.Containers)
-	if plan.State == fsm.NodeAway || plan.State == fsm.NodeLost {
+	if plan.State.Unreachable() {
 		p.Failovers, err = v.readFailovers(id)
 	} else {
 		p.Impact, err = v.readImpact(id)

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"kontiki/api"
-	"kontiki/fsm"
 )
 
 // projectMap shows which service each route leads to, and what runs on each node.
@@ -46,7 +45,7 @@ func (v *request) mapOf(p *projectPage) (m projectMap) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
 		state := "unknown"
-		if n := v.node(id); n.Reachable || n.State == fsm.NodeAway || n.State == fsm.NodeLost {
+		if n := v.node(id); n.Reachable || n.State.Unreachable() {
 			state = string(n.Shown())
 		}
 		m.Nodes = append(m.Nodes, mapNode{Name: id, State: state, Replicas: nodes[id]})

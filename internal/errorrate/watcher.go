@@ -99,7 +99,7 @@ func (w *Watcher) sum(ctx context.Context, s *fsm.State, project string) map[str
 		total = map[string]Counts{}
 	)
 	for n := range s.Nodes() {
-		if n.State == fsm.NodeAway || n.State == fsm.NodeLost {
+		if n.State.Unreachable() {
 			continue
 		}
 		calls.Go(func() {

@@ -105,7 +105,7 @@ func (r Request) Check(s *fsm.State) error {
 
 func penalty(n *fsm.Node, i fsm.Instance) int {
 	switch {
-	case n.State == fsm.NodeAway || n.State == fsm.NodeLost:
+	case n.State.Unreachable():
 		return 2
 	case i.Status == fsm.HealthUnhealthy:
 		return 1

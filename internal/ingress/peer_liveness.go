@@ -9,8 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"kontiki/fsm"
 )
 
 // watchLiveness checks that another node is alive while a request waits for its response. A response timeout is not
@@ -77,7 +75,7 @@ func (g *Ingress) watchWithdrawal(ctx context.Context, r *http.Request, node str
 // unreachable reports whether the leader has marked the node as unreachable, or the node was removed.
 func (g *Ingress) unreachable(node string) bool {
 	n := g.cfg.States.State().Node(node)
-	return n == nil || n.State == fsm.NodeAway || n.State == fsm.NodeLost
+	return n == nil || n.State.Unreachable()
 }
 
 // UnreachablePeers returns the nodes to which this node keeps failing to forward requests although the leader reaches them. It

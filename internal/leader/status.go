@@ -32,7 +32,7 @@ func (l *Leader) status(t *term) api.LeaderStatus {
 		if silent {
 			out.Pass.Errors = append(out.Pass.Errors, node.ID+": "+reason)
 		}
-		if node.State == fsm.NodeAway || node.State == fsm.NodeLost { // the node's last report is no longer meaningful
+		if node.State.Unreachable() { // the node's last report is no longer meaningful
 			out.Silent[node.ID] = "the node is " + string(node.State)
 			continue
 		}

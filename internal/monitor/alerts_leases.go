@@ -18,7 +18,7 @@ func (o View) leaseAlerts() (out []api.Alert) {
 		lease := o.State.Lease(n.ID)
 		for _, name := range slices.Sorted(maps.Keys(lease.Projects)) {
 			p := o.State.Project(name)
-			if p == nil || !leaderless && !isDown(n) && !o.renewalOverdue(n.ID, lease.Projects[name]) {
+			if p == nil || !leaderless && !n.State.Unreachable() && !o.renewalOverdue(n.ID, lease.Projects[name]) {
 				continue
 			}
 			switch plan := o.State.PlanFailover(p, n.ID, "", 0); {
@@ -32,8 +32,6 @@ func (o View) leaseAlerts() (out []api.Alert) {
 	}
 	return out
 }
-
-func isDown(n *fsm.Node) bool { return n.State == fsm.NodeAway || n.State == fsm.NodeLost }
 
 // renewalOverdue reports whether a third of a lease has passed without a renewal, which means that the node has missed several.
 // It uses the timer that starts the failover, so neither an election nor clock skew counts.
@@ -73,7 +71,7 @@ func (o View) failoverPending(plan fsm.FailoverPlan) api.Alert {
 		loss = fmt.Sprintf("%s and the writes to %s after %s", unarchived, strings.Join(behind, ", "), alertTime(plan.Snapshot.Instant()))
 	}
 	hint := fmt.Sprintf("to keep %s, bring node %s back before the failover starts", loss, plan.From)
-	if !isDown(o.State.Node(plan.From)) {
+	if !o.State.Node(plan.From).State.Unreachable() {
 		hint = fmt.Sprintf("to keep %s, check the log of node %s before the failover starts: it is reachable but is not renewing its failover lease", loss, plan.From)
 	}
 	return api.Alert{Severity: api.SeverityWarning, Kind: api.AlertFailoverPending, Object: plan.Project, Project: plan.Project,

@@ -79,7 +79,7 @@ func (o View) replicationAlerts() (out []api.Alert) {
 func (o View) plannedDisruption(g *fsm.DatabaseGroup, outage bool) bool {
 	down := func(m fsm.DatabaseMember) bool {
 		n := o.State.Node(m.Node)
-		return n == nil || n.State == fsm.NodeAway || n.State == fsm.NodeLost
+		return n == nil || n.State.Unreachable()
 	}
 	if g.Attempts > 0 || !g.Synchronous || slices.ContainsFunc(g.Members, down) || outage && g.Phase == fsm.GroupServing {
 		return false

@@ -36,7 +36,7 @@ func Describe(state *fsm.State, peers []api.Peer, leader *api.LeaderStatus) {
 		p.Serves = serves[p.ID]
 		var told *api.NodeSummary
 		if leader != nil {
-			if summary, ok := leader.Nodes[p.ID]; ok && p.State != fsm.NodeAway && p.State != fsm.NodeLost {
+			if summary, ok := leader.Nodes[p.ID]; ok && !p.State.Unreachable() {
 				told = &summary
 				p.Containers, p.Disk = &summary.Containers, &summary.Disk
 			}

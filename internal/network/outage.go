@@ -22,7 +22,7 @@ type Withdrawn struct {
 func (t *topology) withdrawn(project, self string) (out []Withdrawn) {
 	for _, g := range t.byProject[project] {
 		for _, e := range g.endpoints {
-			if e.oneOff || e.node.ID == self || e.node.State != fsm.NodeAway && e.node.State != fsm.NodeLost {
+			if e.oneOff || e.node.ID == self || !e.node.State.Unreachable() {
 				continue
 			}
 			if g.Status == fsm.StatusRunning && slices.Contains(g.Targets, e.node.ID) {

@@ -293,7 +293,7 @@ func (t *topology) services(g *group) (out []Service) {
 // replicas returns the containers of a service that are on this node or on a reachable one.
 func (t *topology) replicas(deployments []*fsm.Deployment) (out []Replica) {
 	reachable := func(e endpoint) bool {
-		return !e.oneOff && (e.node.ID == t.node || e.node.State != fsm.NodeAway && e.node.State != fsm.NodeLost)
+		return !e.oneOff && (e.node.ID == t.node || !e.node.State.Unreachable())
 	}
 	for _, d := range deployments {
 		if g := t.byID[d.ID]; g != nil {
@@ -336,7 +336,7 @@ var backendTiers = []func(*fsm.Deployment, *fsm.Node) bool{
 // reachableAnd returns the tier of the containers on reachable nodes whose health is accepted.
 func reachableAnd(accept func(fsm.HealthStatus) bool) func(*fsm.Deployment, *fsm.Node) bool {
 	return func(d *fsm.Deployment, n *fsm.Node) bool {
-		return n.State != fsm.NodeAway && n.State != fsm.NodeLost &&
+		return !n.State.Unreachable() &&
 			slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool { return i.Node == n.ID && accept(i.Status) })
 	}
 }

@@ -177,7 +177,7 @@ func awaitReady(ctx context.Context, c Cluster, selected func(api.Peer) bool) er
 func checkReady(peers []api.Peer, selected func(api.Peer) bool) error {
 	const hint = "check its firewall and journalctl -u kontiki on its machine, then run the command again"
 	for _, p := range peers {
-		if selected(p) && (!p.Reachable || p.State == fsm.NodeAway || p.State == fsm.NodeLost) {
+		if selected(p) && (!p.Reachable || p.State.Unreachable()) {
 			return refusal(hint, "node %s is not ready", p.ID)
 		}
 	}

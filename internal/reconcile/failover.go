@@ -24,7 +24,7 @@ func (p *planner) failOver(d *fsm.Deployment) {
 func (p *planner) reachable(d *fsm.Deployment) bool {
 	return slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
 		n := p.node(i.Node)
-		return n != nil && n.State != fsm.NodeAway && n.State != fsm.NodeLost
+		return n != nil && !n.State.Unreachable()
 	})
 }
 

@@ -141,7 +141,7 @@ func removalPlan(has api.PeerRemoval) string {
 		fmt.Fprintf(&b, "\n  - discard the unrestored backup of project %s's volumes (originally on node %s): %s, %s", k.Project, k.From, strings.Join(k.Names, ", "), cli.Size(k.Size))
 	}
 	risk := "they are lost if it fails before a ready node has copied them"
-	if has.State == fsm.NodeAway || has.State == fsm.NodeLost {
+	if has.State.Unreachable() {
 		risk = "they will be lost. To keep them, start the node before you remove it"
 	}
 	for _, s := range has.Snapshots {

@@ -99,7 +99,7 @@ func (s *stopCmd) wait(ctx context.Context, c *client.Client, id string) error {
 		}
 		nodes := api.StoppingOn(d)
 		if !slices.ContainsFunc(peers.Items, func(n api.Peer) bool {
-			return n.State != fsm.NodeAway && n.State != fsm.NodeLost && slices.Contains(nodes, n.ID)
+			return !n.State.Unreachable() && slices.Contains(nodes, n.ID)
 		}) {
 			for _, node := range nodes {
 				s.app.Warn("node " + node + " is unreachable; its containers will stop when it reconnects")

@@ -104,7 +104,7 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 func describeRestore(project string, r *fsm.Restore, nodes []api.Peer) string {
 	text := volume.DescribeRestore(r)
 	if slices.ContainsFunc(nodes, func(n api.Peer) bool {
-		return n.ID == r.Worker() && (n.State == fsm.NodeAway || n.State == fsm.NodeLost)
+		return n.ID == r.Worker() && n.State.Unreachable()
 	}) {
 		text += "; waiting for node " + r.Worker() + ", which is unreachable"
 		if r.Cancelable() {

@@ -46,7 +46,7 @@ func printServices(a *cli.App, d fsm.Deployment, nodes []api.Peer) error {
 // its instance on such a node until the node returns or is removed.
 func instanceNode(i fsm.Instance, nodes []api.Peer) string {
 	for _, n := range nodes {
-		if n.ID == i.Node && (n.State == fsm.NodeAway || n.State == fsm.NodeLost) {
+		if n.ID == i.Node && n.State.Unreachable() {
 			return fmt.Sprintf("%s (%s)", n.ID, n.State)
 		}
 	}

@@ -36,7 +36,7 @@ func (s *Handlers) ListReplicas(c *rest.Call, state *fsm.State) error {
 				}
 				u := measured[key]
 				r.CPU, r.Memory, r.MemoryLimit = u.CPU.Now, u.Memory.Now, u.Memory.Limit
-				if n := state.Node(r.Node); n != nil && !w.Stopped && (n.State == fsm.NodeAway || n.State == fsm.NodeLost || usage.Unknown[n.ID] != "") {
+				if n := state.Node(r.Node); n != nil && !w.Stopped && (n.State.Unreachable() || usage.Unknown[n.ID] != "") {
 					r.Health, r.Reason = fsm.HealthUnknown, "node "+n.ID+" is unreachable"
 				}
 				out.Items = append(out.Items, r)

@@ -126,7 +126,7 @@ func (r *logReader) next(ctx context.Context, state *fsm.State) logPart {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for n := range state.Nodes() {
-		if n.State == fsm.NodeAway || n.State == fsm.NodeLost {
+		if n.State.Unreachable() {
 			part.silent[n.ID] = fmt.Sprintf("node %q is %s", n.ID, n.State)
 			continue
 		}
@@ -251,7 +251,7 @@ func (r *logReader) ended(state *fsm.State) bool {
 		return false
 	}
 	for n := range state.Nodes() {
-		if n.State == fsm.NodeAway || n.State == fsm.NodeLost {
+		if n.State.Unreachable() {
 			continue
 		}
 		for _, w := range state.Workloads(d) {

@@ -39,7 +39,7 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 	defer cancel()
 	var wg sync.WaitGroup
 	measure := func(v *api.DeletedVolume, generation uint64) {
-		if n := state.Node(v.Node); s.VolumeReader == nil || v.Missing || n == nil || n.State == fsm.NodeAway || n.State == fsm.NodeLost {
+		if n := state.Node(v.Node); s.VolumeReader == nil || v.Missing || n == nil || n.State.Unreachable() {
 			return
 		}
 		wg.Go(func() {

@@ -25,7 +25,7 @@ type Cluster struct {
 func Predict(c Cluster, node string) api.NodeImpact {
 	x := &simulation{machine: c.State.Fork(), hosts: c.Hosts, now: c.Now, down: []string{node}, placedAfter: map[string]fsm.Millis{}}
 	for _, p := range c.Peers {
-		if !p.Reachable || p.State == fsm.NodeAway || p.State == fsm.NodeLost {
+		if !p.Reachable || p.State.Unreachable() {
 			x.down = append(x.down, p.ID)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/peer"
 )
@@ -38,7 +37,7 @@ func (m *Snapshotter) PausedSince(ctx context.Context, project string, since tim
 	s := m.Replica.State()
 	var nodes []string
 	for _, r := range s.Volumes(s.Project(project)) {
-		if n := s.Node(r.Node); n != nil && n.ID != m.Node && n.State != fsm.NodeAway && n.State != fsm.NodeLost && !slices.Contains(nodes, n.ID) {
+		if n := s.Node(r.Node); n != nil && n.ID != m.Node && !n.State.Unreachable() && !slices.Contains(nodes, n.ID) {
 			nodes = append(nodes, n.ID)
 		}
 	}
