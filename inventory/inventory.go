@@ -18,7 +18,8 @@ type Report struct {
 	Projects []string  `json:"projects,omitempty"` // the projects inspected; empty means all
 	Holdings []Holding `json:"holdings"`
 	// Interrupted lists the live deployments that are being replaced on this node, and for which no container is running,
-	// neither their own nor its replacement. A deployment that is being replaced has no entry in Holdings.
+	// neither their own nor its replacement. A replacement that fails its health check while it waits does not count as running.
+	// A deployment that is being replaced has an entry in Holdings only if its container has recovered.
 	Interrupted []string `json:"interrupted,omitempty"`
 	Zombies     []Zombie `json:"strays,omitempty"`
 	Disk        Disk     `json:"disk"`

@@ -41,7 +41,7 @@ func (a *Agent) stoppedWhileWaiting(ctx context.Context, d *fsm.Deployment) (boo
 }
 
 // keepRunning starts a job that restarts d's container whenever stopped says so. A deployment in progress gets only one restart,
-// because more would hide a crash loop from its last health check.
+// because more would hide a crash loop from its last health check. The job also runs checkStandIn.
 func (a *Agent) keepRunning(ctx context.Context, d *fsm.Deployment, stopped func(context.Context, *fsm.Deployment) (bool, error)) {
 	log := &stepLog{logger: a.cfg.Logger}
 	restart := func(ctx context.Context) (restarted bool, _ error) {

@@ -170,8 +170,8 @@ func (p *project) installPython(text string, manifest pyproject) string {
 	return text
 }
 
-// pretendVersion gives a version to a package that would read it from .git, which no build has. Only the step that installs the
-// package gets the variable, because it also applies to dependencies that are built from source.
+// pretendVersion sets the version of a package that would read it from .git, which builds exclude. The variable is set only for the
+// step that installs the package, because it also applies to dependencies that are built from source.
 func (p *project) pretendVersion(pyproject string) {
 	const variable = "SETUPTOOLS_SCM_PRETEND_VERSION"
 	text, step := pyproject+"\n"+p.read("setup.py"), p.prepare
