@@ -143,7 +143,7 @@ var arrows = map[string][]string{
 	"internal/mirror/postgrestest":        {"internal/base/testtier", "internal/mirror/pgserver"},
 	"internal/monitor":                    {"api", "errs", "fsm", "internal/base/backoff", "internal/base/bytesize", "internal/base/feature", "internal/base/loop", "internal/plantext", "inventory"},
 	"internal/monitor/loglevel":           {"api", "errs", "internal/peer"},
-	"internal/monitor/notify":             {"errs", "fsm", "internal/base/backoff", "internal/base/fault", "internal/base/netguard", "internal/secret"},
+	"internal/monitor/notify":             {"api", "errs", "fsm", "internal/base/backoff", "internal/base/fault", "internal/base/netguard", "internal/secret"},
 	"internal/monitor/notify/notifytest":  {},
 	"internal/monitor/profile":            {"api", "errs", "internal/base/backoff", "internal/peer"},
 	"internal/monitor/usage":              {"api", "fsm", "internal/engine"},

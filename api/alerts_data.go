@@ -1,6 +1,10 @@
 package api
 
-import "slices"
+import (
+	"slices"
+
+	"kontiki/fsm"
+)
 
 // Kinds of alerts about what is about to happen to a project's volumes and the services that use them.
 const (
@@ -30,6 +34,12 @@ const (
 	AlertDatabaseLagging     = "database_lagging"        // a standby has much WAL to replay
 	AlertDatabaseMember      = "database_member_failing" // a member is refused, damaged or short of disk space
 )
+
+// IsEventAlert reports whether alerts of a kind report a past event, such as a loss of data, rather than a condition. They resolve
+// when they expire, so they still need attention afterwards.
+func IsEventAlert(kind string) bool {
+	return slices.Contains([]string{fsm.AlertFailedOver, AlertDatabaseFailedOver, AlertContainerDataLost, "volume_rolled_back", AlertWALGap, AlertWALReplayIncomplete}, kind)
+}
 
 // DataAlerts returns a project's alerts about failovers, missing volumes, damaged snapshots, databases, memory and error rates, which its health does not show.
 func DataAlerts(all []Alert, project string) []Alert {

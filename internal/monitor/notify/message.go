@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -25,13 +26,16 @@ const (
 
 // take returns the notices for the channel's next message, the oldest first.
 func take(state *fsm.State, c *fsm.Channel) (out []*fsm.Notice) {
-	most := maxNotice
+	most, pager := maxNotice, c.Kind == fsm.ChannelChat && isPager(c.Host)
 	if c.Kind == fsm.ChannelWebhook {
 		most = maxEvents
-	} else if c.Kind == fsm.ChannelChat && isPager(c.Host) {
+	} else if pager {
 		most = maxIncidents
 	}
 	for n := range state.Notices(c.Name) {
+		if pager && api.IsEventAlert(n.Kind) && resolvesOneOf(n, out) {
+			break // an incident that is resolved at once may page nobody
+		}
 		if out = append(out, n); len(out) == most {
 			break
 		}
@@ -115,7 +119,12 @@ func sameAlert(a, b *fsm.Notice) bool {
 	return a.Kind != "" && a.Kind == b.Kind && a.Object == b.Object && a.Began == b.Began
 }
 
-// settled keeps only the latest notice of each alert.
+// resolvesOneOf reports whether n resolves an alert that fires in one of the notices.
+func resolvesOneOf(n *fsm.Notice, notices []*fsm.Notice) bool {
+	return n.Event == fsm.NoticeOver && slices.ContainsFunc(notices, func(o *fsm.Notice) bool { return o.Event == fsm.NoticeAlert && sameAlert(o, n) })
+}
+
+// settled keeps only the latest notice of each alert, unless the alert reports an event.
 func settled(notices []*fsm.Notice) (out []*fsm.Notice) {
 	last := map[string]int{}
 	key := func(n *fsm.Notice) string { return fmt.Sprintf("%s/%s/%d", n.Kind, n.Object, n.Began) }
@@ -125,7 +134,7 @@ func settled(notices []*fsm.Notice) (out []*fsm.Notice) {
 		}
 	}
 	for i, n := range notices {
-		if n.Kind == "" || last[key(n)] == i {
+		if n.Kind == "" || api.IsEventAlert(n.Kind) || last[key(n)] == i {
 			out = append(out, n)
 		}
 	}
@@ -187,7 +196,7 @@ func describe(n *fsm.Notice, all []*fsm.Notice) item {
 	case fsm.NoticeOver:
 		lasted := (time.Duration(n.At-n.Began) * time.Millisecond).Round(time.Second)
 		it.text, it.next = fmt.Sprintf("resolved after %s: %s", lasted, n.Message), ""
-		if slices.ContainsFunc(all, func(o *fsm.Notice) bool { return o.Event == fsm.NoticeAlert && sameAlert(o, n) }) {
+		if resolvesOneOf(n, all) {
 			it.text = fmt.Sprintf("alert fired, then resolved after %s: %s", lasted, n.Message)
 		}
 	case fsm.NoticeDeployed:

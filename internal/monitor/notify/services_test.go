@@ -155,6 +155,29 @@ func TestIncidentsAreResolved(t *testing.T) {
 	}
 }
 
+func TestAnEventIsDeliveredAlthoughItsAlertHasResolved(t *testing.T) {
+	for _, target := range []string{"pagerduty:///" + orchestrationKey, chatURLs["opsgenie"]} {
+		log, n := cluster(t)
+		p := &pager{open: map[string]bool{}}
+		mock(t, n, p.ServeHTTP)
+		set := channel("ops", fsm.ChannelChat, target)
+		set.Host, _, _ = strings.Cut(target, ":")
+		event, condition := alert(fsm.NewID(), fsm.AlertFailedOver, "shop"), alert(fsm.NewID(), "disk_low", "n1")
+		log.Must(t, set, channel("mail", fsm.ChannelEmail, "ops@example.org"),
+			fsm.AlertsNote{Alerts: []fsm.AlertNote{event, condition, {ID: condition.ID, Over: true}, {ID: event.ID, Over: true}}})
+		for _, want := range []int{1, 0} {
+			if d := flush(t, log, n, "ops"); d.Error != "" || p.count() != want {
+				t.Errorf("%s: %d incidents are open, want %d: %s", target, p.count(), want, d.Error)
+			}
+		}
+		c := log.State().Channel("mail")
+		m := compose(log.State(), c, take(log.State(), c))
+		if m.title != "Kontiki: 1 alert, 2 alerts resolved" || m.worst != fsm.SeverityWarning || m.items[0] != (item{"warning: " + event.Message, event.Hint}) {
+			t.Errorf("the email is %q with severity %s and the items %q", m.title, m.worst, m.items)
+		}
+	}
+}
+
 func TestRejectedRecipientDoesNotStopTheOthers(t *testing.T) {
 	log, n := cluster(t)
 	s := &notifytest.SMTP{T: t, Plain: true, Refuses: "gone@"}
