@@ -169,7 +169,9 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 		// Another request would only repeat the dump or the pause. The schedule retries.
 		return errs.New(errs.Conflict, "the database's snapshots cannot be rolled forward: remove the snapshot hook from its service, or see the log of node %s", a.Node)
 	}
-	if seen && !grown || !s.SnapshotPolicy(p).Enabled() || creating(s, p) || s.RestoreBlocksNode(p, a.Node) || len(s.SnapshotVolumes(p, a.Node)) == 0 {
+	// A recovery or a clone can take hours, and gives the live database no base.
+	pending := slices.ContainsFunc(s.VolumeSnapshots(p.Name), func(v *fsm.VolumeSnapshot) bool { return v.Status == fsm.SnapshotPending && v.Recovered == nil })
+	if seen && !grown || !s.SnapshotPolicy(p).Enabled() || pending || s.RestoreBlocksNode(p, a.Node) || len(s.SnapshotVolumes(p, a.Node)) == 0 {
 		return nil
 	}
 	if v := s.VolumeSnapshot(p.Name, p.LastSnapshot); v != nil && v.Node == a.Node && v.PauseExceeded && v.Trigger == fsm.SnapshotSchedule {

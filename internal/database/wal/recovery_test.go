@@ -176,6 +176,21 @@ func (s *flakyStore) get(context.Context, spool.File) ([]byte, error) {
 	return s.sealed, nil
 }
 
+func TestABaseIsRequestedDuringARecovery(t *testing.T) {
+	c := newCluster(t, "n1")
+	own := c.own("n1")
+	own.space = func() (int64, int64, error) { return 1 << 40, 1 << 40, nil }
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.Must(t, fsm.DatabaseRecover{Project: "shop", Volume: "data", Target: fsm.PointInTime{Base: 1, Time: 150}})
+	own.sizes[segments(first, 1, 1)[0]] = maxLimit
+	clear(own.ordered)
+	c.write(2)
+	if v := c.State().VolumeSnapshot("shop", 3); v == nil || v.Recovered != nil || c.project().LastSnapshot != 3 {
+		t.Errorf("there are %d snapshots, want the base, the recovery and a new base", c.project().LastSnapshot)
+	}
+}
+
 func TestABaseIsRequestedBeforeTheOtherNodesEvictItsWAL(t *testing.T) {
 	c := newCluster(t, "n1", "n2")
 	own, other := c.own("n1"), c.own("n2")
