@@ -38,8 +38,8 @@ const (
 )
 
 // Evaluate compares the current alerts with those in the state and returns the sorted updates. New alerts have no ID
-// yet. An alert is raised after it has lasted for alerts.hold, and resolved after it has been absent for the same time,
-// or longer if it is flapping.
+// yet. An alert is raised after it has lasted for alerts.hold, or at once if it reports an event. It is resolved after it
+// has been absent for alerts.hold, or longer if it is flapping.
 func (w *Watch) Evaluate(o View, at time.Time) []fsm.AlertNote {
 	if w.began.IsZero() {
 		w.began = at
@@ -113,8 +113,8 @@ func (x observation) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n 
 	hold := o.State.AlertRules().Hold.Std()
 	n = fsm.AlertNote{Severity: a.Severity, Kind: a.Kind, Object: a.Object, Project: a.Project, Message: a.Message, Hint: a.Hint}
 	switch {
-	case old == nil: // a node remembers a loss only until it restarts, and a loss does not flap
-		return n, at.Sub(x.since) >= hold || a.Kind == api.AlertContainerDataLost
+	case old == nil: // an event does not flap, and may be reported for less than the hold time
+		return n, at.Sub(x.since) >= hold || api.IsEventAlert(a.Kind)
 	case a.Kind == "":
 		return fsm.AlertNote{ID: old.ID, Kind: old.Kind, Object: old.Object, Over: true}, at.Sub(x.since) >= o.resolveDelay(old, hold)
 	}

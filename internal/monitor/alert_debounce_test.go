@@ -252,3 +252,13 @@ func TestDockersOwnDiskIsMonitored(t *testing.T) {
 		t.Errorf("the alert says %q", message)
 	}
 }
+
+func TestADatabaseFailoverIsNotHeld(t *testing.T) {
+	c := protected(t)
+	s := c.State().Settings()
+	s.Alerts.Hold = 2 * fsm.Millis(databaseFailedOverFor)
+	c.Must(t, fsm.SettingsPut{From: c.State().Cluster().ModifyIndex, Settings: s})
+	c.Fence()
+	c.Promote("n2")
+	want(t, "at once", lead(&log{t, c.Log}).looks(0, nil), "new warning database_failed_over shop/db")
+}

@@ -117,6 +117,8 @@ func describeFailover(f fsm.GroupFailover) string {
 	text += " at " + f.EndedAt.Std().UTC().Format("2006-01-02 15:04:05 UTC")
 	if f.Lossless {
 		text += ", with every acknowledged commit"
+	} else {
+		text += ", and acknowledged commits may have been lost"
 	}
 	return text + ": " + f.Reason
 }

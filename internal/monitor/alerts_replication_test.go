@@ -112,7 +112,7 @@ func TestOnlyAFailureIsReportedAsADatabaseFailover(t *testing.T) {
 	c.Fence()
 	c.Must(t, fsm.DatabaseAcceptLoss{Group: c.Group().Ref(), Member: "m2"})
 	c.Promote("n2")
-	want(0, api.AlertDatabaseFailedOver, "from node n3 to node n2 at .* UTC: an operator accepted the loss")
+	want(0, api.AlertDatabaseFailedOver, "from node n3 to node n2 at .* UTC, and acknowledged commits may have been lost: an operator accepted the loss")
 }
 
 func TestAStandbyAheadOfItsPrimaryIsReported(t *testing.T) {
