@@ -47,4 +47,6 @@ type Alert struct {
 	BeganAt fsm.Time `json:"began_at,omitzero"`
 	// Silenced is when the alert's silence expires, or 0 if it is not silenced.
 	Silenced fsm.Time `json:"silenced_until,omitzero"`
+	// OccurredAt is the time of the latest event that the alert reports, or 0. It is never encoded.
+	OccurredAt fsm.Time `json:"-"`
 }

@@ -2,14 +2,17 @@ package monitor
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/base/testtier"
 	"kontiki/inventory"
 )
@@ -40,7 +43,10 @@ func (x *leading) looks(after time.Duration, change func(*View)) (noted []string
 			word = "over"
 		}
 		if n.ID == "" {
-			n.ID, word = fsm.NewID(), "new "+word
+			n.ID = fsm.NewID()
+		}
+		if o.State.Alert(n.ID) == nil {
+			word = "new " + word
 		}
 		noted = append(noted, fmt.Sprintf("%s %s %s", word, n.Kind, n.Object))
 	}
@@ -261,4 +267,70 @@ func TestADatabaseFailoverIsNotHeld(t *testing.T) {
 	c.Fence()
 	c.Promote("n2")
 	want(t, "at once", lead(&log{t, c.Log}).looks(0, nil), "new warning database_failed_over shop/db")
+}
+
+func TestEachLossOfContainerDataIsNotifiedOnce(t *testing.T) {
+	l := atLevel6(t)
+	l.Must(t, fsm.ProjectCreate{Name: "shop"}, fsm.ChannelSet{Name: "ops", Type: fsm.ChannelEmail, To: []string{"ops@example.org"}, Events: fsm.ChannelEvents})
+	at := l.State().Project("shop").CreatedAt
+	lost := []inventory.LostData{{Project: "shop", Paths: "/first", At: at}, {Project: "shop", Paths: "/second", At: at + 1}}
+	reports := func(lost ...inventory.LostData) func(*View) {
+		return func(o *View) {
+			n := o.Leader.Nodes["n2"]
+			n.Lost = lost
+			o.Leader.Nodes["n2"] = n
+		}
+	}
+	const name = " container_data_lost shop/n2"
+	want(t, "the first", lead(l).looks(0, reports(lost[0])), "new critical"+name)
+	want(t, "the second", lead(l).looks(0, reports(lost...)), "over"+name, "new critical"+name)
+	x := lead(l)
+	want(t, "a new leader", x.looks(0, reports(lost...)))
+	want(t, "the first has expired", x.looks(time.Minute, reports(lost[1])), "critical"+name)
+	var events []string
+	for n := range l.State().Notices("ops") {
+		if events = append(events, n.Event); len(events) == 3 && !regexp.MustCompile("/second.*/first").MatchString(n.Message) {
+			t.Errorf("the second alert says %q", n.Message)
+		}
+	}
+	want(t, "the notices", events, fsm.NoticeAlert, fsm.NoticeOver, fsm.NoticeAlert)
+}
+
+func TestALaterEventReplacesTheAlert(t *testing.T) { synctest.Test(t, testLaterEvent) }
+
+func testLaterEvent(t *testing.T) {
+	c, archived := protected(t), fsmtest.NewArchived(t, "orders", "users")
+	archived.AddBases(t, "shop", "", fsm.DatabaseBase{Service: "orders", Volume: "orders", Archive: "a", Timeline: 1, Time: 100},
+		fsm.DatabaseBase{Service: "users", Volume: "users", Archive: "b", Timeline: 1, Time: 100})
+	for name, tt := range map[string]struct {
+		log   *log
+		event func(i int)
+	}{
+		"database_failed_over shop/db": {&log{t, c.Log}, func(i int) {
+			if c.Fence(); i == 1 {
+				c.Must(t, fsm.DatabaseAcceptLoss{Group: c.Group().Ref(), Member: "m3"})
+			}
+			c.Promote([]string{"n2", "n3"}[i])
+		}},
+		"wal_replay_incomplete shop": {&log{t, archived}, func(i int) {
+			replays := []fsm.Replay{{Volume: []string{"orders", "users"}[i], Until: 150, Error: "gap"}}
+			archived.StartRecovery(t, "shop", replays[0].Volume)
+			for r := archived.State().Project("shop").Restore; r.Active(); r, replays = archived.State().Project("shop").Restore, nil {
+				archived.Must(t, fsm.RestoreReport{Project: "shop", ID: r.ID, Phase: r.Phase, Replays: replays})
+			}
+		}},
+	} {
+		tt.event(0)
+		want(t, "the first", lead(tt.log).looks(0, nil), "new warning "+name)
+		time.Sleep(time.Millisecond) // virtual time
+		tt.event(1)
+		want(t, "the second", lead(tt.log).looks(0, nil), "over "+name, "new warning "+name)
+		want(t, "a new leader", lead(tt.log).looks(0, nil))
+	}
+}
+
+func TestIDPrefixIsTheTimestampOfAnID(t *testing.T) {
+	if before, id, after := idPrefix(fsm.Now()), fsm.NewID(), idPrefix(fsm.Now()+1); before > id || after <= id {
+		t.Errorf("%s is not between %s and %s", id, before, after)
+	}
 }

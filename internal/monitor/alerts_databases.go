@@ -64,25 +64,30 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 	return out
 }
 
-// lostDataAlerts returns an alert for each project and node with a container whose data could not be saved.
+// lostDataAlerts returns an alert for each project and node with a container whose data could not be saved. It lists the
+// latest loss first.
 func (o View) lostDataAlerts() (out []api.Alert) {
 	if o.Leader == nil {
 		return nil
 	}
 	for _, node := range slices.Sorted(maps.Keys(o.Leader.Nodes)) {
-		reported := map[string]bool{}
-		for _, lost := range o.Leader.Nodes[node].Lost {
+		reported := map[string]int{} // index in out, by project
+		for _, lost := range slices.Backward(o.Leader.Nodes[node].Lost) {
 			// Skip a deleted project, even if a new one has its name.
-			if p := o.State.Project(lost.Project); p == nil || p.CreatedAt > lost.At || o.State.PredatesProject(p.Name, lost.Deployment) || reported[lost.Project] {
+			if p := o.State.Project(lost.Project); p == nil || p.CreatedAt > lost.At || o.State.PredatesProject(p.Name, lost.Deployment) {
 				continue
 			}
-			reported[lost.Project] = true
 			message := fmt.Sprintf("project %s lost data outside its volumes on node %s: %s could not be saved: %s", lost.Project, node, lost.Paths, lost.Error)
 			if lost.Paths == "" {
 				message = fmt.Sprintf("project %s may have lost data outside its volumes: node %s removed a container that it could not search for data: %s", lost.Project, node, lost.Error)
 			}
+			if i, found := reported[lost.Project]; found {
+				out[i].Message += "; " + message
+				continue
+			}
+			reported[lost.Project] = len(out)
 			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertContainerDataLost, Object: lost.Project + "/" + node, Project: lost.Project, Message: message,
-				Hint: "restore the data from your own copy, and add a volume for it"})
+				Hint: "restore the data from your own copy, and add a volume for it", OccurredAt: lost.At})
 		}
 	}
 	return out

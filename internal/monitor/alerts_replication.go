@@ -34,10 +34,12 @@ func (o View) replicationAlerts() (out []api.Alert) {
 		}
 		if f := g.LastFailover; f.EndedAt != 0 && o.now() < f.EndedAt+databaseFailedOverFor {
 			add(api.SeverityWarning, api.AlertDatabaseFailedOver, "check node "+f.From+", and the database's output: kontiki logs "+g.Project+" --service "+g.Service, "%s", describeFailover(f))
+			out[len(out)-1].OccurredAt = f.EndedAt
 		}
 		if x := g.Overtaken; x.At != 0 && o.now() < x.At+shrinkAlertFor {
 			add(api.SeverityCritical, "volume_rolled_back", fmt.Sprintf("the standby's data is kept as a stale volume once the member has been replaced. To return to it, run: kontiki volume restore %s --stale --node %s", g.Project, x.Standby),
 				"may have lost acknowledged commits: its standby on node %s had newer WAL than its primary on node %s, whose disk may have been restored from an image", x.Standby, x.Primary)
+			out[len(out)-1].OccurredAt = x.At
 		}
 		r, known := o.replication(g)
 		if !known {

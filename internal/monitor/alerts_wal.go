@@ -15,10 +15,12 @@ const incompleteReplayFor = fsm.Time(24 * 60 * 60_000)
 func (o View) walAlerts() (out []api.Alert) {
 	for p := range o.State.Projects("") {
 		var failing, dropped, incomplete, hints []string
+		var restoredAt fsm.Time
 		for _, r := range p.Volumes {
 			if x := r.IncompleteReplay; x != nil && r.Missing == "" && o.now() < x.RestoredAt+incompleteReplayFor {
 				incomplete = append(incomplete, fmt.Sprintf("the database in volume %s was recovered up to %s (%s)", r.Name, alertTime(x.Until), x.Error))
 				hints = append(hints, api.RecoverCommitsHint(p.Name, o.State.PostgresServiceOf(p, r.Name), 0))
+				restoredAt = max(restoredAt, x.RestoredAt)
 			}
 		}
 		for _, x := range o.State.ArchiveProblems(p) {
@@ -40,7 +42,7 @@ func (o View) walAlerts() (out []api.Alert) {
 				Hint:    "check the node and its free disk space. To see the recoverable range: kontiki db status " + p.Name})
 		}
 		if len(incomplete) > 0 {
-			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertWALReplayIncomplete, Object: p.Name, Project: p.Name,
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertWALReplayIncomplete, Object: p.Name, Project: p.Name, OccurredAt: restoredAt,
 				Message: fmt.Sprintf("project %s was restored without its latest commits: %s", p.Name, strings.Join(incomplete, "; ")),
 				Hint:    strings.Join(hints, "; ")})
 		}

@@ -1,6 +1,8 @@
 package trash
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -10,31 +12,46 @@ import (
 	"kontiki/inventory"
 )
 
-// lossMemory is how long a node reports data that it could not save.
-const lossMemory = 24 * time.Hour
+const (
+	// lossMemory is how long a node reports data that it could not save.
+	lossMemory = 24 * time.Hour
+	// retryWindow is how long a loss of the same paths by the same deployment counts as a retry of the operation that found it.
+	retryWindow = time.Hour
+)
 
-// Losses holds each project's latest data that this node could not copy to the trash. It is kept in memory, because a full disk is
+// Losses holds each service's latest data that this node could not copy to the trash. It is kept in memory, because a full disk is
 // the usual cause. It is safe for concurrent use.
 type Losses struct {
 	Changed func() // called after each loss
 
 	mu  sync.Mutex
-	all []inventory.LostData
+	all map[service]inventory.LostData
 }
+
+type service struct{ project, name string }
 
 // Lost implements engine.ContainerTrash.
 func (l *Losses) Lost(d *fsm.Deployment, paths []string, cause error) {
 	defer l.Changed()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.all = append(slices.DeleteFunc(l.all, func(old inventory.LostData) bool { return old.Project == d.Project }),
-		inventory.LostData{Project: d.Project, Deployment: d.ID, Paths: DescribePaths(paths), Error: errs.ClipTo(errs.Line(cause.Error()), 300), At: fsm.Now()})
+	key := service{d.Project, d.Service}
+	lost := inventory.LostData{Project: d.Project, Deployment: d.ID, Paths: DescribePaths(paths), Error: errs.ClipTo(errs.Line(cause.Error()), 300), At: fsm.Now()}
+	if old := l.all[key]; old.Deployment == d.ID && old.Paths == lost.Paths && time.Since(old.At.Std()) < retryWindow {
+		return
+	}
+	if l.all == nil {
+		l.all = map[service]inventory.LostData{}
+	}
+	l.all[key] = lost
 }
 
-// Recent returns the losses of the last day.
+// Recent returns the losses of the last day, the oldest first.
 func (l *Losses) Recent() []inventory.LostData {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.all = slices.DeleteFunc(l.all, func(old inventory.LostData) bool { return time.Since(old.At.Std()) >= lossMemory })
-	return slices.Clone(l.all)
+	maps.DeleteFunc(l.all, func(_ service, old inventory.LostData) bool { return time.Since(old.At.Std()) >= lossMemory })
+	return slices.SortedFunc(maps.Values(l.all), func(a, b inventory.LostData) int {
+		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Deployment, b.Deployment))
+	})
 }

@@ -10,7 +10,7 @@ import (
 	"kontiki/internal/volume/trash"
 )
 
-func TestAProjectsLatestLossIsReportedForADay(t *testing.T) {
+func TestAServicesLatestLossIsReportedForADay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		changes := 0
 		l, d := trash.Losses{Changed: func() { changes++ }}, &fsm.Deployment{Project: "shop"}
@@ -21,6 +21,21 @@ func TestAProjectsLatestLossIsReportedForADay(t *testing.T) {
 		}
 		if time.Sleep(24 * time.Hour); len(l.Recent()) != 0 {
 			t.Errorf("after a day: %+v", l.Recent())
+		}
+	})
+}
+
+func TestEachServicesLossIsReportedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, began := trash.Losses{Changed: func() {}}, fsm.Now()
+		for _, service := range []string{"web", "db", "web"} {
+			d := &fsm.Deployment{ID: service, Project: "shop"}
+			d.Service = service
+			l.Lost(d, []string{"/app.db"}, errors.New("no space"))
+			time.Sleep(time.Second)
+		}
+		if got := l.Recent(); len(got) != 2 || got[0].Deployment != "web" || got[0].At != began || got[1].Deployment != "db" {
+			t.Errorf("got %+v", got)
 		}
 	})
 }
