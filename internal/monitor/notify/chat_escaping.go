@@ -3,18 +3,30 @@ package notify
 import (
 	"html"
 	"strings"
+
+	"kontiki/fsm"
 )
 
 // joiner is the zero-width word joiner. Inserting it stops chat clients from detecting a mention or link.
 const joiner = "\u2060"
 
-// write formats a message for the service, truncated at a line boundary.
+// write formats a message for the service. To make it fit, it shortens long items down to maxText before it omits lines.
 func (s service) write(m message) string {
+	for limit := fsm.MaxAlertText; ; limit -= maxText / 4 {
+		if text, complete := s.format(m, limit); complete && len(text) <= s.most || limit <= maxText {
+			return text
+		}
+	}
+}
+
+// format formats a message with items of limit bytes, truncated at a line boundary.
+func (s service) format(m message, limit int) (text string, complete bool) {
 	var lines []string
 	if s.params == nil || s.params(m)["title"] == "" {
 		lines = append(lines, m.title)
 	}
 	for _, it := range m.items {
+		it = it.clip(limit)
 		lines = append(lines, s.text(domainless(unlinked(it.text))))
 		if it.next != "" {
 			lines = append(lines, "Next: "+s.text(unlinked(it.next)))
@@ -32,14 +44,14 @@ func (s service) write(m message) string {
 	}
 	for i, l := range lines {
 		if i > 0 && len(out)+len(l)+len("\n…")+len(link) > s.most {
-			return out + "\n…" + link
+			return out + "\n…" + link, false
 		}
 		if i > 0 {
 			out += "\n"
 		}
 		out += l
 	}
-	return out + link
+	return out + link, true
 }
 
 // unlinked stops chat clients from detecting mentions and links in a text.

@@ -11,7 +11,7 @@ func FuzzUsersTextEndsNoCode(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		s = plain(s)
+		s = plain(s, maxText)
 		if got := code(unlinked(s)); strings.Count(got, "`") != 2 || strings.Contains(got, "<!") || strings.Contains(got, "@all") {
 			t.Errorf("code: %q becomes %q", s, got)
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -20,7 +21,7 @@ const EventTest = "test"
 const (
 	maxEvents = 100  // events per webhook request
 	maxItems  = 15   // items listed in an email or chat message; the rest are counted
-	maxText   = 400  // bytes per item
+	maxText   = 400  // bytes per item, unless it reports a failover or a loss of data
 	maxNotice = 1000 // notices per message; equal to a channel's queue size
 )
 
@@ -62,6 +63,9 @@ type message struct {
 
 // item is one event and its hint. Both may contain user-supplied text.
 type item struct{ text, next string }
+
+// clip returns the item with each text reduced to one line of limit bytes.
+func (it item) clip(limit int) item { return item{plain(it.text, limit), plain(it.next, limit)} }
 
 // compose builds the message for one or more notices.
 func compose(state *fsm.State, c *fsm.Channel, notices []*fsm.Notice) message {
@@ -215,8 +219,10 @@ func describe(n *fsm.Notice, all []*fsm.Notice) item {
 	default:
 		it.text = n.Message
 	}
-	it.text, it.next = plain(it.text), plain(it.next)
-	return it
+	if api.IsEventAlert(n.Kind) && n.Event != fsm.NoticeOver {
+		return it.clip(fsm.MaxAlertText) // the end of the message says what was lost
+	}
+	return it.clip(maxText)
 }
 
 // rest summarizes the omitted notices by kind.
@@ -246,10 +252,11 @@ func rest(notices []*fsm.Notice) string {
 	return fmt.Sprintf("and %d more: %s. See all: kontiki alerts", len(notices), strings.Join(kinds, ", "))
 }
 
-// plain reduces a text to one line without invisible or directional control characters, and isolates right-to-left
-// text.
-func plain(s string) string {
-	s = errs.ClipTo(errs.Line(s), maxText)
+// plain reduces a text to one line of limit bytes without invisible or directional control characters, and isolates
+// right-to-left text. It does not use errs.Line, which has a lower limit.
+func plain(s string, limit int) string {
+	words := strings.FieldsFunc(s, func(r rune) bool { return r == ' ' || r == unicode.ReplacementChar || !unicode.IsPrint(r) })
+	s = errs.ClipTo(strings.Join(words, " "), limit)
 	if strings.ContainsFunc(s, fromRight) {
 		return "\u2068" + s + "\u2069"
 	}

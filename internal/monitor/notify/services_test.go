@@ -87,6 +87,24 @@ func TestEveryChatMessageLinksToTheDashboard(t *testing.T) {
 	}
 }
 
+func TestAnEventIsShortenedOnlyToFitTheService(t *testing.T) {
+	log, _ := cluster(t)
+	event := alert(fsm.NewID(), fsm.AlertFailedOver, "shop")
+	event.Message = strings.Repeat("lost ", 380) + "skipped"
+	log.Must(t, channel("ops", fsm.ChannelEmail, "ops@example.org"), fsm.AlertsNote{Alerts: []fsm.AlertNote{event, alert(fsm.NewID(), "stuck", "n1")}})
+	c := log.State().Channel("ops")
+	m := compose(log.State(), c, take(log.State(), c))
+	if text, _, err := bodies(m); err != nil || !strings.Contains(text, event.Message) {
+		t.Errorf("the email is %q: %v", text, err)
+	}
+	for name, s := range services {
+		text := s.write(m)
+		if len(text) > s.most || strings.Contains(text, "skipped") != (s.most > fsm.MaxAlertText) || !strings.Contains(text, event.Message[:600]) || !strings.Contains(text, "stuck of n1") {
+			t.Errorf("%s: %d bytes: %s", name, len(text), text)
+		}
+	}
+}
+
 // pager keeps the open incidents of PagerDuty's Events API v2 and Opsgenie's Alert API.
 type pager struct {
 	mu   sync.Mutex
