@@ -66,6 +66,8 @@ const (
 type project struct {
 	local
 	stoppedAt atomic.Uint64 // local.changes when a primary last stopped here; the node sends those files as if it still ran
+	// loadedAt is when this process first used the directory, and storedAt when it had last changed by then, or zero if it did not exist.
+	loadedAt, storedAt time.Time
 
 	state     sync.Mutex
 	resumed   bool                 // see resume
@@ -99,7 +101,12 @@ func projectOf(s *fsm.State, dir string) *fsm.Project {
 func (a *Archive) project(dir string) *project {
 	p, found := a.projects.Load(dir)
 	if !found {
+		var storedAt time.Time
+		if info, err := os.Stat(filepath.Join(a.Dir, dir)); err == nil {
+			storedAt = info.ModTime()
+		}
 		p, _ = a.projects.LoadOrStore(dir, &project{
+			loadedAt: time.Now(), storedAt: storedAt,
 			local: local{
 				dir:   filepath.Join(a.Dir, dir),
 				space: func() (int64, int64, error) { return disk.Space(filepath.Dir(a.Dir)) },
@@ -265,11 +272,17 @@ func (p *project) review(node string, current map[string]bool, destinations []st
 		problem.Gap = describe(p.gap.Reason)
 	}
 	for _, workload := range slices.Sorted(maps.Keys(p.servers)) {
-		if gap := p.servers[workload].Gap; gap != nil && time.Since(gap.Time) < gapAlert {
+		if gap := p.servers[workload].Gap; gap != nil && p.isRecent(gap.Time) {
 			problem.Gap = describe(cmp.Or(gap.Reason, "the disk is full"))
 		}
 	}
 	return problem
+}
+
+// isRecent reports whether a spool's gap raises an alert. One that occurred while the node was down counts from the node's start.
+func (p *project) isRecent(gap time.Time) bool {
+	missed := !p.storedAt.IsZero() && gap.After(p.storedAt)
+	return time.Since(gap) < gapAlert || missed && time.Since(p.loadedAt) < gapAlert
 }
 
 func describe(text string) string {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/database/archiver"
@@ -35,6 +36,37 @@ func TestDamagedSpoolFilesBecomeAGap(t *testing.T) {
 	warnings := c.want("n1", "[{100 101}] gaps [], node n1: 2")
 	if !strings.Contains(warnings, "is damaged") || c.project().LastSnapshot != 2 || len(c.status.Files) > 0 {
 		t.Errorf("%d snapshots, the spool has %v, and the warnings are %q", c.project().LastSnapshot, c.status.Files, warnings)
+	}
+}
+
+func TestADamagedSpoolFileIsReportedAfterARestart(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.spoiled.Store(segments(first, 1, 1)[0], []byte("damaged"))
+	c.status.Files = segments(first, 1, 1, 2)
+	must(t, c.nodes["n1"].drain(t.Context(), c.own("n1"), c.State().ActiveOf(c.project())))
+	if len(c.status.Files) != 1 {
+		t.Errorf("the spool has %v, want only the damaged file", c.status.Files)
+	}
+	c.nodes["n1"].projects.Clear()
+	if c.settle("n1"); !strings.Contains(c.project().ArchiveProblem("n1").Gap, "is damaged") || len(c.status.Files) > 0 {
+		t.Errorf("the spool has %v, and the problems are %v", c.status.Files, c.project().ArchiveProblems)
+	}
+}
+
+func TestAnOldGapIsReportedIfTheNodeWasDown(t *testing.T) {
+	for age, want := range map[time.Duration]string{2 * gapAlert: "the spool is full", 4 * gapAlert: ""} {
+		c := newCluster(t, "n1")
+		c.write(1)
+		must(t, os.Chtimes(c.own("n1").dir, time.Time{}, time.Now().Add(-3*gapAlert)))
+		c.nodes["n1"].projects.Clear()
+		c.edit(func(s *archiver.Status) { s.Gap = &spool.Gap{Time: time.Now().Add(-age), Reason: "the spool is full"} })
+		if c.write(3); c.project().ArchiveProblem("n1").Gap != want {
+			t.Errorf("%s after the gap, the problems are %v", age, c.project().ArchiveProblems)
+		}
+		c.own("n1").loadedAt = time.Now().Add(-gapAlert)
+		if c.settle("n1"); c.project().ArchiveProblems != nil {
+			t.Errorf("the problems %v remain", c.project().ArchiveProblems)
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package wal
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -22,6 +23,8 @@ const (
 	// stopFlushTimeout is the flushTimeout of a database that is being stopped.
 	stopFlushTimeout = 5 * time.Second
 )
+
+var errDamagedInSpool = errors.New("the file in the spool is damaged")
 
 // server is the last status of a database on a node.
 type server struct {
@@ -72,6 +75,11 @@ func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) er
 	for _, f := range files {
 		if wanted(s, p, w) {
 			err = a.collectFile(ctx, own, client, p.Name, f)
+		}
+		if errors.Is(err, errDamagedInSpool) {
+			if err = nil; p.ArchiveProblem(a.Node).Gap == "" {
+				continue // until the state has the gap, only this file would show it after a restart
+			}
 		}
 		if err == nil {
 			err = client.Remove(ctx, f)
@@ -132,8 +140,8 @@ func (a *Archive) healthy(w *fsm.Deployment) bool {
 	return w != nil && slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool { return i.Node == a.Node && i.Status == fsm.HealthHealthy })
 }
 
-// collectFile stores a file of a spool on this node. For a damaged one, it records a gap instead and succeeds: once sealed, that file
-// would be taken for an intact copy everywhere.
+// collectFile stores a file of a spool on this node. For a damaged one, it records a gap instead and returns errDamagedInSpool: once
+// sealed, that file would be taken for an intact copy everywhere.
 func (a *Archive) collectFile(ctx context.Context, own *project, client archiver.Client, project string, f spool.File) error {
 	key, err := a.Key(ctx, project)
 	if err != nil {
@@ -148,7 +156,7 @@ func (a *Archive) collectFile(ctx context.Context, own *project, client archiver
 		own.state.Lock()
 		defer own.state.Unlock()
 		own.gap = spool.Gap{Time: time.Now(), Reason: fmt.Sprintf("WAL file %s is damaged: %v", f.PostgresName(), err)}
-		return nil
+		return errDamagedInSpool
 	}
 	if err := own.put(f, key.Seal(f.String(), content)); err != nil {
 		return err
