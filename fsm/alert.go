@@ -20,6 +20,8 @@ type Alert struct {
 	// Told is the highest severity that channels were notified of, or "" if they were not notified. Channels are
 	// notified again when the alert is resolved, but not when its severity drops.
 	Told string `json:"told,omitempty"`
+	// OccurredAt is the time of the event that the alert reports, or 0. It lets any leader recognize a later event.
+	OccurredAt Time `json:"-" cbor:"occurred_at,omitempty" level:"9,optional"`
 	Indexes
 }
 

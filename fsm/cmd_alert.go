@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // AlertsNote is the leader's report of alerts that have fired, changed or been resolved.
@@ -24,6 +25,8 @@ type AlertNote struct {
 	Message  string `cbor:"message,omitempty"`
 	Hint     string `cbor:"hint,omitempty"`
 	Over     bool   `cbor:"over,omitempty"` // the alert is resolved; all fields but ID are ignored
+	// OccurredAt is stored in a new alert; see Alert.OccurredAt.
+	OccurredAt Time `cbor:"occurred_at,omitempty" level:"9,optional"`
 }
 
 // Kind implements Body.
@@ -83,6 +86,8 @@ func (t *tx) noteAlert(old *Alert, n AlertNote) {
 	a := Alert{ID: n.ID, Kind: n.Kind, Object: n.Object, Project: n.Project, BeganAt: t.now}
 	if old != nil {
 		a = *old
+	} else if t.has(feature.OutageNotices) {
+		a.OccurredAt = n.OccurredAt
 	}
 	grew := a.Told != "" && moreSevere(n.Severity, a.Told)
 	a.Severity, a.Message, a.Hint = n.Severity, errs.ClipTo(n.Message, MaxAlertText), errs.ClipTo(n.Hint, MaxAlertText)

@@ -38,7 +38,7 @@ const (
 )
 
 // Evaluate compares the current alerts with those in the state and returns the sorted updates. New alerts have no ID
-// yet, unless they have an OccurredAt. An alert is raised after it has lasted for alerts.hold, or at once if it reports an
+// yet. An alert is raised after it has lasted for alerts.hold, or at once if it reports an
 // event. It is resolved after it has been absent for alerts.hold, or longer if it is flapping.
 func (w *Watch) Evaluate(o View, at time.Time) []fsm.AlertNote {
 	if w.began.IsZero() {
@@ -64,16 +64,12 @@ func (w *Watch) Evaluate(o View, at time.Time) []fsm.AlertNote {
 		if old == nil && a.Kind == "" {
 			return
 		}
-		if old != nil && a.OccurredAt != 0 && idPrefix(a.OccurredAt) > old.ID {
+		if old != nil && old.OccurredAt != 0 && a.OccurredAt > old.OccurredAt {
 			// A later event replaces the alert, so that channels are notified of it.
 			out, old = append(out, fsm.AlertNote{ID: old.ID, Kind: old.Kind, Object: old.Object, Over: true}), nil
 		}
 		is := before[s].next(a.Severity, at)
 		if n, changed := is.note(o, a, old, at); changed {
-			if old == nil && a.OccurredAt != 0 {
-				prefix := idPrefix(a.OccurredAt)
-				n.ID = prefix + fsm.NewID()[len(prefix):]
-			}
 			is.recordedAt = at
 			out = append(out, n)
 		}
@@ -95,21 +91,10 @@ func (w *Watch) Evaluate(o View, at time.Time) []fsm.AlertNote {
 			w.seen[s] = x
 		}
 	}
-	slices.SortFunc(out, func(a, b fsm.AlertNote) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Object, b.Object), cmp.Compare(a.ID, b.ID))
+	slices.SortStableFunc(out, func(a, b fsm.AlertNote) int { // an alert is resolved before its replacement is created
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Object, b.Object))
 	})
 	return out
-}
-
-// idPrefix returns the timestamp part of a ULID, which sorts by time. An alert's ID has the time of the latest event that
-// it reports, so that any leader can recognize a later one. Its BeganAt comes from another clock, and may follow an
-// event that the leader has not learned of yet.
-func idPrefix(t fsm.Time) string {
-	var digits [10]byte
-	for i := range digits {
-		digits[len(digits)-1-i] = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"[t>>(5*i)&31]
-	}
-	return string(digits[:])
 }
 
 // next returns the observation, updated with the severity from a new evaluation.
@@ -130,7 +115,7 @@ func (x observation) next(severity string, at time.Time) observation {
 // zero value if there is none. old is the alert recorded in the state, or nil.
 func (x observation) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n fsm.AlertNote, changed bool) {
 	hold := o.State.AlertRules().Hold.Std()
-	n = fsm.AlertNote{Severity: a.Severity, Kind: a.Kind, Object: a.Object, Project: a.Project, Message: a.Message, Hint: a.Hint}
+	n = fsm.AlertNote{Severity: a.Severity, Kind: a.Kind, Object: a.Object, Project: a.Project, Message: a.Message, Hint: a.Hint, OccurredAt: a.OccurredAt}
 	switch {
 	case old == nil: // an event does not flap, and may be reported for less than the hold time
 		return n, at.Sub(x.since) >= hold || api.IsEventAlert(a.Kind)

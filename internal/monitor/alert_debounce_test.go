@@ -271,7 +271,7 @@ func TestADatabaseFailoverIsNotHeld(t *testing.T) {
 
 func TestEachLossOfContainerDataIsNotifiedOnce(t *testing.T) {
 	l := atLevel6(t)
-	l.Must(t, fsm.ProjectCreate{Name: "shop"}, fsm.ChannelSet{Name: "ops", Type: fsm.ChannelEmail, To: []string{"ops@example.org"}, Events: fsm.ChannelEvents})
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.ProjectCreate{Name: "shop"}, fsm.ChannelSet{Name: "ops", Type: fsm.ChannelEmail, To: []string{"ops@example.org"}, Events: fsm.ChannelEvents})
 	at := l.State().Project("shop").CreatedAt
 	lost := []inventory.LostData{{Project: "shop", Paths: "/first", At: at}, {Project: "shop", Paths: "/second", At: at + 1}}
 	reports := func(lost ...inventory.LostData) func(*View) {
@@ -326,11 +326,5 @@ func testLaterEvent(t *testing.T) {
 		tt.event(1)
 		want(t, "the second", lead(tt.log).looks(0, nil), "over "+name, "new warning "+name)
 		want(t, "a new leader", lead(tt.log).looks(0, nil))
-	}
-}
-
-func TestIDPrefixIsTheTimestampOfAnID(t *testing.T) {
-	if before, id, after := idPrefix(fsm.Now()), fsm.NewID(), idPrefix(fsm.Now()+1); before > id || after <= id {
-		t.Errorf("%s is not between %s and %s", id, before, after)
 	}
 }
