@@ -146,12 +146,14 @@ func (s *State) WantedLeases(node string) map[string]Millis {
 }
 
 // LeaseRenew acquires or renews a node's leases for the given projects, and releases all others. It also confirms that the
-// node has stopped the containers of the projects in Lease.Revoked.
+// node has stopped the containers of the projects in Lease.Revoked, except for those in Unconfirmed.
 type LeaseRenew struct {
 	Node     string            `cbor:"node"`
 	Projects map[string]Millis `cbor:"projects,omitempty"`
 	// Seen must be the lease's ModifyIndex, so that a node cannot renew a lease without knowing that it was revoked.
 	Seen uint64 `cbor:"seen,omitempty"`
+	// Unconfirmed lists the revoked projects whose containers the node has failed to stop. They stay revoked.
+	Unconfirmed []string `cbor:"unconfirmed,omitempty" level:"9"`
 }
 
 // Kind implements Body.
@@ -182,7 +184,13 @@ func applyLeaseRenew(t *tx, _ Command, b LeaseRenew) (any, error) {
 			}
 		}
 	}
-	l.Projects, l.Revoked, l.RenewedAt, l.RenewIndex = nil, nil, t.now, t.index
+	var revoked []string
+	for _, project := range l.Revoked {
+		if slices.Contains(b.Unconfirmed, project) {
+			revoked = append(revoked, project)
+		}
+	}
+	l.Projects, l.Revoked, l.RenewedAt, l.RenewIndex = nil, revoked, t.now, t.index
 	if len(b.Projects) > 0 {
 		l.Projects = b.Projects
 	}

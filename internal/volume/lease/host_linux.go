@@ -15,17 +15,29 @@ import (
 // linuxHost recognizes a container's processes by their control group, whose name contains the container's ID.
 type linuxHost struct{ boot string }
 
-func openHost() (Host, error) {
+func thisBoot() (linuxHost, error) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		return nil, fmt.Errorf("failed to read the boot ID: %w", err)
+		return linuxHost{}, fmt.Errorf("failed to read the boot ID: %w", err)
 	}
+	return linuxHost{strings.TrimSpace(string(boot))}, nil
+}
+
+func hostClock() (Instant, error) {
+	h, err := thisBoot()
+	if err != nil {
+		return Instant{}, err
+	}
+	return h.Now()
+}
+
+func openHost() (Host, error) {
 	// A container's host name is the start of its ID, so the watchdog can check that it would find a container.
 	id, err := os.Hostname()
 	if err != nil || !inContainer(os.Getpid(), []string{id}) {
 		return nil, errors.Join(errors.New("the Docker engine does not put containers in control groups, so the watchdog cannot find their processes"), err)
 	}
-	return linuxHost{strings.TrimSpace(string(boot))}, nil
+	return thisBoot()
 }
 
 func (h linuxHost) Now() (Instant, error) {

@@ -4,4 +4,8 @@ package lease
 
 import "errors"
 
-func openHost() (Host, error) { return nil, errors.New("the watchdog requires Linux") }
+var errNotLinux = errors.New("the watchdog requires Linux")
+
+func openHost() (Host, error) { return nil, errNotLinux }
+
+func hostClock() (Instant, error) { return Instant{}, errNotLinux }

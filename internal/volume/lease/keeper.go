@@ -15,6 +15,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/engine"
 )
 
@@ -45,8 +46,9 @@ const (
 
 // Keeper holds a node's leases. It is safe for concurrent use.
 type Keeper struct {
-	cfg  Config
-	sync func(ctx context.Context, dir string) (Instant, error)
+	cfg   Config
+	sync  func(ctx context.Context, dir string) (Instant, error)
+	clock func() (Instant, error) // the watchdog's clock, for the time until it first responds
 
 	writing   sync.Mutex                           // held while the file is written; readers never wait for it, because the disk may hang
 	grants    atomic.Pointer[grants]               // the content of the file
@@ -65,7 +67,7 @@ type Keeper struct {
 
 // NewKeeper returns a Keeper that continues with the leases of the node's previous process.
 func NewKeeper(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, sync: syncAny, guarded: map[string]bool{}, unrestored: map[string][]string{}, replacing: make(chan struct{}, 1)}
+	k := &Keeper{cfg: cfg, sync: syncAny, clock: hostClock, guarded: map[string]bool{}, unrestored: map[string][]string{}, replacing: make(chan struct{}, 1)}
 	if cfg.Sync != nil {
 		k.sync = cfg.Sync
 	}
@@ -91,13 +93,18 @@ func (k *Keeper) Run(ctx context.Context) {
 	wg.Go(func() { k.upgradeWatchdog(ctx, renewed) })
 	var next time.Time
 	var logged string
+	var partial bool
 	for ctx.Err() == nil {
 		changed, s := k.cfg.Replica.Changed(), k.cfg.Replica.State()
 		wanted, held := s.WantedLeases(k.cfg.Node), s.Lease(k.cfg.Node)
 		var due <-chan time.Time
 		if k.dirty.Load() || len(wanted)+len(held.Projects)+len(held.Revoked) > 0 {
-			if began := time.Now(); !began.Before(next) || !maps.Equal(wanted, held.Projects) || len(held.Revoked) > 0 {
-				switch err := k.renew(ctx); {
+			if began := time.Now(); !began.Before(next) || !partial && (!maps.Equal(wanted, held.Projects) || len(held.Revoked) > 0) {
+				err := k.renew(ctx)
+				if partial = errors.Is(err, errPartial); partial { // each attempt is a write to the log
+					next = began.Add(min(interval(wanted), attemptTimeout))
+				}
+				switch {
 				case err == nil:
 					next, logged = began.Add(interval(wanted)), ""
 					select {
@@ -139,17 +146,16 @@ func (k *Keeper) renew(ctx context.Context) error {
 	}
 	s := k.cfg.Replica.State()
 	wanted, held := s.WantedLeases(k.cfg.Node), s.Lease(k.cfg.Node)
-	for _, project := range held.Revoked {
-		if err := k.kill(ctx, project); err != nil {
-			return err
-		}
-	}
 	var began Instant
 	if len(wanted) > 0 {
 		var err error
-		if began, err = k.guard(ctx, wanted, held); err != nil {
+		if began, err = k.grant(ctx, wanted, held); err != nil {
 			return err
 		}
+	}
+	renewal, incomplete := k.prepare(ctx, wanted, held)
+	if incomplete != nil && !canRenewWithout(s, renewal, wanted, held) {
+		return incomplete
 	}
 	if k.unwritten && len(wanted) > 0 { // a renewal that does not reach the watchdog would only prevent the failover
 		if err := k.rewrite(); err != nil {
@@ -157,13 +163,13 @@ func (k *Keeper) renew(ctx context.Context) error {
 		}
 	}
 	if len(wanted)+len(held.Projects)+len(held.Revoked) > 0 {
-		if err := k.commit(ctx, fsm.LeaseRenew{Node: k.cfg.Node, Projects: wanted, Seen: held.ModifyIndex}); err != nil {
+		if err := k.commit(ctx, renewal); err != nil {
 			return err
 		}
 	}
 	if len(wanted) > 0 {
 		err := k.update(ctx, func(all grants) {
-			for project, duration := range wanted {
+			for project, duration := range renewal.Projects {
 				all[project] = grant{began.add(duration.Std()), all[project].Containers}
 			}
 		})
@@ -171,7 +177,56 @@ func (k *Keeper) renew(ctx context.Context) error {
 			return err
 		}
 	}
-	return k.release(ctx, wanted)
+	if err := k.release(ctx, wanted, renewal.Unconfirmed); err != nil || incomplete == nil {
+		return err
+	}
+	return fmt.Errorf("%w: %w", errPartial, incomplete)
+}
+
+// errPartial means that a renewal has left out the projects for which the engine failed.
+var errPartial = errors.New("only the other projects' leases were renewed")
+
+// prepare stops the containers of revoked leases, and puts existing containers under new ones. It returns the renewal for the projects
+// for which that has succeeded, and the errors of the others.
+func (k *Keeper) prepare(ctx context.Context, wanted map[string]fsm.Millis, held fsm.Lease) (renewal fsm.LeaseRenew, failed error) {
+	ctx, cancel := withinLeases(ctx, held.Projects)
+	defer cancel()
+	renewal = fsm.LeaseRenew{Node: k.cfg.Node, Projects: maps.Clone(wanted), Seen: held.ModifyIndex}
+	for _, project := range held.Revoked {
+		if err := k.kill(ctx, project); err != nil {
+			renewal.Unconfirmed, failed = append(renewal.Unconfirmed, project), errors.Join(failed, err)
+			delete(renewal.Projects, project)
+		}
+	}
+	for _, project := range slices.Sorted(maps.Keys(renewal.Projects)) {
+		if k.guarded[project] {
+			continue
+		}
+		err := k.guardExisting(ctx, project)
+		if k.guarded[project] = err == nil; err != nil {
+			failed = errors.Join(failed, err)
+			delete(renewal.Projects, project)
+		}
+	}
+	return renewal, failed
+}
+
+// canRenewWithout reports whether a renewal that leaves out some projects is of use, and releases no lease that is still wanted.
+func canRenewWithout(s *fsm.State, renewal fsm.LeaseRenew, wanted map[string]fsm.Millis, held fsm.Lease) bool {
+	for project := range wanted {
+		if renewal.Projects[project] == 0 && held.Expiry(project) != 0 {
+			return false
+		}
+	}
+	return len(renewal.Projects) > 0 && (renewal.Unconfirmed == nil || s.Has(feature.PartialRenewals))
+}
+
+// withinLeases limits requests to the engine, so that a hung one does not delay the next renewal until the leases expire.
+func withinLeases(ctx context.Context, leases map[string]fsm.Millis) (context.Context, context.CancelFunc) {
+	if len(leases) == 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, interval(leases)*renewalsPerLease/4)
 }
 
 // upgradeWatchdog replaces the watchdog of another version after a renewal. Renewals do not wait for that, because the engine may hang.
@@ -239,14 +294,14 @@ func (k *Keeper) ensureWatchdog(ctx context.Context) error {
 	return nil
 }
 
-// guard puts the projects' containers under leases that expire no later than a renewal would make them. It returns an instant
+// grant gives the projects leases that expire no later than a renewal would make them. It returns an instant
 // from before that renewal, from which the leases count.
-func (k *Keeper) guard(ctx context.Context, wanted map[string]fsm.Millis, held fsm.Lease) (Instant, error) {
+func (k *Keeper) grant(ctx context.Context, wanted map[string]fsm.Millis, held fsm.Lease) (Instant, error) {
 	now, err := k.watchdogClock(ctx)
 	if err != nil {
 		return now, err
 	}
-	err = k.update(ctx, func(all grants) {
+	return now, k.update(ctx, func(all grants) {
 		for project, duration := range wanted {
 			g, known := all[project]
 			// The previous process guarded the containers before it renewed the lease, so a restart does not depend on the engine.
@@ -254,19 +309,13 @@ func (k *Keeper) guard(ctx context.Context, wanted map[string]fsm.Millis, held f
 				k.guarded[project] = known && held.Expiry(project) != 0 && now.until(g.Expires) > 0
 			}
 			// A new lease is valid before it is committed, because until then the leader cannot fail the project over.
-			if !known && held.Expiry(project) == 0 || now.until(g.Expires) > duration.Std() {
+			isNew := held.Expiry(project) == 0 && (!known || !k.guarded[project] && !slices.Contains(held.Revoked, project))
+			if isNew || now.until(g.Expires) > duration.Std() {
 				g.Expires = now.add(duration.Std())
 			}
 			all[project] = g
 		}
 	})
-	for project := range wanted {
-		if err == nil && !k.guarded[project] {
-			err = k.guardExisting(ctx, project)
-			k.guarded[project] = err == nil
-		}
-	}
-	return now, err
 }
 
 // guardExisting puts a project's existing containers under its lease, and forgets removed ones. Admit handles any container that
@@ -314,18 +363,17 @@ func (k *Keeper) kill(ctx context.Context, project string) error {
 	return err
 }
 
-// release ends the leases that the state no longer lists, and removes the watchdog with the last one.
-func (k *Keeper) release(ctx context.Context, wanted map[string]fsm.Millis) error {
-	if len(wanted) > 0 { // a hung engine must not delay the next renewal until the other leases expire
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, interval(wanted)*renewalsPerLease/3)
-		defer cancel()
-	}
+// release ends the leases that the state no longer lists, and removes the watchdog with the last one. Those of the unconfirmed
+// projects are left to expire, so that the watchdog stops their containers.
+func (k *Keeper) release(ctx context.Context, wanted map[string]fsm.Millis, unconfirmed []string) error {
+	engineCtx, cancel := withinLeases(ctx, wanted)
+	defer cancel()
 	level := slog.LevelDebug // only the first failure is a warning
 	for project, g := range k.snapshot() {
-		if _, keep := wanted[project]; keep {
-			delete(k.unrestored, project)
-			k.guarded[project] = k.guarded[project] && len(g.Containers) < maxContainers
+		if _, keep := wanted[project]; keep || slices.Contains(unconfirmed, project) {
+			if delete(k.unrestored, project); len(g.Containers) >= maxContainers {
+				_ = k.guardExisting(engineCtx, project) // the next renewal tries again
+			}
 			continue
 		}
 		delete(k.guarded, project)
@@ -336,7 +384,7 @@ func (k *Keeper) release(ctx context.Context, wanted map[string]fsm.Millis) erro
 		k.unrestored[project], level = append(k.unrestored[project], g.Containers...), slog.LevelWarn
 	}
 	// The grants end first. On a hung engine they would expire, and the watchdog would kill healthy containers.
-	if err := k.restorePolicies(ctx); err != nil {
+	if err := k.restorePolicies(engineCtx); err != nil {
 		if len(wanted) == 0 {
 			return err
 		}
@@ -436,9 +484,10 @@ func (k *Keeper) enforce(ctx context.Context) {
 	if _, err := k.remaining(ctx); err == nil || ctx.Err() != nil {
 		return
 	}
+	now, _ := k.clock() // without it, only the deadlines count
 	deadlines := *k.deadlines.Load()
 	for project, g := range all {
-		if time.Now().Before(deadlines[project]) {
+		if deadline, known := deadlines[project]; time.Now().Before(deadline) || !known && now.until(g.Expires) > 0 {
 			continue
 		}
 		for _, id := range g.Containers {

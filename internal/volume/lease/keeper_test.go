@@ -40,6 +40,7 @@ type machine struct {
 	partitioned bool
 	slow        time.Duration // how long the engine takes to start a watchdog
 	hung        bool          // requests to change a restart policy time out
+	hungProject string        // requests to list this project's containers time out
 }
 
 // onMachine runs a test on a machine that runs container "a" of project "db", which has automatic failover.
@@ -67,10 +68,12 @@ func onMachine(t *testing.T, test func(m *machine)) {
 	})
 }
 
-func (m *machine) deploy(policy fsm.FailoverPolicy) {
+func (m *machine) deploy(policy fsm.FailoverPolicy) { m.deployProject("db", policy) }
+
+func (m *machine) deployProject(name string, policy fsm.FailoverPolicy) {
 	spec := fsm.DefaultSpec()
 	spec.Container.Volumes, spec.Snapshots.Every, spec.Failover = []fsm.Volume{{Name: "data", Path: "/data"}}, 60_000, policy
-	m.log.DeployImage(m.t, "db", "n1", spec)
+	m.log.DeployImage(m.t, name, "n1", spec)
 }
 
 // start starts the node process.
@@ -90,6 +93,7 @@ func (m *machine) start() {
 		}
 		return Instant{}, errors.New("the watchdog is not running")
 	}
+	k.clock = m.Now
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { k.Run(ctx) })
@@ -180,7 +184,14 @@ func (m *machine) RemoveWatchdog(context.Context) error {
 	return nil
 }
 
-func (m *machine) VolumeUsers(_ context.Context, project string) (users []engine.VolumeUser, err error) {
+func (m *machine) VolumeUsers(ctx context.Context, project string) (users []engine.VolumeUser, err error) {
+	var hung bool
+	if m.set(func() { hung = m.hungProject == project }); hung {
+		return nil, errors.Join(backoff.For(ctx, 20*time.Second), errors.New("the engine does not respond"))
+	}
+	if project != "db" {
+		return nil, nil
+	}
 	m.set(func() {
 		if m.slow > testLease {
 			err = errors.New("the engine does not respond")
@@ -244,6 +255,49 @@ func TestLeaseOutlastsANodeRestart(t *testing.T) {
 		m.set(func() { m.slow = 3 * testLease }) // an upgrade replaces the watchdog, on an engine that hangs
 		m.start()
 		m.after(4*testLease, "a")
+	})
+}
+
+func TestARestartedNodeKillsNothingBeforeItsLeaseExpires(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		m.stop()
+		m.set(func() { m.watchdog, m.broken = nil, true })
+		m.start()
+		m.after(m.untilExpiry()-time.Second, "a")
+		m.after(3 * time.Second)
+	})
+}
+
+func TestANewLeaseOnAHungEngineLetsNoOtherExpire(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		m.set(func() { m.hungProject = "other" })
+		m.deployProject("other", fsm.FailoverPolicy{MaxLoss: 3_600_000, Lease: 15_000})
+		m.after(2*testLease, "a")
+		now, _ := m.Now()
+		if m.untilExpiry() <= 0 || m.log.State().Lease("n1").Expiry("other") != 0 || now.until(m.keeper.snapshot()["other"].Expires) == 0 {
+			m.t.Errorf("the state has %+v, and the node %+v", m.log.State().Lease("n1"), m.keeper.snapshot())
+		}
+		m.set(func() { m.hungProject = "" })
+		if m.after(testLease, "a"); m.log.State().Lease("n1").Expiry("other") == 0 {
+			m.t.Error("the lease was not acquired once the engine responded")
+		}
+	})
+}
+
+func TestARevokedLeaseOnAHungEngineLetsNoOtherExpire(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		m.log.Must(m.t, fsm.ClusterLevel{Level: fsm.Level9})
+		m.deployProject("other", fsm.FailoverPolicy{})
+		m.set(func() { m.hungProject = "other" })
+		m.failOver("other")
+		m.after(2*testLease, "a")
+		if l := m.log.State().Lease("n1"); m.untilExpiry() <= 0 || !slices.Equal(l.Revoked, []string{"other"}) {
+			m.t.Errorf("the lease is %+v", l)
+		}
+		m.set(func() { m.hungProject = "" })
+		if m.after(testLease, "a"); len(m.log.State().Lease("n1").Revoked) > 0 {
+			m.t.Error("the node has not confirmed that it stopped the containers")
+		}
 	})
 }
 
@@ -378,7 +432,7 @@ func TestAReturningNodeStopsWhatHasFailedOver(t *testing.T) {
 		m.deploy(fsm.FailoverPolicy{})
 		m.after(2*time.Second, "a")
 		m.stop()
-		m.failOver()
+		m.failOver("db")
 		if err := m.run("b"); errs.CodeOf(err) != errs.Unavailable {
 			m.t.Fatalf("a start after the failover returned %v", err)
 		}
@@ -390,19 +444,19 @@ func TestAReturningNodeStopsWhatHasFailedOver(t *testing.T) {
 	})
 }
 
-// failOver fails the project over to n2.
-func (m *machine) failOver() {
-	m.log.Must(m.t, fsm.SnapshotCreate{Project: "db"})
-	ref, id := m.log.State().VolumeSnapshot("db", 1).Ref(), fsm.NewID()
+// failOver fails a project over to n2.
+func (m *machine) failOver(project string) {
+	m.log.Must(m.t, fsm.SnapshotCreate{Project: project})
+	ref, id := m.log.State().VolumeSnapshot(project, 1).Ref(), fsm.NewID()
 	m.log.Must(m.t, fsm.SnapshotReport{Ref: ref, Root: "sha256:" + strings.Repeat("a", 64)}, fsm.SnapshotCopy{Ref: ref, Node: "n2"},
-		fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.FailoverStart{ID: id, Project: "db", From: "n1"}, fsm.FailoverReport{Project: "db", ID: id})
+		fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.FailoverStart{ID: id, Project: project, From: "n1"}, fsm.FailoverReport{Project: project, ID: id})
 }
 
 func TestTheEngineNeverRestartsWhatHasFailedOver(t *testing.T) {
 	onMachine(t, func(m *machine) {
 		m.stop()
 		m.after(2 * testLease)
-		m.failOver()
+		m.failOver("db")
 		// The node confirms the revocation, and dies before it has released the lease locally.
 		m.log.Must(m.t, fsm.LeaseRenew{Node: "n1", Seen: m.log.State().Lease("n1").ModifyIndex})
 		m.start()
