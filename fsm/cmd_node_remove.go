@@ -44,6 +44,11 @@ func applyNodeRemove(t *tx, _ Command, b NodeRemove) (any, error) {
 	for _, p := range collect(s.Projects("")) {
 		t.orphanVolumes(p, n.ID)
 	}
+	for _, r := range collect(s.PendingRepairs(n.ID)) {
+		if r.Kind == RepairCleanup {
+			t.recordUnreported(s.Deployment(r.Deployment), n.ID)
+		}
+	}
 	if n.State.Unreachable() {
 		t.left(n)
 		return nil, nil

@@ -269,6 +269,11 @@ func (t *tx) abort(d *Deployment, status Status, code eventCode, args ...string)
 	if status != StatusFailed && t.has(feature.RepairWording) {
 		reason = "the deployment was " + string(status)
 	}
+	for _, n := range nodes {
+		if !t.state().staying(n) {
+			t.recordUnreported(d, n)
+		}
+	}
 	t.orderCleanups(d, nodes, reason)
 	t.restartReplaced(d)
 }

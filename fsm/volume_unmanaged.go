@@ -71,6 +71,9 @@ func (s *State) UnmanagedDataNodes(w *Deployment) (nodes []string) {
 			}
 		}
 	}
+	if len(nodes) == 0 && !w.Preview && (w.Status == "" || !w.Status.Terminal()) {
+		return s.failedDataNodes(w)
+	}
 	return nodes
 }
 

@@ -48,6 +48,9 @@ func (a *Agent) leftUnused(d *fsm.Deployment, v engine.Volume) bool {
 	if p != nil && p.Restore != nil && (p.Restore.Active() || p.Restore.Incomplete) && p.Restore.Node == a.cfg.Node && slices.Contains(p.Restore.Volumes, v.Name) {
 		return false // the restore records the volume only after it has written to it
 	}
+	if maker := s.Deployment(v.Deployment); maker != nil && !mounts(maker, v) {
+		return false // a container's saved data, which is about to be added to the trash
+	}
 	return v.Generation == p.VolumeGeneration(v.Name, a.cfg.Node) && (v.Deployment == d.ID || a.fromFailedDeployment(v)) &&
 		!a.inUse(v) && !s.HasVolumeData(d.Project, v.Name, a.cfg.Node, v.Generation)
 }

@@ -480,3 +480,69 @@ func TestARenamedServiceCannotReplaceItsHostPath(t *testing.T) {
 		t.Error("the service may start on an empty volume")
 	}
 }
+
+// failAfterDatabase deploys a database and a service that never starts, and cancels the deployment. It returns the database's workload.
+func (s *shop) failAfterDatabase(db fsm.Service) *fsm.Deployment {
+	id := s.queue([]fsm.Service{db, fsmtest.Service("web", "1")}, false)
+	for range 100 {
+		s.pass(Observation{})
+		state := s.f.State()
+		if w := state.Workload(state.Deployment(id), "db"); w != nil && len(w.Targets) > 0 && w.MayHaveServed(w.Targets[0]) {
+			s.must(fsm.DeploymentCancel{ID: id})
+			return w
+		}
+		work := s.work()
+		if paused := s.work("web"); len(paused) > 0 {
+			work = paused
+		}
+		if len(work) > 0 {
+			s.must(work[0])
+		}
+	}
+	s.t.Fatal("the database did not become healthy")
+	return nil
+}
+
+func TestARetryFindsTheHostPathOfAFailedDeployment(t *testing.T) {
+	for _, release := range []bool{false, true} {
+		s := newShop(t, fsm.DefaultSettings())
+		s.must(fsm.ProjectCreate{Name: "shop"})
+		s.must(fsm.HostRightGrant{Project: "shop", Right: "path:/srv/pg"})
+		db := fsmtest.Service("db", "1")
+		db.Image = &fsm.Image{Reference: "postgres:17"}
+		db.Spec.Container.Compose = &fsm.Compose{Mounts: []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/pg", Target: "/var/lib/postgresql/data"}}}
+		node := s.failAfterDatabase(db).Targets[0]
+		retry := func() *fsm.Deployment {
+			id := s.queue([]fsm.Service{db}, false)
+			s.settle()
+			return s.f.State().Deployment(id)
+		}
+		s.must(fsm.NodeDrain{ID: node})
+		if d := retry(); d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Hint, "a failed deployment has left") {
+			t.Fatalf("a retry during the drain is %s: %+v", d.Status, d.Failure)
+		}
+		if s.must(fsm.NodeDrain{ID: node, Undrain: true}); release {
+			db.Scheduling.Constraints = []string{"node.id != " + node}
+		}
+		if d := retry(); d.Status != fsm.StatusActive || s.live("db").Serves(node) == release {
+			t.Errorf("with constraints %q, the retry is %s on %v", db.Scheduling.Constraints, d.Status, s.live("db").Instances)
+		}
+	}
+}
+
+func TestTheVolumeOfAFailedDeploymentIsMissingIfItsNodeCannotReportIt(t *testing.T) {
+	for _, reported := range []bool{false, true} {
+		s := newShop(t, fsm.DefaultSettings())
+		db := fsmtest.Service("db", "1")
+		db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+		node := s.failAfterDatabase(db).Targets[0]
+		if reported { // as empty
+			s.settle()
+		}
+		s.must(fsm.NodeRemove{ID: node})
+		got := s.f.State().Project("shop").Volumes
+		if missing := len(got) == 1 && got[0].Node == node && got[0].Missing != ""; missing == reported {
+			t.Errorf("reported: %t: the volumes are %+v", reported, got)
+		}
+	}
+}

@@ -27,7 +27,7 @@ type Containers struct {
 	*Losses
 }
 
-// Accepts implements engine.ContainerTrash. It accepts the deployments that have been live.
+// Accepts implements engine.ContainerTrash. It accepts the deployments that have been live, or may have served other services.
 func (c Containers) Accepts(project, deployment string) (*fsm.Deployment, bool) {
 	s := c.Replica.State()
 	d := s.Deployment(deployment)
@@ -35,7 +35,8 @@ func (c Containers) Accepts(project, deployment string) (*fsm.Deployment, bool) 
 		d = &fsm.Deployment{ID: deployment, Project: project}
 		d.Status = fsm.StatusSuperseded
 	}
-	return d, s.Has(feature.Trash) && (d.Status == fsm.StatusActive || d.Status == fsm.StatusSuperseded) && !d.DataIsDisposable()
+	used := d.Status == fsm.StatusActive || d.Status == fsm.StatusSuperseded || d.MayHaveServed(c.Node)
+	return d, s.Has(feature.Trash) && used && !d.DataIsDisposable()
 }
 
 // Add implements engine.ContainerTrash.

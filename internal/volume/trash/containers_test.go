@@ -107,3 +107,26 @@ func TestAnAbsentCopyOfSourceFilesIsALossOnlyIfTheNodeHadIt(t *testing.T) {
 	stop()
 	want("a start of a service from before level 9", "n1", start(), "")
 }
+
+func TestTheDataOfAFailedDeploymentIsAcceptedIfItMayHaveServed(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	id, services := fsm.NewID(), []fsm.Service{fsmtest.Service("db", "1"), fsmtest.Service("web", "1")}
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.DeploymentCreate{ID: id, Project: "shop", Create: true, Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
+		Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("a", 64), Size: 5, Format: "tar"}},
+		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	for range 30 {
+		for _, w := range log.State().Workloads(log.State().Deployment(id)) {
+			if reports := fsmtest.ServiceReports(w, services); len(reports) > 0 && (w.Service != "web" || w.Phase != fsm.PhaseHealthCheck) {
+				log.Must(t, reports[0])
+				break
+			}
+		}
+	}
+	log.Must(t, fsm.DeploymentCancel{ID: id})
+	for service, want := range map[string]bool{"db": true, "web": false} {
+		w := log.State().Workload(log.State().Deployment(id), service)
+		if _, accepted := (Containers{Node: "n1", Replica: log.FSM}).Accepts("shop", w.ID); accepted != want {
+			t.Errorf("the data of %s is accepted: %t", service, accepted)
+		}
+	}
+}
