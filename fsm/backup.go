@@ -39,6 +39,10 @@ type Backup struct {
 	Hint     string `json:"hint,omitempty"`
 	// SnapshotsTo is the setting that a restore of the backup would read snapshots from.
 	SnapshotsTo string `json:"-" cbor:"snapshots_to,omitempty" level:"9,optional"`
+	// Volumes describes the volumes of which this is the newest backup.
+	Volumes []BackupVolume `json:"-" cbor:"volumes,omitempty" level:"9,optional"`
+	// Shrunk lists the volumes that lost most of their content after this backup. Retention then keeps this one for 30 days.
+	Shrunk []BackupShrink `json:"shrunk,omitempty" level:"9,optional"`
 	// Former marks a backup of the cluster that this cluster was restored or recovered from. Such a backup is never
 	// removed.
 	Former bool `json:"former,omitzero"`

@@ -44,15 +44,16 @@ func (BackupProgress) Kind() Kind { return "backup.progress" }
 
 // BackupReport records the result of creating or deleting a backup file. On failure, Message holds the error.
 type BackupReport struct {
-	ID      string `cbor:"id"`
-	Attempt uint64 `cbor:"attempt"`
-	At      Time   `cbor:"at"` // completion time, by the node's clock
-	Size    int64  `cbor:"size,omitempty"`
-	Digest  string `cbor:"digest,omitempty"`
-	Missing int    `cbor:"missing,omitempty"`
-	Lacks   string `cbor:"lacks,omitempty"`
-	Message string `cbor:"message,omitempty"`
-	Hint    string `cbor:"hint,omitempty"`
+	ID      string         `cbor:"id"`
+	Attempt uint64         `cbor:"attempt"`
+	At      Time           `cbor:"at"` // completion time, by the node's clock
+	Size    int64          `cbor:"size,omitempty"`
+	Digest  string         `cbor:"digest,omitempty"`
+	Missing int            `cbor:"missing,omitempty"`
+	Lacks   string         `cbor:"lacks,omitempty"`
+	Message string         `cbor:"message,omitempty"`
+	Hint    string         `cbor:"hint,omitempty"`
+	Content *BackupContent `cbor:"content,omitempty" level:"9,optional"`
 }
 
 // Kind implements Body.
@@ -221,6 +222,9 @@ func applyBackupReport(t *tx, _ Command, b BackupReport) (any, error) {
 		next.State, next.Size, next.Digest, next.Missing, next.DoneAt = BackupWhole, b.Size, b.Digest, max(b.Missing, 0), b.At
 		next.Lacks = errs.ClipTo(b.Lacks, maxReason)
 		next.Failures, next.FailedAt, next.Message, next.Hint = 0, 0, "", ""
+		if b.Content != nil && t.has(feature.BackupHolds) {
+			t.noteBackupShrinks(next, b.Content.Volumes)
+		}
 	}
 	put(t, tableBackups, next, &next.Indexes)
 	return nil, nil

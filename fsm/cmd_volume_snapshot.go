@@ -67,6 +67,8 @@ type SnapshotReport struct {
 	Error string `cbor:"error,omitempty"`
 	// PauseExceeded is set if the snapshot failed because it needed a longer pause than its limit.
 	PauseExceeded bool `cbor:"pause_exceeded,omitempty" level:"9,optional"`
+	// Initialized has, for each volume that contains a database, when that was created, in Unix milliseconds.
+	Initialized map[string]int64 `cbor:"initialized,omitempty" level:"9,optional"`
 	// Bases lists the databases that were copied without a pause.
 	Bases []DatabaseBase `cbor:"bases,omitempty" level:"9,optional"`
 }
@@ -318,6 +320,12 @@ func applySnapshotReport(t *tx, _ Command, b SnapshotReport) (any, error) {
 			v.Sizes, v.SizesOmitWAL = map[string]int64{}, t.has(feature.SafetySnapshots)
 			for _, name := range v.Volumes {
 				v.Sizes[name] = max(b.Sizes[name], 0)
+				if at := t.initializedAt(v.Project, name, Time(b.Initialized[name])); at != 0 {
+					if v.Initialized == nil {
+						v.Initialized = map[string]Time{}
+					}
+					v.Initialized[name] = at
+				}
 			}
 		}
 		if len(b.Bases) > 0 {

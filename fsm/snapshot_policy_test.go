@@ -315,3 +315,21 @@ func TestATrashEntryStartsWithTheSizeOfItsLastSnapshot(t *testing.T) {
 		}
 	}
 }
+
+func TestLaterAndLargerShrinksDoNotDisplaceALoss(t *testing.T) {
+	l := newPolicyLog(t, fsm.Level9)
+	l.deployWith(api.Spec{})
+	sizes := slices.Concat(slices.Repeat([]int64{1, 0}, 3), []int64{1 << 20, 0}, slices.Repeat([]int64{100 << 20, 0}, 15), []int64{100 << 20, 60 << 20, 0})
+	for _, size := range sizes {
+		l.snapshotAfter(0, fsm.SnapshotOrder{Node: "n1"}, size)
+	}
+	var held []uint64
+	for _, v := range l.State().VolumeSnapshots("db") {
+		if len(v.Shrunk) > 0 {
+			held = append(held, v.Number)
+		}
+	}
+	if len(held) != 10 || !slices.Contains(held, 7) || !slices.Equal(held[8:], []uint64{39, 40}) {
+		t.Errorf("snapshots %v are held, want 10 with 7, 39 and 40", held)
+	}
+}

@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"cmp"
+	"math"
 	"slices"
 
 	"kontiki/internal/base/feature"
@@ -12,6 +12,8 @@ type VolumeShrink struct {
 	Volume string `json:"volume"`
 	Size   int64  `json:"size"` // bytes that were left
 	At     Time   `json:"at"`   // when the later snapshot finished
+	// Reinitialized means that the volume has a new database instead of the earlier one, whatever its size.
+	Reinitialized bool `json:"reinitialized,omitempty"`
 	// RolledBack means that the volume may have returned to earlier content instead; see SnapshotHold.
 	RolledBack bool `json:"rolled_back,omitempty"`
 }
@@ -36,6 +38,30 @@ func lostMost(before, after int64) bool {
 	return before > 0 && after == 0 || before >= minShrinkSize && after < before/2
 }
 
+// reinitialized reports whether a database that was created at the time before has been replaced since the time seen by one that
+// was created at the time after. The creation time of a volume without a database is 0.
+func reinitialized(before, seen, after Time) bool { return before != 0 && after > max(before, seen) }
+
+// initializedAt returns the reported creation time of the database in a volume, or 0 if it does not identify the data. Each member
+// of a replicated database has its own.
+func (t *tx) initializedAt(project, volume string, reported Time) Time {
+	if !t.has(feature.SafetySnapshots) || t.state().GroupOfVolume(project, volume) != nil {
+		return 0
+	}
+	return max(reported, 0)
+}
+
+// reinitializedSince reports whether v has another database in the volume than the earlier snapshot.
+func (v *VolumeSnapshot) reinitializedSince(old *VolumeSnapshot, volume string) bool {
+	return reinitialized(old.Initialized[volume], old.CreatedAt, v.Initialized[volume])
+}
+
+// lacksDataOf reports whether v has lost most of what the earlier snapshot has in the volume.
+func (v *VolumeSnapshot) lacksDataOf(old *VolumeSnapshot, volume string) bool {
+	size, measured := v.Sizes[volume]
+	return measured && lostMost(old.Sizes[volume], size) || v.reinitializedSince(old, volume)
+}
+
 // declined reports whether a volume has lost more than its size usually varies.
 func declined(before, after int64) bool { return after < before/10*9 }
 
@@ -47,7 +73,7 @@ func (v *VolumeSnapshot) inLineage(volume string) bool {
 
 // noteShrinks compares each volume of a new snapshot with its previous one, and marks that snapshot if most of the content is gone.
 // If that snapshot is only in a bucket that is no longer configured, the last one that can be read is compared too. So is the last one
-// from before a decline, because a deletion may span snapshots.
+// from before a decline, because a deletion may span snapshots, and the last one with a database, which may be replaced in steps.
 func (t *tx) noteShrinks(v *VolumeSnapshot) {
 	if !t.has(feature.SafetySnapshots) {
 		return
@@ -56,7 +82,7 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 		if !v.inLineage(name) {
 			continue
 		}
-		var peak, readable, previous *VolumeSnapshot
+		var peak, readable, previous, database *VolumeSnapshot
 		for _, old := range t.earlierSnapshots(v, name) {
 			if previous == nil || !declined(previous.Sizes[name], old.Sizes[name]) || old.FinishedAt > peak.FinishedAt+maxDecline {
 				peak = old
@@ -64,15 +90,25 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 			if previous = old; t.state().HasCopy(old) {
 				readable = old
 			}
+			if old.Initialized[name] != 0 {
+				database = old
+			}
 		}
 		if peak != nil && peak.shrinkOf(name, t.now) >= 0 {
 			peak = nil // do not extend its alert
 		}
-		for _, old := range slices.Compact([]*VolumeSnapshot{peak, readable, previous}) {
-			if old != nil && old.SizesOmitWAL && lostMost(old.Sizes[name], v.Sizes[name]) {
-				t.limitShrinkHolds(v, name)
-				t.markShrunk(t.state().VolumeSnapshot(old.Project, old.Number), VolumeShrink{Volume: name, Size: v.Sizes[name]})
+		if database != nil && !v.reinitializedSince(database, name) {
+			database = nil
+		}
+		var marked []uint64
+		for _, old := range []*VolumeSnapshot{peak, readable, previous, database} {
+			if old != nil && old.SizesOmitWAL && v.lacksDataOf(old, name) && !slices.Contains(marked, old.Number) {
+				marked = append(marked, old.Number)
+				t.markShrunk(t.state().VolumeSnapshot(old.Project, old.Number), VolumeShrink{Volume: name, Size: v.Sizes[name], Reinitialized: v.reinitializedSince(old, name)})
 			}
+		}
+		if len(marked) > 0 {
+			t.limitShrinkHolds(v, name, marked)
 		}
 	}
 }
@@ -89,17 +125,35 @@ func (v *VolumeSnapshot) shrinkOf(volume string, now Time) int {
 	return slices.IndexFunc(v.Shrunk, func(x VolumeShrink) bool { return x.Volume == volume && !x.RolledBack && x.holds(now) })
 }
 
-// limitShrinkHolds makes room for another mark among the snapshots before v. It releases the newest of those with the least data.
-func (t *tx) limitShrinkHolds(v *VolumeSnapshot, volume string) {
-	held := slices.DeleteFunc(t.earlierSnapshots(v, volume), func(old *VolumeSnapshot) bool { return old.shrinkOf(volume, t.now) < 0 })
-	if len(held) < maxShrinkHolds {
-		return
+// limitShrinkHolds releases the snapshots before v that exceed the limit, other than those that have just been marked.
+func (t *tx) limitShrinkHolds(v *VolumeSnapshot, volume string, marked []uint64) {
+	held := slices.DeleteFunc(t.earlierSnapshots(v, volume), func(old *VolumeSnapshot) bool {
+		return old.shrinkOf(volume, t.now) < 0 || slices.Contains(marked, old.Number)
+	})
+	for _, old := range surplusHolds(held, maxShrinkHolds-len(marked), func(old *VolumeSnapshot) int64 { return old.Sizes[volume] }) {
+		c, i := *old, old.shrinkOf(volume, t.now)
+		c.Shrunk = slices.Concat(c.Shrunk[:i], c.Shrunk[i+1:])
+		put(t, tableVolumeSnapshots, &c, &c.Indexes)
 	}
-	slices.Reverse(held)
-	least := *slices.MinFunc(held, func(a, b *VolumeSnapshot) int { return cmp.Compare(a.Sizes[volume], b.Sizes[volume]) })
-	i := least.shrinkOf(volume, t.now)
-	least.Shrunk = slices.Concat(least.Shrunk[:i], least.Shrunk[i+1:])
-	put(t, tableVolumeSnapshots, &least, &least.Indexes)
+}
+
+// surplusHolds returns which of the copies, oldest first, to release so that limit remain, which is at least 2. It keeps the oldest,
+// the largest, and those that are largest relative to the earlier ones, so that later routine shrinks do not displace a real loss.
+func surplusHolds[T any](held []*T, limit int, size func(*T) int64) (surplus []*T) {
+	held = slices.Clone(held)
+	for len(held) > limit {
+		largest, ratios := 0, make([]float64, len(held))
+		for i, x := range held {
+			if ratios[i] = float64(size(x)) / float64(max(size(held[largest]), 1)); size(x) > size(held[largest]) {
+				largest = i
+			}
+		}
+		ratios[0], ratios[largest] = math.Inf(1), math.Inf(1)
+		least := slices.Index(ratios, slices.Min(ratios))
+		surplus = append(surplus, held[least])
+		held = slices.Delete(held, least, least+1)
+	}
+	return surplus
 }
 
 // beforeShrink returns the number of the oldest snapshot that is kept because one of the volumes lost most of its content, if v
@@ -107,8 +161,7 @@ func (t *tx) limitShrinkHolds(v *VolumeSnapshot, volume string) {
 func beforeShrink(snapshots []*VolumeSnapshot, v *VolumeSnapshot, volumes []string) uint64 {
 	for _, old := range snapshots {
 		if old.Number < v.Number && old.Restorable() && slices.ContainsFunc(old.Shrunk, func(x VolumeShrink) bool {
-			size, measured := v.Sizes[x.Volume]
-			return !x.RolledBack && x.holds(v.FinishedAt) && slices.Contains(volumes, x.Volume) && old.inLineage(x.Volume) && measured && lostMost(old.Sizes[x.Volume], size)
+			return !x.RolledBack && x.holds(v.FinishedAt) && slices.Contains(volumes, x.Volume) && old.inLineage(x.Volume) && v.lacksDataOf(old, x.Volume)
 		}) {
 			return old.Number
 		}
@@ -133,8 +186,8 @@ func (s *State) StillShrunk(v *VolumeSnapshot, volume string) bool {
 		if later.Number <= v.Number || later.Node != v.Node || !measured || !later.inLineage(volume) {
 			continue
 		}
-		lost := lostMost(v.Sizes[volume], size)
-		if !lost && !shrunk && (!s.HasCopy(later) || declined(v.Sizes[volume], size)) {
+		lost, noDatabase := later.lacksDataOf(v, volume), v.Initialized[volume] != 0 && later.Initialized[volume] == 0
+		if !lost && !shrunk && (!s.HasCopy(later) || declined(v.Sizes[volume], size) || noDatabase) {
 			continue // v is still the last readable snapshot from before the loss began
 		}
 		if shrunk = lost; !shrunk {

@@ -88,6 +88,8 @@ type VolumeSnapshot struct {
 	Renumbered bool `json:"renumbered,omitempty" level:"9,optional"`
 	// SizesOmitWAL is set if Sizes is known to leave out PostgreSQL's WAL. Below Level9, that depends on the node's version.
 	SizesOmitWAL bool `json:"-" cbor:"sizes_omit_wal,omitempty" level:"9,optional"`
+	// Initialized has, for each volume that contains a database, when that was created.
+	Initialized map[string]Time `json:"-" cbor:"initialized,omitempty" level:"9,optional"`
 	// Uptime is the cluster's uptime when the snapshot was finished or imported.
 	Uptime Millis `json:"-" cbor:"uptime,omitempty" level:"9,optional"`
 	Indexes

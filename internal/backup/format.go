@@ -93,6 +93,8 @@ type VolumeData struct {
 	Size    int64    `json:"size"` // bytes
 	// ReadAt is when the node began to send the data, which can be long after the backup began. Earlier versions omit it.
 	ReadAt fsm.Time `json:"read_at,omitzero"`
+	// Volumes describes the content, if it is known. It is set only while the backup is created.
+	Volumes []fsm.BackupVolume `json:"-"`
 }
 
 // VolumeNames returns the names of a project's volumes in data.

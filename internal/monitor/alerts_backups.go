@@ -12,7 +12,7 @@ import (
 // backupAlerts reports scheduled backups that fail or are overdue. The overdue alert depends only on whether a recent
 // backup exists, so it also catches a removed schedule and unforeseen failures.
 func (o View) backupAlerts() []api.Alert {
-	var out []api.Alert
+	out := o.backupShrinkAlerts()
 	if b := o.State.OpenBackup(); b != nil && b.Failures > 0 {
 		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "backup_failing",
 			Message: fmt.Sprintf("the cluster backup is failing: node %s: %s", b.Node, b.Message), Hint: orTry(b.Hint)})

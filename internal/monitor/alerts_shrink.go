@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"fmt"
+	"slices"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -31,10 +32,34 @@ func (o View) shrinkAlerts(p *fsm.Project) (out []api.Alert) {
 			}
 			reported[x.Volume] = true
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_shrunk", Object: p.Name + "/" + x.Volume, Project: p.Name,
-				Message: fmt.Sprintf("volume %s of project %s shrank from %s to %s after snapshot %d, which is kept until %s", x.Volume, p.Name,
-					bytesize.Format(v.Sizes[x.Volume]), bytesize.Format(x.Size), v.Number, x.KeptUntil().Std().Format("2006-01-02")),
+				Message: fmt.Sprintf("volume %s of project %s %s after snapshot %d, which is kept until %s", x.Volume, p.Name,
+					describeLoss(x.Reinitialized, v.Sizes[x.Volume], x.Size), v.Number, x.KeptUntil().Std().Format("2006-01-02")),
 				Hint: fmt.Sprintf("if data was lost, restore it: kontiki volume restore %s --snapshot %d --volume %s", p.Name, v.Number, x.Volume)})
 		}
 	}
 	return out
+}
+
+// backupShrinkAlerts is like shrinkAlerts for the projects that have backups but no scheduled snapshots.
+func (o View) backupShrinkAlerts() (out []api.Alert) {
+	for b := range o.State.Backups() {
+		for _, x := range b.Shrunk {
+			p, object := o.State.Project(x.Project), x.Project+"/"+x.Volume+"/backup"
+			if p == nil || !o.State.BackupHere(b) || o.State.SnapshotPolicy(p).Enabled() || fsm.Time(o.State.UptimeSince(x.Uptime)) >= shrinkAlertFor ||
+				slices.ContainsFunc(out, func(a api.Alert) bool { return a.Object == object }) {
+				continue
+			}
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_shrunk", Object: object, Project: p.Name,
+				Message: fmt.Sprintf("volume %s of project %s %s after backup %s, which is kept for 30 days", x.Volume, p.Name, describeLoss(x.Reinitialized, x.Before, x.After), b.Name),
+				Hint:    fmt.Sprintf("if data was lost, get that file from %s and restore it: kontiki volume restore %s %s --volume %s", b.To, p.Name, b.Name, x.Volume)})
+		}
+	}
+	return out
+}
+
+func describeLoss(reinitialized bool, before, after int64) string {
+	if reinitialized {
+		return "has a new database that replaced the earlier one"
+	}
+	return fmt.Sprintf("shrank from %s to %s", bytesize.Format(before), bytesize.Format(after))
 }

@@ -89,3 +89,65 @@ func TestShrinkAlertIgnoresSizesFromLevel8(t *testing.T) {
 		t.Errorf("after a loss, got %+v", got)
 	}
 }
+
+func TestADatabaseThatInitializesItselfAgainIsALoss(t *testing.T) {
+	type content struct{ size, hoursAgo int64 } // without a database if hoursAgo is 0
+	for name, c := range map[string]struct {
+		snapshots []content
+		want      string
+	}{
+		"unchanged":            {[]content{{30, 5}, {30, 5}}, ""},
+		"first database":       {[]content{{30, 0}, {30, -1}}, ""},
+		"old version removed":  {[]content{{30, 5}, {30, 2}}, ""},
+		"replaced":             {[]content{{30, 5}, {30, 5}, {29, -1}, {40, -1}}, "has a new database that replaced the earlier one after snapshot 2,"},
+		"while initializing":   {[]content{{30, 5}, {30, 0}, {30, -1}}, "after snapshot 1,"},
+		"emptied and replaced": {[]content{{30, 5}, {0, 0}, {29, -1}}, "after snapshot 1,"},
+	} {
+		log, now := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}), fsm.Now()
+		log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+		log.DeployImage(t, "db", "n1", api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}.WithDefaults())
+		for i, x := range c.snapshots {
+			log.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+			r := fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", uint64(i+1)).Ref(), Root: aDigest, Sizes: map[string]int64{"data": x.size << 20}}
+			if x.hoursAgo != 0 {
+				r.Initialized = map[string]int64{"data": int64(now) - x.hoursAgo*3_600_000}
+			}
+			log.Must(t, r)
+		}
+		s := log.State()
+		got := View{State: s, Now: now}.shrinkAlerts(s.Project("db"))
+		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0].Message, c.want)) {
+			t.Errorf("%s: got %+v", name, got)
+		}
+		if warned := s.ChooseSnapshot(fsm.SnapshotQuery{Project: "db", Volumes: []string{"data"}}).BeforeShrink != 0; warned != (c.want != "") {
+			t.Errorf("%s: a recovery warns: %t", name, warned)
+		}
+	}
+}
+
+func TestBackupsReportALossIfSnapshotsDoNot(t *testing.T) {
+	for _, level := range []fsm.Level{fsm.Level8, fsm.Level9} { // the first has no snapshots by default
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+		log.Must(t, fsm.ClusterLevel{Level: level})
+		log.DeployImage(t, "db", "n1", api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}.WithDefaults())
+		if level < fsm.Level9 {
+			log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+		}
+		settings := log.State().Settings()
+		settings.BackupTo, settings.BackupRecipients = "/backups", []string{"age1qqqqqqqqqqqqqqqqqqqqqqqqq"}
+		log.Must(t, fsm.SettingsPut{From: log.State().Cluster().ModifyIndex, Settings: settings})
+		for _, size := range []int64{1 << 20, 0} {
+			id := fsm.NewID()
+			log.Must(t, fsm.BackupOrder{ID: id, At: fsm.Now(), Node: "n1", Attempt: 1}, fsm.BackupReport{ID: id, Attempt: 1, At: fsm.Now(), Size: 10, Digest: aDigest,
+				Content: &fsm.BackupContent{Volumes: []fsm.BackupVolume{{Project: "db", Name: "data", Size: size}}}})
+		}
+		got := View{State: log.State(), Now: fsm.Now()}.backupAlerts()
+		if (len(got) == 1 && got[0].Kind == "volume_shrunk") != (level == fsm.Level8) {
+			t.Errorf("level %d: got %+v", level, got)
+		}
+		log.Must(t, fsm.ClusterUptime{Uptime: 2 * fsm.Millis(shrinkAlertFor)})
+		if got := (View{State: log.State(), Now: fsm.Now()}).backupAlerts(); len(got) > 0 {
+			t.Errorf("level %d: after 48 hours, got %+v", level, got)
+		}
+	}
+}

@@ -78,7 +78,8 @@ func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size 
 		}
 		return commit()
 	})
-	return schedule.Created{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing) + len(p.MissingImages()), MissingText: DescribeMissing(p.Manifest)}, errors.Join(err, p.release())
+	return schedule.Created{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing) + len(p.MissingImages()),
+		MissingText: DescribeMissing(p.Manifest), Content: describeContent(p.Data)}, errors.Join(err, p.release())
 }
 
 // DescribeMissing describes what a backup does not contain. It lists volumes first, including volumes whose data was

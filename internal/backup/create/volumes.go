@@ -199,12 +199,17 @@ func readVolumes(ctx context.Context, volumes Volumes, data *backup.VolumeData, 
 		return err
 	}
 	data.ReadAt = fsm.Now()
-	ref, err := copyInto(hold, io.MultiReader(strings.NewReader(string(first)), r), progress, func(r io.Reader) (blob.Ref, error) { return hold.Put(ctx, r, 0) })
+	archive, summary := summarizing(io.MultiReader(strings.NewReader(string(first)), r))
+	ref, err := copyInto(hold, archive, progress, func(r io.Reader) (blob.Ref, error) { return hold.Put(ctx, r, 0) })
+	content := summary()
 	if err != nil {
 		return err
 	}
 	if found := names(); len(found) > 0 {
 		data.Names, data.Digest, data.Size = found, ref.Digest, ref.Size
+		for name, size := range content.Sizes {
+			data.Volumes = append(data.Volumes, fsm.BackupVolume{Project: data.Project, Name: name, Size: size, Initialized: fsm.Time(content.Initialized[name])})
+		}
 	}
 	return nil
 }

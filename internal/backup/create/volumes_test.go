@@ -99,3 +99,12 @@ func TestAProjectThatIsCreatedAgainDuringABackupIsMissing(t *testing.T) {
 		t.Errorf("the backup has %+v and lacks %q: %v", c.Data, c.DataMissing, err)
 	}
 }
+
+func TestABackupDescribesItsVolumes(t *testing.T) {
+	log := fsmtest.NewReplicated(t, 2)
+	log.DeployReplicas(t, "shop", withVolume("data", 2), "n1", "n2")
+	got := describeContent(backUp(t, log.State(), map[string][]string{"n1": {"data"}, "n2": {"data"}}).Data)
+	if !slices.Equal(got.Volumes, []fsm.BackupVolume{{Project: "shop", Name: "data"}}) {
+		t.Errorf("got %+v", got.Volumes)
+	}
+}

@@ -99,6 +99,7 @@ func removal(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.Ba
 	for b := range s.Backups() {
 		switch {
 		case !s.BackupHere(b) || !b.Made():
+		case b.State != fsm.BackupRemoving && s.BackupHeld(b): // it displaces no other backup
 		case b.State != fsm.BackupRemoving:
 			kept = append(kept, b)
 		case !lost(s, b) && !stalled(b):

@@ -123,3 +123,53 @@ func TestABackupOnARemovedNodeIsReplacedAtOnce(t *testing.T) {
 		t.Errorf("the order is %+v, after the new backup", o)
 	}
 }
+
+func TestRetentionKeepsTheBackupFromBeforeALoss(t *testing.T) {
+	const absent, replaced = -1, -2
+	for name, c := range map[string]struct {
+		sizes []int64 // in MiB
+		kept  []int
+	}{
+		"unchanged":        {[]int64{10, 9, 6}, []int{2}},
+		"emptied":          {[]int64{10, 10, 0, 8, 10}, []int{1, 4}},
+		"a new database":   {[]int64{10, 10, replaced, replaced}, []int{1, 3}},
+		"after its return": {[]int64{10, absent, 0, 0}, []int{0, 3}},
+		"routinely":        {[]int64{1, 0, 50, 0, 2, 0, 2, 0, 2, 0}, []int{0, 2, 8, 9}},
+	} {
+		r, now := newRig(t, func(s *fsm.Settings) { s.BackupKeep = 1 }), fsm.Now()
+		r.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+		var ids []string
+		retain := func() (kept []int) {
+			for o := schedule.Plan(r.State(), now, never); o != nil && o.Remove; o = schedule.Plan(r.State(), now, never) {
+				r.Must(t, *o, fsm.BackupReport{ID: o.ID, Attempt: o.Attempt, At: now})
+			}
+			for _, b := range r.all() {
+				kept = append(kept, slices.Index(ids, b.ID))
+			}
+			slices.Sort(kept)
+			return kept
+		}
+		for _, size := range c.sizes {
+			v := fsm.BackupVolume{Project: "shop", Name: "data", Size: size << 20, Initialized: now - 1}
+			if size == replaced {
+				v.Size, v.Initialized = 10<<20, now+1
+			}
+			report := fsm.BackupReport{ID: fsm.NewID(), Attempt: 1, At: now, Size: 10, Digest: digest, Content: &fsm.BackupContent{Volumes: []fsm.BackupVolume{v}}}
+			if size == absent {
+				report.Content.Volumes, report.Missing, report.Lacks = nil, 1, "the volumes of project shop on node n1: unreachable"
+			}
+			ids = append(ids, report.ID)
+			r.Must(t, fsm.BackupOrder{ID: report.ID, At: now, Node: "n1", Attempt: 1}, report)
+			retain()
+		}
+		if kept := retain(); !slices.Equal(kept, c.kept) {
+			t.Errorf("%s: kept backups %v, want %v", name, kept, c.kept)
+		}
+		for days := range fsm.Millis(32) {
+			r.Must(t, fsm.ClusterUptime{Uptime: (days + 1) * fsm.Millis(day)})
+		}
+		if kept := retain(); !slices.Equal(kept, []int{len(ids) - 1}) {
+			t.Errorf("%s: after 30 days, kept backups %v", name, kept)
+		}
+	}
+}

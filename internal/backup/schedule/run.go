@@ -83,7 +83,7 @@ func (s *Schedule) execute(ctx context.Context, b *fsm.Backup) {
 	} else {
 		var made Created
 		made, err = s.create(ctx, b)
-		report.Size, report.Digest, report.Missing, report.Lacks = made.Size, made.Digest, made.Missing, made.MissingText
+		report.Size, report.Digest, report.Missing, report.Lacks, report.Content = made.Size, made.Digest, made.Missing, made.MissingText, made.Content
 	}
 	switch {
 	case ctx.Err() != nil, errors.Is(err, fault.ErrInjected), errs.CodeOf(err) == errs.StaleReport:

@@ -36,6 +36,7 @@ type Created struct {
 	Digest      string
 	Missing     int    // number of blobs and volumes that no node could provide
 	MissingText string // description of what is missing
+	Content     *fsm.BackupContent
 }
 
 // Schedule runs automatic backups on one node.

@@ -9,19 +9,19 @@ import (
 	"fmt"
 	"io"
 	"sort"
-	"strings"
 	"time"
 
 	"kontiki/internal/base/fault"
+	"kontiki/internal/volume"
 )
 
 // Result describes a new snapshot.
 type Result struct {
-	Root  string           // digest of the Root
-	Size  int64            // bytes of data in the volumes
-	Sizes map[string]int64 // the same for each volume, without PostgreSQL's WAL, whose size says nothing about the data
-	Pause time.Duration    // what the pause function returned
-	Added int64            // bytes that the snapshot added to the store
+	Root  string        // digest of the Root
+	Size  int64         // bytes of data in the volumes
+	Pause time.Duration // what the pause function returned
+	Added int64         // bytes that the snapshot added to the store
+	volume.Summary
 }
 
 // Builder creates one snapshot.
@@ -214,7 +214,7 @@ func (b *Builder) writeManifest(to io.Writer, d *decoder) (packs []Pack, err err
 	}
 	w := bufio.NewWriterSize(frames, maxFrame)
 	m := manifestWriter{Builder: b, listed: map[int]int{}}
-	b.result.Sizes = map[string]int64{}
+	b.result.Summary = volume.Summary{}
 	var buf []byte
 	record := byte(recordEntry)
 	for ; record == recordEntry; record = d.byte() {
@@ -225,15 +225,13 @@ func (b *Builder) writeManifest(to io.Writer, d *decoder) (packs []Pack, err err
 			buf = m.appendRun(buf, r, r.index-next)
 			next, size = r.end(), size+min(h.Size, r.end()*blockSize)-r.index*blockSize
 		}
-		name, _, _ := strings.Cut(h.Name, "/")
 		b.result.Size += size
-		if !strings.Contains(h.Name, "/pg_wal/") {
-			b.result.Sizes[name] += size
-		}
+		b.result.Add(h, size)
 		if _, err := w.Write(appendNumbers(buf, 0)); err != nil {
 			return nil, err
 		}
 	}
+	delete(b.result.Initialized, b.Hook.Volume) // a hook may write a new copy of a database each time
 	return m.used, errors.Join(d.end(record), send(w, recordEnd))
 }
 

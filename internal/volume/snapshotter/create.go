@@ -143,8 +143,8 @@ func (m *Snapshotter) scan(ctx context.Context, v *fsm.VolumeSnapshot, seen time
 			err = online.verify(ctx)
 		}
 		if err == nil {
-			done(fsm.SnapshotReport{Ref: v.Ref(), Root: result.Root, Size: result.Size, Sizes: result.Sizes, Added: result.Added, Bases: online.bases,
-				Pause: fsm.Millis(result.Pause.Milliseconds()), Delay: fsm.Millis(delay.Milliseconds())})
+			done(fsm.SnapshotReport{Ref: v.Ref(), Root: result.Root, Size: result.Size, Sizes: result.Sizes, Initialized: result.Initialized, Added: result.Added,
+				Bases: online.bases, Pause: fsm.Millis(result.Pause.Milliseconds()), Delay: fsm.Millis(delay.Milliseconds())})
 		}
 		return err
 	})

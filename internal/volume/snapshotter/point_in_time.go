@@ -55,7 +55,7 @@ func (m *Snapshotter) recoverDatabase(ctx context.Context, v *fsm.VolumeSnapshot
 		return m.Databases.Stages.ScanStage(ctx, stage, func(in io.Writer, out io.Reader, pause engine.Pause) error {
 			result, err := m.Store.NewBuilder(key, from.Root).Create(ctx, in, out, pause)
 			if err == nil {
-				done(fsm.SnapshotReport{Ref: v.Ref(), Root: result.Root, Size: result.Size, Sizes: result.Sizes, Added: result.Added})
+				done(fsm.SnapshotReport{Ref: v.Ref(), Root: result.Root, Size: result.Size, Sizes: result.Sizes, Initialized: result.Initialized, Added: result.Added})
 			}
 			return err
 		})

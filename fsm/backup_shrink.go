@@ -1,0 +1,82 @@
+package fsm
+
+import "slices"
+
+// BackupContent describes what a backup contains.
+type BackupContent struct {
+	Volumes []BackupVolume `cbor:"volumes,omitempty"`
+}
+
+// BackupVolume describes what a backup contains of a volume. Of several replicas' volumes, it describes the largest.
+type BackupVolume struct {
+	Project string `cbor:"project"`
+	Name    string `cbor:"name"`
+	Size    int64  `cbor:"size,omitempty"` // bytes, without PostgreSQL's WAL
+	// Initialized is when the database in the volume was created, or 0 if it has none.
+	Initialized Time `cbor:"initialized,omitempty"`
+}
+
+// BackupShrink records that the next backup lacks most of a volume's content. It is stored in the earlier backup.
+type BackupShrink struct {
+	Project string `json:"project"`
+	Volume  string `json:"volume"`
+	Before  int64  `json:"before"` // bytes in this backup
+	After   int64  `json:"after"`  // bytes in the next one
+	// Reinitialized means that the volume has a new database instead of the earlier one, whatever its size.
+	Reinitialized bool `json:"reinitialized,omitempty"`
+	// Uptime is the cluster's uptime when the next backup was finished.
+	Uptime Millis `json:"-" cbor:"uptime,omitempty"`
+}
+
+// maxBackupHolds limits the backups that are kept for a volume that is emptied routinely, such as a spool directory.
+const maxBackupHolds = 3
+
+// BackupHeld reports whether retention must keep a backup because a volume has since lost most of its content.
+func (s *State) BackupHeld(b *Backup) bool { return slices.ContainsFunc(b.Shrunk, s.holdsBackup) }
+
+func (s *State) holdsBackup(x BackupShrink) bool { return Time(s.UptimeSince(x.Uptime)) < shrinkHold }
+
+// noteBackupShrinks compares each volume of a new backup with the last backup that contains it, and marks that one if most of the
+// content is gone. Only the newest description of a volume stays in the state.
+func (t *tx) noteBackupShrinks(next *Backup, volumes []BackupVolume) {
+	s := t.state()
+	for _, v := range volumes {
+		v.Initialized = t.initializedAt(v.Project, v.Name, v.Initialized)
+		next.Volumes = append(next.Volumes, v)
+	}
+	for _, old := range collect(s.Backups()) {
+		if old.State != BackupWhole || !s.BackupHere(old) {
+			continue
+		}
+		c := *s.Backup(old.ID)
+		c.Volumes = nil
+		for _, before := range old.Volumes {
+			i := slices.IndexFunc(next.Volumes, func(v BackupVolume) bool { return v.Project == before.Project && v.Name == before.Name })
+			if i < 0 {
+				c.Volumes = append(c.Volumes, before)
+				continue
+			}
+			x := BackupShrink{Project: before.Project, Volume: before.Name, Before: before.Size, After: next.Volumes[i].Size, Uptime: s.Uptime(),
+				Reinitialized: reinitialized(before.Initialized, old.At, next.Volumes[i].Initialized)}
+			if x.Reinitialized || lostMost(x.Before, x.After) {
+				t.limitBackupHolds(x)
+				c.Shrunk = append(slices.Clip(c.Shrunk), x)
+			}
+		}
+		if len(c.Volumes) < len(old.Volumes) {
+			put(t, tableBackups, &c, &c.Indexes)
+		}
+	}
+}
+
+// limitBackupHolds makes room for another mark for the volume of x.
+func (t *tx) limitBackupHolds(x BackupShrink) {
+	s := t.state()
+	same := func(o BackupShrink) bool { return o.Project == x.Project && o.Volume == x.Volume && s.holdsBackup(o) }
+	held := slices.DeleteFunc(collect(s.Backups()), func(b *Backup) bool { return !s.BackupHere(b) || !slices.ContainsFunc(b.Shrunk, same) })
+	for _, b := range surplusHolds(held, maxBackupHolds-1, func(b *Backup) int64 { return b.Shrunk[slices.IndexFunc(b.Shrunk, same)].Before }) {
+		c, i := *b, slices.IndexFunc(b.Shrunk, same)
+		c.Shrunk = slices.Concat(c.Shrunk[:i], c.Shrunk[i+1:])
+		put(t, tableBackups, &c, &c.Indexes)
+	}
+}
