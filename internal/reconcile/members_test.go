@@ -1,9 +1,14 @@
 package reconcile
 
 import (
+	"context"
+	"log/slog"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kontiki/fsm"
@@ -133,4 +138,84 @@ func TestADatabaseIsNotHealthyWhileItsPrimaryIsDownDuringAnUpdate(t *testing.T) 
 			t.Errorf("%s: the health is %+v", step.what, r.State().Deployment(live).Health)
 		}
 	}
+}
+
+func TestAMembersBackoffIsCappedOnlyForStartsDuringAnOutage(t *testing.T) {
+	exited, hangs := inventory.Container{State: "exited"}, inventory.Container{State: "running", Health: fsm.HealthUnhealthy, AsSpec: true}
+	for name, c := range map[string]struct {
+		health    fsm.HealthStatus
+		container inventory.Container
+		since     time.Duration
+		want      bool
+	}{
+		"an outage":                {fsm.HealthUnhealthy, exited, outagePause, true},
+		"just after a repair":      {fsm.HealthUnhealthy, exited, time.Second, false},
+		"the database is serving":  {fsm.HealthDegraded, exited, time.Minute, false},
+		"the container still runs": {fsm.HealthUnhealthy, hangs, time.Minute, false},
+	} {
+		r := fsmtest.NewReplicated(t, 3)
+		r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+		r.Protect("n2", "n3")
+		db := r.Workload("db")
+		r.Must(t, fsm.HealthNote{Deployment: db.ID, Status: c.health})
+		o := Observation{Silent: map[string]time.Duration{"n1": 0, "n2": 0, "n3": 0},
+			Inventories: map[string]inventory.Report{"n2": {Holdings: []inventory.Holding{holdingOf(db, c.container)}}}}
+		o.Failures = map[InstanceID]map[string]Failures{{"n2", db.ID}: {fsm.ObjectContainer: {Count: 10, Consecutive: 10, Since: c.since}}}
+		if got := slices.ContainsFunc(Plan(r.State(), o), func(b fsm.Body) bool {
+			order, ok := b.(fsm.RepairOrder)
+			return ok && order.Node == "n2" && order.Deployment == db.ID
+		}); got != c.want {
+			t.Errorf("%s: the member is repaired: %t", name, got)
+		}
+	}
+}
+
+func holdingOf(d *fsm.Deployment, c inventory.Container) inventory.Holding {
+	return inventory.Holding{Project: d.Project, Deployment: d.ID, Release: true, Current: true, Webroot: true, Server: c.Health == fsm.HealthHealthy, Container: &c}
+}
+
+func TestAMemberInACrashLoopIsStartedSoonOnceWritesAreBlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := fsmtest.NewReplicated(t, 3)
+		r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+		r.Protect("n2", "n3")
+		db, hints := r.Workload("db"), make(chan inventory.Hint)
+		var bothDown atomic.Bool
+		report := func(_ context.Context, node string, q inventory.Query) (inventory.Report, error) {
+			c := inventory.Container{State: "running", Health: fsm.HealthHealthy, AsSpec: true}
+			if node == "n2" || node == "n3" && bothDown.Load() {
+				c.State, c.Health = "exited", fsm.HealthUnhealthy
+			}
+			return inventory.Report{Projects: q.Projects, Holdings: []inventory.Holding{holdingOf(db, c)}}, nil
+		}
+		l := NewLoop(Config{Node: "n1", Term: 1, Replica: r, Proposer: r, Inventory: report, Hints: hints, Logger: slog.New(slog.DiscardHandler),
+			Silence: func() map[string]time.Duration { return map[string]time.Duration{"n1": 0, "n2": 0, "n3": 0} }, Voters: func() []string { return nil }})
+		ctx, cancel := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		wg.Go(func() { l.Run(ctx) })
+		defer wg.Wait()
+		defer cancel()
+		nextStart := func() time.Duration {
+			began := time.Now()
+			for !slices.ContainsFunc(slices.Collect(r.State().PendingRepairs("n2")), func(x *fsm.Repair) bool { return x.Deployment == db.ID }) && time.Since(began) < 2*longestPause {
+				pass(time.Second)
+			}
+			r.RepairOn("n2")
+			return time.Since(began)
+		}
+		for range 8 {
+			nextStart()
+		}
+		if gap := nextStart(); gap < time.Minute || gap > longestPause {
+			t.Errorf("while the database is serving, the member is started after %s", gap)
+		}
+		pass(2 * time.Second)
+		bothDown.Store(true)
+		hints <- inventory.Hint{Node: "n3", Project: "shop"}
+		for range 5 {
+			if gap := nextStart(); gap > outagePause+2*time.Second {
+				t.Errorf("while writes are blocked, the member is started after %s", gap)
+			}
+		}
+	})
 }

@@ -131,6 +131,9 @@ func (l *Loop) pollUnhealthy(s *fsm.State, o Observation, now time.Time) {
 			if f := o.Failures[id][v.part]; v.repair != "" {
 				delay = max(delay, f.pause()-f.Since)
 			}
+			if v.repair == fsm.RepairPlace && d.Replicated() { // another member's failure can end the backoff at any time
+				delay = min(delay, outagePause)
+			}
 			l.schedulePoll(node, h.Project, now.Add(delay))
 		}
 	}

@@ -154,7 +154,12 @@ func (p *planner) repair(n *fsm.Node, r *inventory.Report, h *inventory.Holding)
 		// it.
 		return
 	}
-	if f := p.o.Failures[InstanceID{n.ID, d.ID}][v.part]; f.Since < f.pause() {
+	f := p.o.Failures[InstanceID{n.ID, d.ID}][v.part]
+	pause := f.pause()
+	if v.repair == fsm.RepairPlace && d.Replicated() && !d.Health.Status.Serving() {
+		pause = min(pause, outagePause) // the other members may need this one to accept writes
+	}
+	if f.Since < pause {
 		return
 	}
 	if v.repair == fsm.RepairRestart && p.awaitsRestartTurn(d, n.ID) {

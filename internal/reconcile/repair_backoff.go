@@ -14,6 +14,8 @@ const (
 	// firstPause is the delay between the first and the second repair of a part. It doubles up to longestPause.
 	firstPause   = time.Second
 	longestPause = 5 * time.Minute
+	// outagePause is the longest delay before a member of a replicated database that is not serving is started again.
+	outagePause = 5 * time.Second
 	// healthyFor is the minimum time that a part must stay healthy to reset its repair backoff.
 	healthyFor = 30 * time.Second
 	// crashLoopFailures is the number of recent failures at which an instance counts as being in a crash loop.
