@@ -1,11 +1,14 @@
 package reconcile
 
 import (
+	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/network"
 )
 
 // healthWithout commits and returns the health of the live service db, given the nodes on which none of its containers is running.
@@ -65,10 +68,39 @@ func TestAStandbyThatIsDownDuringAnUpdateIsNotHealthy(t *testing.T) {
 }
 
 func TestAServiceIsHealthyWhileItsReplacementStandsIn(t *testing.T) {
-	r := fsmtest.NewReplicated(t, 1)
-	r.Deploy(fsmtest.PostgresServices("", "1", "1"))
-	r.ReplaceDatabase(fsmtest.PostgresServices("", "2", "2"))
-	if down, up := healthWithout(t, r, "n1"), healthWithout(t, r); up != fsm.HealthHealthy || down != fsm.HealthStarting {
-		t.Errorf("the service is %s while its replacement runs, and %s while it does not", up, down)
+	services := func(input string, port int) []fsm.Service {
+		all := fsmtest.PostgresServices("", input, input)
+		if port != 0 {
+			all[1].Spec.Network.Ports = []fsm.PublishedPort{{Port: port, Target: 5432, Protocol: fsm.TCP}}
+		}
+		return all
+	}
+	for name, c := range map[string]struct {
+		live, next int
+		want       fsm.HealthStatus
+	}{
+		"no port":        {0, 0, fsm.HealthHealthy},
+		"a kept port":    {5432, 5432, fsm.HealthHealthy},
+		"a changed port": {5432, 5433, fsm.HealthStarting},
+	} {
+		r := fsmtest.NewReplicated(t, 1)
+		r.Deploy(services("1", c.live))
+		next := r.ReplaceDatabase(services("2", c.next))
+		if down, up := healthWithout(t, r, "n1"), healthWithout(t, r); up != c.want || down != fsm.HealthStarting {
+			t.Errorf("%s: the service is %s while its replacement runs, and %s while it does not", name, up, down)
+		}
+		if c.next == 0 {
+			continue
+		}
+		plan, endpoints := network.PlanFor(r.State(), "n1"), r.State().Network().Nodes["n1"].Endpoints
+		var want []netip.Addr
+		for _, e := range endpoints {
+			if e.Deployment == next.ID {
+				want = append(want, plan.Pool.Addr(e.Offset))
+			}
+		}
+		if len(want) != 1 || len(plan.Ports) != 1 || plan.Ports[0].Port != c.next || !slices.Equal(plan.Ports[0].Backends, want) {
+			t.Errorf("%s: the ports are %+v, want port %d with the backends %v", name, plan.Ports, c.next, want)
+		}
 	}
 }

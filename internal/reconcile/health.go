@@ -74,7 +74,7 @@ func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) {
 			case !(replaced && next.Serves(x.Node) || x.Status != fsm.HealthUnhealthy && p.o.Interrupted[InstanceID{x.Node, d.ID}]):
 			case p.unobservable(x.Node) != "":
 				x.Status, x.Reason = fsm.HealthUnknown, p.unobservable(x.Node)
-			case next.Service == d.Service && next.StandsIn() && p.isInternal(d) && !p.o.Interrupted[InstanceID{x.Node, d.ID}]:
+			case next.Service == d.Service && next.StandsIn() && p.clientsReach(next, d) && !p.o.Interrupted[InstanceID{x.Node, d.ID}]:
 				x.Status, x.Reason = fsm.HealthHealthy, ""
 			default:
 				x.Status, x.Reason = fsm.HealthStarting, fmt.Sprintf("not running while deployment #%d replaces it", next.Number)
@@ -83,10 +83,14 @@ func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) {
 	}
 }
 
-// isInternal reports whether only other services connect to a live service. Connections from outside reach no replacement before it is live.
-func (p *planner) isInternal(d *fsm.Deployment) bool {
-	m := p.s.Owner(d).Member(d.Service)
-	return m != nil && len(m.Routes) == 0 && !m.Passthrough.Enabled() && len(d.Spec.Network.Ports) == 0
+// clientsReach reports whether all clients of a live service reach the replacement that stands in for it. Other services and
+// published ports do; routes and TLS passthrough reach no replacement before it is live.
+func (p *planner) clientsReach(next, live *fsm.Deployment) bool {
+	dropped := func(port fsm.PublishedPort) bool {
+		return !slices.ContainsFunc(next.Spec.Network.Ports, func(kept fsm.PublishedPort) bool { return kept.Port == port.Port && kept.Protocol == port.Protocol })
+	}
+	m := p.s.Owner(live).Member(live.Service)
+	return m != nil && len(m.Routes) == 0 && !m.Passthrough.Enabled() && !slices.ContainsFunc(live.Spec.Network.Ports, dropped)
 }
 
 // requireObservation sets the health of the serving instances to unknown if the leader cannot observe any of them.
