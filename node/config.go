@@ -18,6 +18,7 @@ import (
 
 // Directories below the data directory.
 const (
+	checksDir    = "checks"       // database containers that have passed a health check
 	clonesDir    = "clones"       // clones of repositories
 	mountsDir    = "mounts"       // mount points that have held host paths or Docker's volumes
 	walDir       = "wal"          // archived WAL of databases

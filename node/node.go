@@ -225,7 +225,8 @@ func (n *Node) openServers(servers engine.SiteServers) error {
 	n.serve("cluster", n.port.HTTP(), n.peerHandler(in)).ConnContext = ingress.ConnContext
 	store := sites.Store{Sites: n.local}
 	n.agent = agent.New(agent.Config{Node: n.ID(), Replica: n.fsm, Proposer: n.cluster, Blobs: n.blobs, Sites: store, SiteServers: servers,
-		Inspector: store, Prober: in.Prober(n.probeAddr()), Logs: n.logs, Apps: n.agentApps(), Hint: n.hints.Notify, Logger: n.cfg.Logger})
+		Inspector: store, Prober: in.Prober(n.probeAddr()), Logs: n.logs, Apps: n.agentApps(), Hint: n.hints.Notify, Logger: n.cfg.Logger,
+		ChecksDir: n.cfg.path(checksDir)})
 	return nil
 }
 

@@ -33,6 +33,9 @@ type Config struct {
 	// Hint notifies the leader that something on this node has changed in the given project. project is "" for a change
 	// that affects the whole node. Hint may be nil.
 	Hint func(project, what string)
+	// ChecksDir is the directory in which the agent saves which database containers have passed a health check, for the next
+	// process. If it is "", nothing is saved.
+	ChecksDir string
 	// Heartbeat is the interval between the heartbeats of a running step (default 15 s).
 	Heartbeat time.Duration
 	// Jobs is the maximum number of concurrent jobs (default 32).

@@ -134,6 +134,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	}
 	var failed error
 	started := a.checks.observeStart(d.ID, found.Started)
+	a.syncPassed(d, found, started)
 	if found.Unhealthy {
 		failed = errs.New(errs.Unhealthy, "health check failed")
 	} else if failed, err = a.checkTimes(ctx, d, started, spreadUntil); err != nil {
@@ -143,6 +144,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		return nil, false
 	}
 	if failed == nil {
+		a.syncPassed(d, found, started)
 		c.Health = fsm.HealthHealthy
 		return c, true
 	}

@@ -70,6 +70,7 @@ func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Rep
 	}
 	if len(q.Projects) == 0 {
 		r.Zombies = a.findOrphans(s, &seen)
+		a.prunePassed()
 	}
 	var err error
 	if r.Disk, err = a.cfg.Inspector.Disk(); err != nil {

@@ -2,6 +2,8 @@ package agent
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -65,6 +67,59 @@ func checkRecovery(t *testing.T, image string) {
 			}
 		}
 	})
+}
+
+func TestADatabaseThatHangsAcrossARestartOfTheAgentIsRestarted(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*appContainer)
+		stops  int
+	}{
+		"the same start":    {func(*appContainer) {}, 1},
+		"another start":     {func(c *appContainer) { c.Started = time.Now() }, 0},
+		"another container": {func(c *appContainer) { c.Container = "other" }, 0},
+	} {
+		onStage(t, nil, func(s *stage) {
+			s.stop()
+			s.checksDir = filepath.Join(t.TempDir(), "checks")
+			s.start()
+			const image = "docker.io/library/redis:8"
+			_, ref := s.version(1, false)
+			s.disk.set(func() { s.disk.registry[image] = ref })
+			s.create(1, "shop", ofImage(image), appSpec(withVolume))
+			s.want(1, fsm.StatusActive)
+			s.look(inventory.Query{})
+			pass(time.Hour)
+			s.stop()
+			db := s.disk.containers["shop/"+id(1)]
+			started := db.Started
+			s.disk.set(func() { s.disk.check = func(c *appContainer) error { return sick(c, id(1)) } })
+			s.start()
+			pass(time.Second)
+			s.disk.set(func() {
+				db.Started = started // the fake restarts a running container when the agent resumes it
+				c.change(db)
+			})
+			pass(time.Hour)
+			if got := s.look(inventory.Query{}).Holdings[0].Container; got.Health != fsm.HealthUnhealthy || got.Busy != (c.stops == 0) {
+				t.Errorf("%s: the container is %+v", name, got)
+			}
+			for range 2 { // the second time, it has passed no check since its start
+				r := s.orderOf("n1", fsm.RepairOrder{Repair: fsm.RepairRestart, Project: "shop", Deployment: id(1)})
+				pass(time.Hour)
+				if s.wantDone(s.repair(r.ID)); s.disk.count("Containers.StopContainer") != c.stops {
+					t.Errorf("%s: it was stopped %d times", name, s.disk.count("Containers.StopContainer"))
+				}
+			}
+			s.disk.set(func() { s.disk.check = nil })
+			s.create(2, "shop", ofImage(image), appSpec(withVolume))
+			pass(time.Minute)
+			s.want(2, fsm.StatusActive)
+			s.look(inventory.Query{})
+			if files, err := os.ReadDir(s.checksDir); len(files) != 1 || files[0].Name() != id(2) {
+				t.Errorf("%s: after another deployment, the files are %v: %v", name, files, err)
+			}
+		})
+	}
 }
 
 // A container that is paused while its volumes are copied is not reported as unhealthy.

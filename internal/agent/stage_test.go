@@ -27,9 +27,10 @@ type stage struct {
 
 	reports atomic.Int64 // proposals of the agent that took effect
 
-	agent   *Agent
-	stop    func()
-	without bool // the node has no engine
+	agent     *Agent
+	stop      func()
+	without   bool   // the node has no engine
+	checksDir string // Config.ChecksDir
 	// snapshot is Apps.Snapshot.
 	snapshot func(context.Context, *fsm.Deployment) ([]uint64, error)
 }
@@ -79,7 +80,7 @@ func (s *stage) start() {
 		apps.Images, apps.Containers, apps.Output = engine.None{}, engine.None{}, engine.None{}
 	}
 	s.agent = New(Config{Node: "n1", Replica: s.f, Proposer: s, Blobs: store{s.disk}, Sites: s.disk, SiteServers: s.disk, Prober: s.disk, Logs: s.disk, Inspector: s.disk,
-		Apps:   apps,
+		Apps: apps, ChecksDir: s.checksDir,
 		Logger: slog.New(slog.NewTextHandler(&s.log, &slog.HandlerOptions{Level: slog.LevelDebug}))})
 	a := s.agent
 	go func() { defer close(done); a.Run(ctx) }()
