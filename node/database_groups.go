@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"kontiki/fsm"
 	"kontiki/internal/database/groups"
 	"kontiki/internal/reconcile/placement"
 )
@@ -14,6 +15,16 @@ func (n *Node) openGroupLink() {
 	if n.containers != nil {
 		n.groupLink.Supervisor = n.containers.FindSupervisor
 	}
+}
+
+// readyMembers implements agent.Apps.ReadyMembers.
+func (n *Node) readyMembers(ctx context.Context, g *fsm.DatabaseGroup) (nodes []string) {
+	for _, m := range n.groupLink.Status(ctx, n.fsm.State(), g).Members {
+		if m.Ready {
+			nodes = append(nodes, m.Node)
+		}
+	}
+	return nodes
 }
 
 // leadDatabases makes the decisions of replicated databases while this node is the leader.

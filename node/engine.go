@@ -169,7 +169,7 @@ func (n *Node) agentApps() agent.Apps {
 		apps.PausedSince, apps.InspectProcess = n.snapshots.PausedSince, n.containers.InspectProcess
 		apps.Importing = func(workload string) bool { return n.exec.Importing(workload) }
 		apps.ArchiveWAL = func(ctx context.Context, w *fsm.Deployment) { n.archive.BeforeStop(ctx, w) }
-		apps.Postgres, apps.SealSecret = n.containers, n.secrets.SealSecret
+		apps.Postgres, apps.SealSecret, apps.ReadyMembers = n.containers, n.secrets.SealSecret, n.readyMembers
 		apps.CheckHostPaths, apps.CoveredHostPath = n.mounts().Check, n.coveredHostPath
 		apps.Snapshot = n.snapshots.BeforeDeployment
 	}

@@ -58,6 +58,8 @@ type Apps struct {
 	BuildDifference func(ctx context.Context, archive Blob, format string, from, to fsm.Build) (string, error)
 	// SealSecret encrypts the password of a replicated database.
 	SealSecret func(ctx context.Context, scope, value string) (fsm.Sealed, error)
+	// ReadyMembers asks the members of a replicated database, and returns the nodes of those that are ready. It may be nil.
+	ReadyMembers func(context.Context, *fsm.DatabaseGroup) []string
 	// PutBack restores backed-up data into the deployment's volumes before its first container starts on this node. It
 	// may be nil.
 	PutBack func(ctx context.Context, d *fsm.Deployment) error

@@ -32,7 +32,7 @@ func (a *Agent) awaitState(ctx context.Context, done func(*fsm.State) bool) erro
 }
 
 // awaitTurn runs before a deployment starts supervised PostgreSQL. It checks the image, and waits until this node may replace its
-// member's container: after the standbys before it, and once it is no longer the primary.
+// member's container: after the standbys before it, once it is no longer the primary, and once the other standby is ready.
 func (a *Agent) awaitTurn(ctx context.Context, d *fsm.Deployment, env map[string]string, log *stepLog) error {
 	if !d.Supervised() || d.Status != fsm.StatusRunning || d.Phase != fsm.PhaseCopyingFiles || a.cfg.Apps.Postgres == nil {
 		return nil
@@ -40,22 +40,83 @@ func (a *Agent) awaitTurn(ctx context.Context, d *fsm.Deployment, env map[string
 	if err := a.cfg.Apps.Postgres.CheckPostgresImage(ctx, d, a.cfg.Replica.State().Predecessor(d), env); err != nil {
 		return err
 	}
-	ordered, err := a.awaitOrder(ctx, d, log)
-	if err != nil {
-		return err
+	// A failover during the wait for the other standby changes the order, so that wait is followed by another round.
+	for left := a.outageLimit(d); ; {
+		ordered, err := a.awaitOrder(ctx, d, log)
+		if err != nil {
+			return err
+		}
+		if !ordered {
+			break
+		}
+		a.awaitSwitchover(ctx, d, log)
+		began := time.Now()
+		if left <= 0 || !a.awaitOtherStandby(ctx, d, left, log) {
+			break
+		}
+		left -= time.Since(began)
 	}
+	return a.awaitRewind(ctx, d, log)
+}
+
+// outageLimit returns how long an update waits for a database or a member to recover.
+func (a *Agent) outageLimit(d *fsm.Deployment) time.Duration {
+	if deadline := a.cfg.Replica.State().Settings().Deadlines[d.Phase].Std(); deadline > 0 {
+		return min(switchoverWait, deadline/4) // leave time to replace the container
+	}
+	return switchoverWait
+}
+
+// awaitSwitchover waits, for at most switchoverWait, until another member has replaced this node's as the primary.
+func (a *Agent) awaitSwitchover(ctx context.Context, d *fsm.Deployment, log *stepLog) {
 	leads := func(s *fsm.State) bool {
 		g := s.GroupOf(d)
 		return g != nil && g.PrimaryNode() == a.cfg.Node && len(d.Targets) > 1 && g.Phase != fsm.GroupUnprotected
 	}
-	if ordered && leads(a.cfg.Replica.State()) {
-		log.line("info", "waiting for a standby to become the primary")
-		limited, cancel := context.WithTimeout(ctx, switchoverWait)
-		defer cancel()
-		// The new primary may need this member to confirm its first commit.
-		_ = a.awaitState(limited, func(s *fsm.State) bool { return !leads(s) && (s.GroupOf(d) == nil || s.GroupOf(d).Routed() != nil) })
+	if !leads(a.cfg.Replica.State()) {
+		return
 	}
-	return a.awaitRewind(ctx, d, log)
+	log.line("info", "waiting for a standby to become the primary")
+	ctx, cancel := context.WithTimeout(ctx, switchoverWait)
+	defer cancel()
+	// The new primary may need this member to confirm its first commit.
+	_ = a.awaitState(ctx, func(s *fsm.State) bool { return !leads(s) && (s.GroupOf(d) == nil || s.GroupOf(d).Routed() != nil) })
+}
+
+// awaitOtherStandby waits, for at most limit, while stopping this node's standby would block writes. It reports whether it waited.
+func (a *Agent) awaitOtherStandby(ctx context.Context, d *fsm.Deployment, limit time.Duration, log *stepLog) (waited bool) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for ; ctx.Err() == nil; waited = true {
+		other := a.unreadyStandby(ctx, d)
+		if other == "" {
+			break
+		}
+		if !waited {
+			log.line("info", fmt.Sprintf("waiting up to %s for the standby on node %s to be ready", limit.Round(time.Second), other))
+		}
+		_ = backoff.For(ctx, memberPoll) // the loop checks ctx
+	}
+	return waited
+}
+
+// unreadyStandby returns the node of the update's other standby if that is not ready, while this node's member is a ready synchronous
+// standby. Otherwise it returns "". It asks the members, because their committed health does not change during an update.
+func (a *Agent) unreadyStandby(ctx context.Context, d *fsm.Deployment) string {
+	g := a.cfg.Replica.State().GroupOf(d)
+	if a.cfg.Apps.ReadyMembers == nil || g == nil || !g.Synchronous || g.PrimaryNode() == a.cfg.Node {
+		return ""
+	}
+	ready := a.cfg.Apps.ReadyMembers(ctx, g)
+	if !slices.Contains(ready, a.cfg.Node) {
+		return ""
+	}
+	for _, m := range g.Members {
+		if m.Name != g.Primary && slices.Contains(d.Targets, m.Node) && !slices.Contains(ready, m.Node) {
+			return m.Node
+		}
+	}
+	return ""
 }
 
 // memberPoll is how often a node asks its member's supervisor while it waits for it.
@@ -101,11 +162,8 @@ func (a *Agent) awaitOrder(ctx context.Context, d *fsm.Deployment, log *stepLog)
 	}
 	announced := ""
 	for range loop.Changes(ctx, a.cfg.Replica.Changed) {
-		if s := a.cfg.Replica.State(); paused(s) {
-			limit := switchoverWait
-			if deadline := s.Settings().Deadlines[d.Phase].Std(); deadline > 0 {
-				limit = min(limit, deadline/4) // leave time to replace the container
-			}
+		if paused(a.cfg.Replica.State()) {
+			limit := a.outageLimit(d)
 			log.line("info", fmt.Sprintf("the database is unavailable; waiting up to %s for it to recover", limit))
 			loop.Await(ctx, limit, a.cfg.Replica.Changed, func() bool { return !paused(a.cfg.Replica.State()) })
 		}

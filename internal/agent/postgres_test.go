@@ -5,8 +5,10 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
@@ -135,6 +137,75 @@ func TestOnlyALongOutageEndsTheOrderOfAnUpdate(t *testing.T) {
 		if pass(switchoverWait / 2); len(done) == 0 || <-done != nil {
 			t.Fatal("the node does not proceed, although the deployment may be the fix")
 		}
+	})
+}
+
+// memberTurn is a node in awaitTurn, after the nodes before it have updated their members.
+type memberTurn struct {
+	*fsmtest.Replicated
+	t     *testing.T
+	db    *fsm.Deployment
+	ready atomic.Value // the nodes whose members are ready, separated by spaces
+	done  chan error
+}
+
+func startTurn(t *testing.T, node, ready string) *memberTurn {
+	x := &memberTurn{Replicated: fsmtest.NewReplicated(t, 3), t: t, done: make(chan error, 1)}
+	x.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	x.Protect("n2", "n3")
+	x.db = startDatabase(x.Replicated, fsm.PostgresReplicated, "2")
+	x.Advance(x.db.Parent, nil, func(_ *fsm.Deployment, next fsm.StepReport) bool { return next.Node == node })
+	x.ready.Store(ready)
+	a := databaseAgent(x.Replicated, node)
+	a.cfg.Apps.ReadyMembers = func(context.Context, *fsm.DatabaseGroup) []string { return strings.Fields(x.ready.Load().(string)) }
+	go func() { x.done <- a.awaitTurn(t.Context(), x.db, nil, &stepLog{logger: a.cfg.Logger}) }()
+	return x
+}
+
+func (x *memberTurn) want(when string, after time.Duration, proceeds bool) {
+	x.t.Helper()
+	if pass(after); (len(x.done) > 0) != proceeds || proceeds && <-x.done != nil {
+		x.t.Fatalf("%s: want the node to proceed: %t", when, proceeds)
+	}
+}
+
+func TestAStandbyWaitsForTheOtherStandbyOfAnUpdate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := startTurn(t, "n3", "n1 n3")
+		x.want("while the updated standby restarts", switchoverWait/2, false)
+		x.ready.Store("n1 n2 n3")
+		x.want("once it is ready", memberPoll, true)
+
+		x = startTurn(t, "n3", "n1 n3")
+		x.want("before the limit", switchoverWait-time.Second, false)
+		x.want("at the limit", time.Second, true)
+
+		startTurn(t, "n3", "n1").want("with its own member down", 0, true)
+	})
+}
+
+func TestAFailoverDuringTheWaitForAStandbyChangesTheOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := startTurn(t, "n3", "n1 n3")
+		x.want("while the updated standby restarts", time.Second, false)
+		x.Fence()
+		x.ready.Store("")
+		x.want("during the failover", time.Second, false)
+		x.Promote("n3")
+		x.ready.Store("n1 n2 n3")
+		x.want("as the primary, before the last standby", 2*switchoverWait, false)
+	})
+}
+
+func TestTheFormerPrimaryWaitsForTheOtherStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := startTurn(t, "n1", "n1 n2")
+		x.want("before the switchover", time.Second, false)
+		x.Fence()
+		x.Promote("n2")
+		x.want("while the other standby is down", switchoverWait/2, false)
+		x.ready.Store("n1 n2 n3")
+		x.want("once it is ready", memberPoll, true)
 	})
 }
 
