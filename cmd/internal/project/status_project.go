@@ -146,7 +146,7 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		if on := api.StoppingOn(*p.Active); len(on) > 0 {
 			rows = append(rows, []string{"stopping", fmt.Sprintf("containers may still be running on %s; to see why, run kontiki repairs --project %s", strings.Join(on, ", "), p.Project.Name)})
 		} else if starting := p.Newest != nil && !p.Newest.Preview && !p.Newest.Status.Terminal(); p.Project.Stopped() && !starting && !p.Project.Restore.Active() {
-			rows = append(rows, []string{"next", "kontiki start " + p.Project.Name})
+			rows = append(rows, []string{"next", p.nextCommand()})
 		}
 		for _, job := range p.StoppedJobs {
 			rows = append(rows, []string{"job " + job, fmt.Sprintf("stopped; to start it, run kontiki start %s %s", p.Project.Name, job)})
@@ -162,6 +162,14 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		rows = append(rows, []string{"rollback", fmt.Sprintf("%s is a rollback to %s: %s", r.Deployment, r.Target, r.Status)})
 	}
 	return rows
+}
+
+// nextCommand returns the command to suggest for a stopped project. It cannot start while a volume's data is missing.
+func (p projectStatus) nextCommand() string {
+	if slices.ContainsFunc(p.Alerts, func(a api.Alert) bool { return a.Kind == "volume_missing" && a.Severity == api.SeverityCritical }) {
+		return "kontiki volume list " + p.Project.Name
+	}
+	return "kontiki start " + p.Project.Name
 }
 
 // instanceRows returns a row for each replica that is unhealthy or has restarted.

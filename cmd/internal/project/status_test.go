@@ -1,6 +1,7 @@
 package project
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -53,6 +54,19 @@ func TestStatusSaysThatARestoreWaitsForItsNode(t *testing.T) {
 		n.ID, n.State = "n3", state
 		if got := describeRestore("shop", r, []api.Peer{n}); strings.Contains(got, "kontiki volume restore shop --cancel") != waits {
 			t.Errorf("while n3 is %s, the status is %q", state, got)
+		}
+	}
+}
+
+func TestStatusDoesNotSuggestAStartWhileDataIsMissing(t *testing.T) {
+	p := projectStatus{Project: api.Project{Project: fsm.Project{Name: "shop", Active: "D1", Health: fsm.Condition{Status: fsm.HealthStopped}}}, Active: &fsm.Deployment{ID: "D1"}}
+	for want, alert := range map[string]api.Alert{
+		"kontiki volume list shop": {Kind: "volume_missing", Severity: api.SeverityCritical},
+		"kontiki start shop":       {Kind: "volume_missing", Severity: api.SeverityWarning}, // a standby has the data
+	} {
+		p.Alerts = []api.Alert{alert}
+		if rows := p.rows(nil); !slices.ContainsFunc(rows, func(row []string) bool { return slices.Equal(row, []string{"next", want}) }) {
+			t.Errorf("%q is not in %q", want, rows)
 		}
 	}
 }
