@@ -74,9 +74,23 @@ func statusSummary(d fsm.Deployment) string {
 	case d.Status == fsm.StatusQueued && d.WaitingFor != "":
 		return "is queued: waiting for " + d.WaitingFor
 	case d.Status == fsm.StatusRunning:
-		return fmt.Sprintf("is running: phase %s, %d%% complete, attempt %d", d.Phase, d.PhaseProgress, d.Attempt)
+		return fmt.Sprintf("is running: phase %s, %d%% complete, attempt %d", d.Phase, d.PhaseProgress, d.Attempt) + oneShotNote(d)
 	}
 	return "is " + string(d.Status)
+}
+
+// oneShotNote returns a suffix for statusSummary that names the running one-shot services, such as a migration, or "".
+func oneShotNote(d fsm.Deployment) string {
+	var names []string
+	for _, s := range d.Services {
+		if s.OneShot && !s.Job && s.Status == fsm.StatusRunning && s.Phase == fsm.PhaseCopyingFiles {
+			names = append(names, s.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "; waiting for " + strings.Join(names, ", ") + " to finish"
 }
 
 func (s *statusCmd) deployment(ctx context.Context, c *client.Client, id string) error {

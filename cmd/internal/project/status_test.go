@@ -8,6 +8,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 )
 
 func TestHealthIsShownWithItsReasons(t *testing.T) {
@@ -68,5 +69,24 @@ func TestStatusDoesNotSuggestAStartWhileDataIsMissing(t *testing.T) {
 		if rows := p.rows(nil); !slices.ContainsFunc(rows, func(row []string) bool { return slices.Equal(row, []string{"next", want}) }) {
 			t.Errorf("%q is not in %q", want, rows)
 		}
+	}
+}
+
+func TestStatusSaysThatADeploymentWaitsForAOneShotService(t *testing.T) {
+	r, migrate := fsmtest.NewReplicated(t, 1), fsmtest.Service("migrate", "1")
+	migrate.OneShot, migrate.DependsOn = true, []fsm.Dependency{{Service: "db", Condition: fsm.ServiceHealthy}}
+	migrate.Spec.Replicas, migrate.Spec.Network.Private = 1, true
+	services, id, seen := append(fsmtest.PostgresServices("", "1", "1"), migrate), r.Create(), false
+	services[0].DependsOn = []fsm.Dependency{{Service: "migrate", Condition: fsm.ServiceCompleted}}
+	r.Advance(id, services, func(w *fsm.Deployment, _ fsm.StepReport) bool {
+		runs := w.Service == "migrate" && w.Phase == fsm.PhaseCopyingFiles
+		if got := statusSummary(*r.State().WithServices(r.State().Deployment(id))); strings.HasSuffix(got, "; waiting for migrate to finish") != runs {
+			t.Errorf("with %s in %s, the summary is %q", w.Service, w.Phase, got)
+		}
+		seen = seen || runs
+		return false
+	})
+	if !seen {
+		t.Errorf("the service did not run: %+v", r.State().Deployment(id).Failure)
 	}
 }
