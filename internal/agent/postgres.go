@@ -190,7 +190,8 @@ func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, l
 	_, had := live.Spec.Env["PGDATA"]
 	_, has := d.Spec.Env["PGDATA"]
 	unsupervised := d.DatabaseEngine() == fsm.EnginePostgres && !d.Supervised()
-	if !had && !has && !unsupervised {
+	built := (d.Source.Image == nil || live.Source.Image == nil) && imagesDiffer(d, live) // a Dockerfile or its base image may set PGDATA
+	if !had && !has && !unsupervised && !built {
 		return nil
 	}
 	liveEnv, err := a.openEnv(ctx, live, log)
@@ -205,11 +206,15 @@ func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, l
 		log.warn(fsm.MetadataDatabaseWarning, "POSTGRES_PASSWORD has changed, but an existing database keeps its password. Change it with ALTER ROLE, or set x-kontiki.postgres: archived")
 	}
 	d, live = d.Keeping(), live.Keeping()
-	unchanged := env["PGDATA"] == liveEnv["PGDATA"] && slices.Equal(d.Spec.Container.Volumes, live.Spec.Container.Volumes)
+	unchanged := !built && env["PGDATA"] == liveEnv["PGDATA"] && slices.Equal(d.Spec.Container.Volumes, live.Spec.Container.Volumes)
 	if unchanged || s.DataChange(live, d) != "" { // checkVolumeChange has allowed that change
 		return nil
 	}
 	return a.cfg.Apps.Postgres.CheckDataDirectory(ctx, d, live, env, liveEnv)
+}
+
+func imagesDiffer(a, b *fsm.Deployment) bool {
+	return a.Artifact != nil && a.Artifact.Image != nil && b.Artifact != nil && b.Artifact.Image != nil && a.Artifact.Image.ID != b.Artifact.Image.ID
 }
 
 // claimDatabase dissolves the group that replicates the deployment's volume for another service or mode, and creates the group of a

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/base/fault"
@@ -272,4 +273,21 @@ func (plainSecrets) Env(_ context.Context, sealed map[string]fsm.Sealed) (map[st
 		env[name] = string(value.Box)
 	}
 	return env, nil
+}
+
+// movedData is an engine on which no new image finds the database.
+type movedData struct{ anyPostgres }
+
+func (movedData) CheckDataDirectory(context.Context, *fsm.Deployment, *fsm.Deployment, map[string]string, map[string]string) error {
+	return errs.New(errs.Conflict, "no database")
+}
+
+func TestTheDataDirectoryOfABuiltImageIsChecked(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 1)
+	r.Deploy(fsmtest.PostgresServices("", "1", "1"))
+	a := databaseAgent(r, "n1")
+	a.cfg.Apps.Postgres, a.cfg.Apps.Secrets, a.cfg.Apps.Mask = movedData{}, plainSecrets{}, func([]string) func(string) string { return strings.Clone }
+	if err := a.checkPostgresVariables(t.Context(), startDatabase(r, "", "2"), &stepLog{logger: a.cfg.Logger}); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("got %v", err)
+	}
 }
