@@ -146,15 +146,20 @@ func (k *Keeper) renew(ctx context.Context) error {
 	}
 	s := k.cfg.Replica.State()
 	wanted, held := s.WantedLeases(k.cfg.Node), s.Lease(k.cfg.Node)
+	unconfirmed, incomplete := failing(ctx, held, held.Revoked, k.kill)
 	var began Instant
 	if len(wanted) > 0 {
 		var err error
 		if began, err = k.grant(ctx, wanted, held); err != nil {
-			return err
+			return errors.Join(incomplete, err)
 		}
 	}
-	renewal, incomplete := k.prepare(ctx, wanted, held)
-	if incomplete != nil && !canRenewWithout(s, renewal, wanted, held) {
+	unguarded, err := failing(ctx, held, slices.Sorted(maps.Keys(wanted)), k.ensureGuarded)
+	renewal := fsm.LeaseRenew{Node: k.cfg.Node, Projects: maps.Clone(wanted), Seen: held.ModifyIndex, Unconfirmed: unconfirmed}
+	for _, project := range slices.Concat(unconfirmed, unguarded) {
+		delete(renewal.Projects, project)
+	}
+	if incomplete = errors.Join(incomplete, err); incomplete != nil && !canRenewWithout(s, renewal, wanted, held) {
 		return incomplete
 	}
 	if k.unwritten && len(wanted) > 0 { // a renewal that does not reach the watchdog would only prevent the failover
@@ -177,7 +182,7 @@ func (k *Keeper) renew(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := k.release(ctx, wanted, renewal.Unconfirmed); err != nil || incomplete == nil {
+	if err := k.release(ctx, wanted, unconfirmed); err != nil || incomplete == nil {
 		return err
 	}
 	return fmt.Errorf("%w: %w", errPartial, incomplete)
@@ -186,29 +191,25 @@ func (k *Keeper) renew(ctx context.Context) error {
 // errPartial means that a renewal has left out the projects for which the engine failed.
 var errPartial = errors.New("only the other projects' leases were renewed")
 
-// prepare stops the containers of revoked leases, and puts existing containers under new ones. It returns the renewal for the projects
-// for which that has succeeded, and the errors of the others.
-func (k *Keeper) prepare(ctx context.Context, wanted map[string]fsm.Millis, held fsm.Lease) (renewal fsm.LeaseRenew, failed error) {
+// failing calls fn for each project, and returns those for which it has failed.
+func failing(ctx context.Context, held fsm.Lease, projects []string, fn func(context.Context, string) error) (failed []string, cause error) {
 	ctx, cancel := withinLeases(ctx, held.Projects)
 	defer cancel()
-	renewal = fsm.LeaseRenew{Node: k.cfg.Node, Projects: maps.Clone(wanted), Seen: held.ModifyIndex}
-	for _, project := range held.Revoked {
-		if err := k.kill(ctx, project); err != nil {
-			renewal.Unconfirmed, failed = append(renewal.Unconfirmed, project), errors.Join(failed, err)
-			delete(renewal.Projects, project)
+	for _, project := range projects {
+		if err := fn(ctx, project); err != nil {
+			failed, cause = append(failed, project), errors.Join(cause, err)
 		}
 	}
-	for _, project := range slices.Sorted(maps.Keys(renewal.Projects)) {
-		if k.guarded[project] {
-			continue
-		}
-		err := k.guardExisting(ctx, project)
-		if k.guarded[project] = err == nil; err != nil {
-			failed = errors.Join(failed, err)
-			delete(renewal.Projects, project)
-		}
+	return failed, cause
+}
+
+// ensureGuarded puts a project's existing containers under its lease, unless that has been done.
+func (k *Keeper) ensureGuarded(ctx context.Context, project string) (err error) {
+	if !k.guarded[project] {
+		err = k.guardExisting(ctx, project)
+		k.guarded[project] = err == nil
 	}
-	return renewal, failed
+	return err
 }
 
 // canRenewWithout reports whether a renewal that leaves out some projects is of use, and releases no lease that is still wanted.
@@ -226,7 +227,7 @@ func withinLeases(ctx context.Context, leases map[string]fsm.Millis) (context.Co
 	if len(leases) == 0 {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(ctx, interval(leases)*renewalsPerLease/4)
+	return context.WithTimeout(ctx, interval(leases)*renewalsPerLease/6)
 }
 
 // upgradeWatchdog replaces the watchdog of another version after a renewal. Renewals do not wait for that, because the engine may hang.

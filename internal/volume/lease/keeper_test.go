@@ -301,6 +301,19 @@ func TestARevokedLeaseOnAHungEngineLetsNoOtherExpire(t *testing.T) {
 	})
 }
 
+func TestWhatHasFailedOverIsStoppedWithoutAWatchdog(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		m.deploy(fsm.FailoverPolicy{})
+		m.after(2*time.Second, "a")
+		m.stop()
+		m.deployProject("other", fsm.FailoverPolicy{MaxLoss: 3_600_000})
+		m.failOver("db")
+		m.set(func() { m.watchdog, m.broken = nil, true })
+		m.start()
+		m.after(time.Second)
+	})
+}
+
 func TestALeaseThatCannotBeWrittenExpires(t *testing.T) {
 	onMachine(t, func(m *machine) {
 		obstacle := filepath.Join(m.dir, fileName+".new", "full")
