@@ -43,9 +43,13 @@ func lostMost(before, after int64) bool {
 func reinitialized(before, seen, after Time) bool { return before != 0 && after > max(before, seen) }
 
 // initializedAt returns the reported creation time of the database in a volume, or 0 if it does not identify the data. Each member
-// of a replicated database has its own.
+// of a replicated database has its own, and a snapshot hook may write a new copy of a database each time.
 func (t *tx) initializedAt(project, volume string, reported Time) Time {
-	if !t.has(feature.SafetySnapshots) || t.state().GroupOfVolume(project, volume) != nil {
+	s := t.state()
+	if p := s.Project(project); p != nil && s.SnapshotPolicy(p).Hook != nil && s.SnapshotPolicy(p).Hook.Volume == volume {
+		return 0
+	}
+	if !t.has(feature.SafetySnapshots) || s.GroupOfVolume(project, volume) != nil {
 		return 0
 	}
 	return max(reported, 0)
@@ -73,7 +77,7 @@ func (v *VolumeSnapshot) inLineage(volume string) bool {
 
 // noteShrinks compares each volume of a new snapshot with its previous one, and marks that snapshot if most of the content is gone.
 // If that snapshot is only in a bucket that is no longer configured, the last one that can be read is compared too. So is the last one
-// from before a decline, because a deletion may span snapshots, and the last one with a database, which may be replaced in steps.
+// from before a decline, because a deletion may span snapshots.
 func (t *tx) noteShrinks(v *VolumeSnapshot) {
 	if !t.has(feature.SafetySnapshots) {
 		return
@@ -82,7 +86,7 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 		if !v.inLineage(name) {
 			continue
 		}
-		var peak, readable, previous, database *VolumeSnapshot
+		var peak, readable, previous *VolumeSnapshot
 		for _, old := range t.earlierSnapshots(v, name) {
 			if previous == nil || !declined(previous.Sizes[name], old.Sizes[name]) || old.FinishedAt > peak.FinishedAt+maxDecline {
 				peak = old
@@ -90,18 +94,12 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 			if previous = old; t.state().HasCopy(old) {
 				readable = old
 			}
-			if old.Initialized[name] != 0 {
-				database = old
-			}
 		}
 		if peak != nil && peak.shrinkOf(name, t.now) >= 0 {
 			peak = nil // do not extend its alert
 		}
-		if database != nil && !v.reinitializedSince(database, name) {
-			database = nil
-		}
 		var marked []uint64
-		for _, old := range []*VolumeSnapshot{peak, readable, previous, database} {
+		for _, old := range []*VolumeSnapshot{peak, readable, previous} {
 			if old != nil && old.SizesOmitWAL && v.lacksDataOf(old, name) && !slices.Contains(marked, old.Number) {
 				marked = append(marked, old.Number)
 				t.markShrunk(t.state().VolumeSnapshot(old.Project, old.Number), VolumeShrink{Volume: name, Size: v.Sizes[name], Reinitialized: v.reinitializedSince(old, name)})
@@ -161,7 +159,8 @@ func surplusHolds[T any](held []*T, limit int, size func(*T) int64) (surplus []*
 func beforeShrink(snapshots []*VolumeSnapshot, v *VolumeSnapshot, volumes []string) uint64 {
 	for _, old := range snapshots {
 		if old.Number < v.Number && old.Restorable() && slices.ContainsFunc(old.Shrunk, func(x VolumeShrink) bool {
-			return !x.RolledBack && x.holds(v.FinishedAt) && slices.Contains(volumes, x.Volume) && old.inLineage(x.Volume) && v.lacksDataOf(old, x.Volume)
+			size, measured := v.Sizes[x.Volume]
+			return !x.RolledBack && x.holds(v.FinishedAt) && slices.Contains(volumes, x.Volume) && old.inLineage(x.Volume) && measured && lostMost(old.Sizes[x.Volume], size)
 		}) {
 			return old.Number
 		}
@@ -179,6 +178,7 @@ func (t *tx) markShrunk(old *VolumeSnapshot, mark VolumeShrink) {
 }
 
 // StillShrunk reports whether a volume that shrank after the snapshot v has neither been restored nor grown back since.
+// A new database does not count as that at any size.
 func (s *State) StillShrunk(v *VolumeSnapshot, volume string) bool {
 	shrunk := false
 	for _, later := range s.VolumeSnapshots(v.Project) {
@@ -186,8 +186,8 @@ func (s *State) StillShrunk(v *VolumeSnapshot, volume string) bool {
 		if later.Number <= v.Number || later.Node != v.Node || !measured || !later.inLineage(volume) {
 			continue
 		}
-		lost, noDatabase := later.lacksDataOf(v, volume), v.Initialized[volume] != 0 && later.Initialized[volume] == 0
-		if !lost && !shrunk && (!s.HasCopy(later) || declined(v.Sizes[volume], size) || noDatabase) {
+		lost := later.lacksDataOf(v, volume)
+		if !lost && !shrunk && (!s.HasCopy(later) || declined(v.Sizes[volume], size)) {
 			continue // v is still the last readable snapshot from before the loss began
 		}
 		if shrunk = lost; !shrunk {

@@ -40,13 +40,18 @@ func (o View) shrinkAlerts(p *fsm.Project) (out []api.Alert) {
 	return out
 }
 
-// backupShrinkAlerts is like shrinkAlerts for the projects that have backups but no scheduled snapshots.
+// backupShrinkAlerts is like shrinkAlerts for the volumes that have backups but no scheduled snapshots.
 func (o View) backupShrinkAlerts() (out []api.Alert) {
 	for b := range o.State.Backups() {
 		for _, x := range b.Shrunk {
 			p, object := o.State.Project(x.Project), x.Project+"/"+x.Volume+"/backup"
-			if p == nil || !o.State.BackupHere(b) || o.State.SnapshotPolicy(p).Enabled() || fsm.Time(o.State.UptimeSince(x.Uptime)) >= shrinkAlertFor ||
-				slices.ContainsFunc(out, func(a api.Alert) bool { return a.Object == object }) {
+			if p == nil || p.CreateIndex > b.CreateIndex || !o.State.BackupHere(b) || fsm.Time(o.State.UptimeSince(x.Uptime)) >= shrinkAlertFor {
+				continue
+			}
+			policy, r := o.State.SnapshotPolicy(p), p.Restore
+			snapshotted := policy.Enabled() && (policy.Hook == nil || policy.Hook.Volume == x.Volume)
+			restored := r != nil && r.Move == nil && r.Preview == 0 && r.Phase == fsm.RestoreComplete && r.CreatedAt >= b.At && slices.Contains(r.Volumes, x.Volume)
+			if snapshotted || restored || slices.ContainsFunc(out, func(a api.Alert) bool { return a.Object == object }) {
 				continue
 			}
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_shrunk", Object: object, Project: p.Name,

@@ -100,7 +100,6 @@ func TestADatabaseThatInitializesItselfAgainIsALoss(t *testing.T) {
 		"first database":       {[]content{{30, 0}, {30, -1}}, ""},
 		"old version removed":  {[]content{{30, 5}, {30, 2}}, ""},
 		"replaced":             {[]content{{30, 5}, {30, 5}, {29, -1}, {40, -1}}, "has a new database that replaced the earlier one after snapshot 2,"},
-		"while initializing":   {[]content{{30, 5}, {30, 0}, {30, -1}}, "after snapshot 1,"},
 		"emptied and replaced": {[]content{{30, 5}, {0, 0}, {29, -1}}, "after snapshot 1,"},
 	} {
 		log, now := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}), fsm.Now()
@@ -118,9 +117,6 @@ func TestADatabaseThatInitializesItselfAgainIsALoss(t *testing.T) {
 		got := View{State: s, Now: now}.shrinkAlerts(s.Project("db"))
 		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0].Message, c.want)) {
 			t.Errorf("%s: got %+v", name, got)
-		}
-		if warned := s.ChooseSnapshot(fsm.SnapshotQuery{Project: "db", Volumes: []string{"data"}}).BeforeShrink != 0; warned != (c.want != "") {
-			t.Errorf("%s: a recovery warns: %t", name, warned)
 		}
 	}
 }
@@ -144,6 +140,17 @@ func TestBackupsReportALossIfSnapshotsDoNot(t *testing.T) {
 		got := View{State: log.State(), Now: fsm.Now()}.backupAlerts()
 		if (len(got) == 1 && got[0].Kind == "volume_shrunk") != (level == fsm.Level8) {
 			t.Errorf("level %d: got %+v", level, got)
+		}
+		other := log.Until(log.State().Index)
+		other.Must(t, fsm.SnapshotCreate{Project: "db"})
+		other.Must(t, fsm.SnapshotReport{Ref: other.State().VolumeSnapshot("db", 1).Ref(), Root: aDigest}, fsm.ProjectStop{Project: "db"})
+		id := fsm.NewID()
+		other.Must(t, fsm.RestoreStart{ID: id, Project: "db", Snapshot: 1})
+		for _, phase := range []fsm.RestorePhase{fsm.RestoreVerifying, fsm.RestoreStopping, fsm.RestoreWriting} {
+			other.Must(t, fsm.RestoreReport{Project: "db", ID: id, Phase: phase})
+		}
+		if got := (View{State: other.State(), Now: fsm.Now()}).backupAlerts(); len(got) > 0 {
+			t.Errorf("level %d: after a restore, got %+v", level, got)
 		}
 		log.Must(t, fsm.ClusterUptime{Uptime: 2 * fsm.Millis(shrinkAlertFor)})
 		if got := (View{State: log.State(), Now: fsm.Now()}).backupAlerts(); len(got) > 0 {

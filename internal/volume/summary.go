@@ -13,12 +13,18 @@ import (
 type Summary struct {
 	// Sizes has the bytes of data in each volume, without PostgreSQL's WAL, whose size says nothing about the data.
 	Sizes map[string]int64
-	// Initialized has, for each volume that contains a database, when the oldest one was created, in Unix milliseconds.
+	// Initialized has, for each volume that contains a database, when the oldest one was created, in Unix milliseconds. It is 0 if
+	// the volume has a physical backup, because each new one would look like a new database.
 	Initialized map[string]int64
 }
 
-// writtenOnce lists the files that PostgreSQL, MySQL, MariaDB and MongoDB write when they create a database, and do not modify.
-var writtenOnce = []string{"PG_VERSION", "auto.cnf", "db.opt", "storage.bson"}
+var (
+	// writtenOnce lists the files that PostgreSQL, MySQL, MariaDB and MongoDB write when they create a database. Upgrades leave at
+	// least one of them unchanged, unless they create a new data directory.
+	writtenOnce = []string{"PG_VERSION", "auto.cnf", "db.opt", "storage.bson"}
+	// ofBackups lists the files that pg_basebackup, XtraBackup and mariadb-backup add to their copies.
+	ofBackups = []string{"backup_manifest", "xtrabackup_checkpoints", "mariadb_backup_checkpoints"}
+)
 
 // Add counts an entry of an archive, which has size bytes of data.
 func (s *Summary) Add(h *tar.Header, size int64) {
@@ -29,10 +35,12 @@ func (s *Summary) Add(h *tar.Header, size int64) {
 	if !strings.Contains(h.Name, "/pg_wal/") {
 		s.Sizes[name] += size
 	}
-	if h.Typeflag == tar.TypeReg && slices.Contains(writtenOnce, path.Base(h.Name)) {
-		if oldest, found := s.Initialized[name]; !found || h.ModTime.UnixMilli() < oldest {
-			s.Initialized[name] = h.ModTime.UnixMilli()
-		}
+	switch oldest, found := s.Initialized[name]; {
+	case h.Typeflag != tar.TypeReg:
+	case slices.Contains(ofBackups, path.Base(h.Name)):
+		s.Initialized[name] = 0
+	case slices.Contains(writtenOnce, path.Base(h.Name)) && (!found || h.ModTime.UnixMilli() < oldest):
+		s.Initialized[name] = h.ModTime.UnixMilli()
 	}
 }
 

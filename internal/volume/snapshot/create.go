@@ -231,7 +231,6 @@ func (b *Builder) writeManifest(to io.Writer, d *decoder) (packs []Pack, err err
 			return nil, err
 		}
 	}
-	delete(b.result.Initialized, b.Hook.Volume) // a hook may write a new copy of a database each time
 	return m.used, errors.Join(d.end(record), send(w, recordEnd))
 }
 
