@@ -42,7 +42,7 @@ func TestAnotherNodesFullDiskOnlyMakesABackupIncomplete(t *testing.T) {
 	log.DeployImage(t, "shop", "n2", withVolume("data", 1))
 	for _, sent := range []string{"", "a part"} {
 		var c backup.Content
-		if err := AddVolumes(t.Context(), fullNode{sent: sent}, log.State(), newHold(t), &c, func() {}); err != nil || len(c.DataMissing) != 1 {
+		if err := AddVolumes(t.Context(), fullNode{sent: sent}, log.State(), newHold(t), &c, false, func() {}); err != nil || len(c.DataMissing) != 1 {
 			t.Errorf("after %q, the backup lacks %q: %v", sent, c.DataMissing, err)
 		}
 	}
@@ -56,6 +56,24 @@ func TestThisNodesFullDiskEndsABackup(t *testing.T) {
 		})
 		if !errors.Is(err, errNoSpace) || errs.CodeOf(err) != errs.DiskFull {
 			t.Errorf("%v: got %v", full, err)
+		}
+	}
+}
+
+// tooLarge is a node whose volumes do not fit on this one.
+type tooLarge struct{ Volumes }
+
+func (tooLarge) Open(context.Context, string, string, func()) (io.ReadCloser, func() []string, error) {
+	return nil, nil, errNoSpace
+}
+
+func TestVolumesThatFitOnNoNodeAreOmitted(t *testing.T) {
+	log := fsmtest.NewReplicated(t, 2)
+	log.DeployImage(t, "shop", "n2", withVolume("data", 1))
+	for _, lastResort := range []bool{false, true} {
+		var c backup.Content
+		if err := AddVolumes(t.Context(), tooLarge{}, log.State(), newHold(t), &c, lastResort, func() {}); (err == nil && len(c.DataMissing) == 1) != lastResort {
+			t.Errorf("last resort: %t: the backup lacks %q: %v", lastResort, c.DataMissing, err)
 		}
 	}
 }

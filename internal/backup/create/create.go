@@ -53,7 +53,7 @@ type Creator struct {
 // writes the backup. Nothing is written during preparation, so errors and missing content can be reported before any
 // output. The prepared content is released when write returns, or when ctx ends before write is called.
 func (c *Creator) Backup(ctx context.Context, in api.Backup) (write func(io.Writer) error, omitted string, err error) {
-	p, err := c.prepare(ctx, in, func() {})
+	p, err := c.prepare(ctx, in, false, func() {})
 	if err != nil {
 		return nil, "", err
 	}
@@ -98,8 +98,9 @@ func (p *prepared) size() int64 {
 	return size
 }
 
-// prepare collects the content of a backup. It calls progress as the work advances.
-func (c *Creator) prepare(ctx context.Context, in api.Backup, progress func()) (*prepared, error) {
+// prepare collects the content of a backup. It calls progress as the work advances. If lastResort is set, it omits the volumes that
+// do not fit on this node.
+func (c *Creator) prepare(ctx context.Context, in api.Backup, lastResort bool, progress func()) (*prepared, error) {
 	to, err := backup.For(in.Passphrase, in.Recipients)
 	if err != nil {
 		return nil, err
@@ -139,7 +140,7 @@ func (c *Creator) prepare(ctx context.Context, in api.Backup, progress func()) (
 			err = addImages(ctx, c.Images, hold, &content, progress)
 		}
 		if in.Volumes && err == nil {
-			err = AddVolumes(ctx, sameProjects{c.Volumes, c, state}, state, hold, &content, progress)
+			err = AddVolumes(ctx, sameProjects{c.Volumes, c, state}, state, hold, &content, lastResort, progress)
 		}
 		if err != nil {
 			return nil, errors.Join(err, release())

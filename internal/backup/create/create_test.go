@@ -91,7 +91,7 @@ func TestVolumesThatTheEngineDoesNotHaveAreMissing(t *testing.T) {
 	}
 	volumes := &transfer.Volumes{Node: "n1", Replica: log.FSM, Engine: bareEngine{}, Read: bareEngine{}.ReadVolumes}
 	var c backup.Content
-	if err := AddVolumes(t.Context(), volumes, log.State(), nil, &c, func() {}); err != nil {
+	if err := AddVolumes(t.Context(), volumes, log.State(), nil, &c, false, func() {}); err != nil {
 		t.Fatal(err)
 	}
 	if missing := DescribeMissing(c.Manifest); len(c.DataMissing) != 1 || !strings.Contains(missing, "the volumes of project shop on node n1: the node's Docker engine has none") {
@@ -122,7 +122,7 @@ func TestUnreadablePreviewVolumesDoNotMakeABackupIncomplete(t *testing.T) {
 	}
 	volumes := &transfer.Volumes{Node: "n1", Replica: log.FSM, Engine: bareEngine{}, Read: bareEngine{}.ReadVolumes}
 	var c backup.Content
-	if err := AddVolumes(t.Context(), volumes, s, nil, &c, func() {}); err != nil {
+	if err := AddVolumes(t.Context(), volumes, s, nil, &c, false, func() {}); err != nil {
 		t.Fatal(err)
 	}
 	if len(c.DataMissing) != 1 || !strings.HasPrefix(c.DataMissing[0], "project shop ") {

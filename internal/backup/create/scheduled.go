@@ -64,11 +64,10 @@ func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size 
 	if err != nil {
 		return schedule.Created{}, err
 	}
-	if err := c.removePartial(ctx, to, b); err != nil {
-		return schedule.Created{}, err
-	}
-	settings := c.Replica.State().Settings()
-	p, err := c.prepare(ctx, api.Backup{Recipients: settings.BackupRecipients, Volumes: settings.BackupVolumes, Images: settings.BackupImages}, func() { progress(0) })
+	c.removePartial(ctx, to, b)
+	s := c.Replica.State()
+	settings, everyNodeFailed := s.Settings(), b.Failures >= len(slices.Collect(s.Nodes()))
+	p, err := c.prepare(ctx, api.Backup{Recipients: settings.BackupRecipients, Volumes: settings.BackupVolumes, Images: settings.BackupImages}, everyNodeFailed, func() { progress(0) })
 	if err != nil {
 		return schedule.Created{}, err
 	}
@@ -112,18 +111,15 @@ func DescribeMissing(m backup.Manifest) string {
 
 // removePartial removes the partial files that abandoned attempts left at a backup's destination. It also removes the
 // partial files of other backups, because this node may be the only one that can access the directory.
-func (c *Creator) removePartial(ctx context.Context, at store.Store, b *fsm.Backup) error {
+func (c *Creator) removePartial(ctx context.Context, at store.Store, b *fsm.Backup) {
 	for other := range c.Replica.State().Backups() {
 		if other.Former || other.To != b.To || other.Service != b.Service {
 			continue
 		}
 		for _, name := range other.Left {
-			if err := at.Remove(ctx, name); err != nil {
-				return err
-			}
+			_ = at.Remove(ctx, name) // must not prevent new backups; Remove tries again, and reports a failure
 		}
 	}
-	return nil
 }
 
 // Remove deletes a scheduled backup and the partial files of its abandoned attempts.

@@ -92,7 +92,7 @@ func TestServicesOnSeveralNodesGetTheirOwnDataBackOnOne(t *testing.T) {
 	defer hold.Release()
 	var c backup.Content
 	source := nodeArchives{of: map[string][]byte{"n1": packed(t, "of-n1", "db", "cache"), "n2": packed(t, "of-n2", "files", "db")}} // the second db is a leftover
-	if err := AddVolumes(t.Context(), source, log.State(), hold, &c, func() {}); err != nil || len(c.DataMissing) > 0 {
+	if err := AddVolumes(t.Context(), source, log.State(), hold, &c, false, func() {}); err != nil || len(c.DataMissing) > 0 {
 		t.Fatalf("%v, missing %v", err, c.DataMissing)
 	}
 

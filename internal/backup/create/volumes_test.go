@@ -41,7 +41,7 @@ func backUp(t *testing.T, s *fsm.State, of map[string][]string) (c backup.Conten
 	t.Helper()
 	hold := newHold(t)
 	defer hold.Release()
-	if err := AddVolumes(t.Context(), nodeVolumes{t: t, of: of}, s, hold, &c, func() {}); err != nil {
+	if err := AddVolumes(t.Context(), nodeVolumes{t: t, of: of}, s, hold, &c, false, func() {}); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -95,7 +95,7 @@ func TestAProjectThatIsCreatedAgainDuringABackupIsMissing(t *testing.T) {
 	log.Must(t, fsm.ProjectDelete{Name: "shop"})
 	log.DeployImage(t, "shop", "n2", withVolume("data", 1))
 	var c backup.Content
-	if err := AddVolumes(t.Context(), volumes, volumes.state, nil, &c, func() {}); err != nil || len(c.Data) > 0 || len(c.DataMissing) != 1 {
+	if err := AddVolumes(t.Context(), volumes, volumes.state, nil, &c, false, func() {}); err != nil || len(c.Data) > 0 || len(c.DataMissing) != 1 {
 		t.Errorf("the backup has %+v and lacks %q: %v", c.Data, c.DataMissing, err)
 	}
 }
