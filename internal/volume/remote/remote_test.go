@@ -984,3 +984,14 @@ func TestARestoreWhileSnapshotsMoveToAnotherLocation(t *testing.T) {
 		}
 	}
 }
+
+func TestAPassYieldsAfterEachUpload(t *testing.T) {
+	c, turns := newCluster(t), int64(0)
+	c.progressOf("db").yield = func() { turns++ }
+	c.snapshot("db", "pack")
+	for range 2 {
+		if must(t, c.sync("db")); turns != 3 || c.uploads.Load() != 3 {
+			t.Errorf("%d turns for %d uploads, want 3", turns, c.uploads.Load())
+		}
+	}
+}

@@ -292,6 +292,9 @@ func (p *pass) uploadFile(ctx context.Context, own *inventory, v *fsm.VolumeSnap
 		return err
 	}
 	own.sizes[f.Digest], own.good[f.Digest], own.archived[f.Digest] = f.Size, true, false
+	if p.yield != nil {
+		p.yield()
+	}
 	return fault.Point("snapshot.s3.upload.after")
 }
 

@@ -45,7 +45,7 @@ const (
 	verifyInterval = 24 * time.Hour
 	// reportAfter is the number of consecutive failures after which a project's uploads count as failing.
 	reportAfter = 3
-	// maxProjects limits the projects that are synchronized at once. Each buffers one file.
+	// maxProjects limits the projects that are synchronized at once. Each buffers one file. They take turns after each upload.
 	maxProjects = 3
 )
 
@@ -61,7 +61,8 @@ type progress struct {
 	contents *contents             // nil if the last full pass left work to do
 	roots    map[string][]blob.Ref // the files of each snapshot whose root has been read, by digest
 	// good holds inventory.good by URL while passes fail, so that a retry does not read the same files back again.
-	good map[string]map[string]bool
+	good  map[string]map[string]bool
+	yield func() // if set, lets the projects that wait for a slot go first
 }
 
 // Lead works until ctx ends.
@@ -81,7 +82,7 @@ func (u *Uploader) Lead(ctx context.Context) {
 			}
 			w := known[projectDir(p)]
 			if w == nil {
-				w = &progress{}
+				w = &progress{yield: func() { <-slots; slots <- struct{}{} }}
 			}
 			if projects[projectDir(p)] = w; !w.running.TryLock() {
 				continue

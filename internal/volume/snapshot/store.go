@@ -146,6 +146,9 @@ var ErrIncomplete = errors.New("the snapshot has more files to fetch")
 // nil, and returns ErrIncomplete if the result is true.
 func (s *Store) Fetch(ctx context.Context, digest string, verified map[string]bool, download Download, stop func() bool) error {
 	root, err := s.fetchManifest(ctx, digest, verified, download)
+	if err == nil {
+		err = s.checkRoomFor(root.Packs)
+	}
 	for i := 0; err == nil && i < len(root.Packs); i++ {
 		known := verified[root.Packs[i].Digest]
 		if err = s.fetchFile(ctx, root.Packs[i].Ref, verified, download); err == nil && !known && stop != nil && stop() {
@@ -153,6 +156,20 @@ func (s *Store) Fetch(ctx context.Context, digest string, verified map[string]bo
 		}
 	}
 	return err
+}
+
+// checkRoomFor returns errs.DiskFull unless all missing packs fit. A part of them would only take the space of other snapshots.
+func (s *Store) checkRoomFor(packs []Pack) error {
+	var missing int64
+	for _, p := range packs {
+		if _, err := s.Blobs.Stat(p.Digest); errs.CodeOf(err) == errs.NotFound {
+			missing += p.Size
+		}
+	}
+	if missing == 0 {
+		return nil
+	}
+	return s.checkSpace(missing)
 }
 
 // FetchVolumes is like Fetch, but requires only the packs of the named volumes. After an error, it returns those of the volumes

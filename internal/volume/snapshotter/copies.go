@@ -51,6 +51,7 @@ type maintenance struct {
 	// resume has, by project, the unfinished snapshot that was the newest of its node when its copy began. It goes before newer ones, or no copy
 	// would ever be completed while snapshots are created faster than they are copied.
 	resume    map[string]fsm.SnapshotRef
+	tooLarge  map[fsm.SnapshotRef]bool // the snapshots whose last copy did not fit
 	expiry    time.Time
 	losses    uint64 // snapshot.Store.Losses when next was last cleared
 	collected string // hash of the snapshot list at the last garbage collection
@@ -61,7 +62,8 @@ func (m *Snapshotter) maintain(ctx context.Context) {
 	var w maintenance
 	for ctx.Err() == nil {
 		if losses := m.Store.Losses(); time.Now().After(w.expiry) || losses != w.losses {
-			w = maintenance{next: map[fsm.SnapshotRef]time.Time{}, resume: map[string]fsm.SnapshotRef{}, expiry: time.Now().Add(verifyInterval), losses: losses}
+			w = maintenance{next: map[fsm.SnapshotRef]time.Time{}, resume: map[string]fsm.SnapshotRef{}, tooLarge: map[fsm.SnapshotRef]bool{},
+				expiry: time.Now().Add(verifyInterval), losses: losses}
 		}
 		changed, unfinished := m.Replica.Changed(), false
 		verified := sync.OnceValue(func() map[string]bool { return m.Store.Verified(time.Now()) })
@@ -105,6 +107,11 @@ func (m *Snapshotter) takeTurn(ctx context.Context, w *maintenance, project stri
 			continue // leave the disk and the network to the snapshots that services are waiting for
 		}
 		err := m.keep(ctx, v, verified(), t.over)
+		full := errs.CodeOf(err) == errs.DiskFull
+		if full && !w.tooLarge[v.Ref()] {
+			w.collected = ""
+		}
+		w.tooLarge[v.Ref()] = full
 		if errors.Is(err, snapshot.ErrIncomplete) {
 			if !slices.ContainsFunc(queue[:i], func(newer *fsm.VolumeSnapshot) bool { return newer.Node == v.Node }) {
 				w.resume[project] = v.Ref()
@@ -300,7 +307,9 @@ func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
 	w.collected = now
 	keep := map[string]bool{}
 	for _, v := range s.VolumeSnapshots("") {
-		if v.Root != "" && m.holds(v) {
+		// A partial copy that cannot be completed would keep this node from storing any other snapshot.
+		abandoned := w.tooLarge[v.Ref()] && len(v.Copies) > 0 && v.Node != m.Node && !slices.Contains(v.Copies, m.Node) && !slices.Contains(v.Damaged, m.Node)
+		if v.Root != "" && m.holds(v) && !abandoned {
 			keep[v.Root] = true
 		}
 	}

@@ -20,12 +20,18 @@ import (
 const scanRetries = 2
 
 // create creates a pending snapshot and reports the result. If the node stops first, it starts over after the restart.
-func (m *Snapshotter) create(ctx context.Context, v *fsm.VolumeSnapshot) error {
+func (m *Snapshotter) create(ctx context.Context, v *fsm.VolumeSnapshot, pool chan struct{}) error {
 	ctx, cancel := m.while(ctx, func(s *fsm.State) bool {
 		now := s.VolumeSnapshot(v.Project, v.Number)
 		return now != nil && now.Ref() == v.Ref() && now.Error != tooSlow
 	})
 	defer cancel()
+	select {
+	case pool <- struct{}{}:
+		defer func() { <-pool }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	seen := time.Now()
 	if _, err := m.commit(ctx, fsm.SnapshotAttempt{Ref: v.Ref()}); err != nil {
 		return err

@@ -110,7 +110,7 @@ func TestOnlyALimitThatCanBeRaisedGetsThatHint(t *testing.T) {
 		n := newReplayNode(t)
 		n.m.Engine, n.m.Databases = slowScanEngine{}, nil
 		n.log.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady}, command)
-		must(t, n.m.create(t.Context(), n.log.State().VolumeSnapshot("shop", 2)))
+		must(t, n.m.create(t.Context(), n.log.State().VolumeSnapshot("shop", 2), newSlots().plain))
 		var failure string
 		if v := n.log.State().VolumeSnapshot("shop", 2); v == nil {
 			failure = n.log.State().Project("shop").Restore.Error

@@ -77,19 +77,23 @@ const (
 )
 
 // slots limits concurrent snapshots. Those with a hook and those of a point in time have their own pools, because they may run for hours.
-type slots struct{ plain, hooks, recoveries chan struct{} }
+// So do those that a deployment or a stopped service waits for, because a large volume's first snapshot may too.
+type slots struct{ plain, hooks, recoveries, awaited chan struct{} }
 
 func newSlots() slots {
-	return slots{make(chan struct{}, maxCreating), make(chan struct{}, maxCreating), make(chan struct{}, maxCreating)}
+	pool := func() chan struct{} { return make(chan struct{}, maxCreating) }
+	return slots{pool(), pool(), pool(), pool()}
 }
 
 // pool returns the semaphore for a snapshot.
-func (s slots) pool(v *fsm.VolumeSnapshot) chan struct{} {
+func (s slots) pool(v *fsm.VolumeSnapshot, r *fsm.Restore) chan struct{} {
 	switch {
 	case v.Recovered != nil:
 		return s.recoveries
 	case v.Hook != nil:
 		return s.hooks
+	case v.Trigger == fsm.SnapshotDeployment, v.Trigger == fsm.SnapshotRestore, r.Moving() && r.Snapshot == v.Number && r.Phase != fsm.RestoreCopying:
+		return s.awaited
 	}
 	return s.plain
 }
@@ -199,12 +203,7 @@ func (m *Snapshotter) nextJob(s *fsm.State, q queue, slots slots) func(context.C
 			continue
 		}
 		if q.pointInTime == (v.Recovered != nil) {
-			return func(ctx context.Context) error {
-				pool := slots.pool(v)
-				pool <- struct{}{}
-				defer func() { <-pool }()
-				return m.create(ctx, v)
-			}
+			return func(ctx context.Context) error { return m.create(ctx, v, slots.pool(v, p.Restore)) }
 		}
 		if r := p.Restore; v.Recovered != nil && (r.Moving() && r.From == m.Node || r.Active() && r.Owner == m.Node) {
 			return nil // the volumes are leaving this node, which would fail the recovery

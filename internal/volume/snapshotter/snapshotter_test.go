@@ -53,8 +53,16 @@ func TestWhatStartsDuringARecoveryToAPointInTime(t *testing.T) {
 	}
 }
 
-func TestRecoveriesLeaveTheSlotsToOtherSnapshots(t *testing.T) {
-	if s := newSlots(); s.pool(&fsm.VolumeSnapshot{Recovered: &fsm.PointInTime{}}) == s.pool(&fsm.VolumeSnapshot{}) {
+func TestLongSnapshotsLeaveTheSlotsToOthers(t *testing.T) {
+	s := newSlots()
+	move := func(phase fsm.RestorePhase) chan struct{} {
+		return s.pool(&fsm.VolumeSnapshot{Number: 1, Trigger: fsm.SnapshotMove}, &fsm.Restore{Snapshot: 1, Phase: phase, Move: &fsm.Move{}})
+	}
+	plain, awaited := s.pool(&fsm.VolumeSnapshot{}, nil), s.pool(&fsm.VolumeSnapshot{Trigger: fsm.SnapshotRestore}, nil)
+	if s.pool(&fsm.VolumeSnapshot{Recovered: &fsm.PointInTime{}}, nil) == plain || awaited == plain {
 		t.Error("they share a pool")
+	}
+	if move(fsm.RestoreCopying) != plain || move(fsm.RestoreSyncing) != awaited {
+		t.Error("only a move's final snapshot should be awaited")
 	}
 }

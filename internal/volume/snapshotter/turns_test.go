@@ -136,3 +136,25 @@ func TestGarbageIsCollectedDuringACopyAndSparesItsPacks(t *testing.T) {
 		l.want("shared garbage a b db#2")
 	})
 }
+
+func TestACopyThatDoesNotFitLeavesTheSpaceToOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, room := newSlowLink(t), int64(3500)
+		l.m.Store.Space = func() (free, total int64, err error) {
+			files, err := l.m.Store.Blobs.List()
+			for _, f := range files {
+				free -= f.Size
+			}
+			return free + room, 0, err
+		}
+		a, b, post := strings.Repeat("a", 1000), strings.Repeat("b", 1000), strings.Repeat("p", 1000)
+		l.add("db", a, b)
+		l.during[a] = func() { room = 2000; l.add("blog", post) }
+		ctx, cancel := context.WithTimeout(t.Context(), 10*copyRetry)
+		defer cancel()
+		l.m.maintain(ctx)
+		if !slices.Equal(l.events, []string{a, post, "blog#1"}) {
+			t.Errorf("got %.6q", l.events)
+		}
+	})
+}
