@@ -81,18 +81,28 @@ func (p *project) django(manage string, uses func(string) bool) {
 
 // checkDjangoSettings warns about the development values of startproject. It judges only settings that are assigned once.
 func (p *project) checkDjangoSettings(name string) {
+	name = p.settingsFile(name)
 	text := p.read(name)
+	overrides := text
 	// A module for production usually extends a shared one, whose values apply unless it assigns them again.
 	if shared := find(`^from [\w.]*\.(base|common|defaults?) import \*`, text); shared != "" {
+		base := p.read(path.Join(path.Dir(name), shared+".py"))
+		overrides += "\n" + base
 		for _, setting := range []string{"DEBUG", "ALLOWED_HOSTS"} {
 			if assigned := `^([ \t]*` + setting + `\b.*)`; find(assigned, text) == "" {
-				text += "\n" + strings.Join(findAll(assigned, p.read(path.Join(path.Dir(name), shared+".py"))), "\n")
+				text += "\n" + strings.Join(findAll(assigned, base), "\n")
 			}
 		}
 	}
+	overridden := find(`^[ \t]*(django(?:_on)?_heroku\.settings)`, overrides) != "" ||
+		slices.ContainsFunc(findAll(`^[ \t]*from \.*(\S*local\S*) import \*`, overrides), func(module string) bool {
+			file, dir := strings.ReplaceAll(module, ".", "/"), path.Dir(name)
+			return slices.ContainsFunc([]string{dir, path.Dir(dir), path.Dir(path.Dir(dir)), "."}, func(in string) bool {
+				return p.first(path.Join(in, file+".py"), path.Join(in, file, "__init__.py")) != ""
+			})
+		})
 	constant := func(setting, value string) bool {
-		return len(findAll(`^[ \t]*(`+setting+`)\b`, text)) == 1 && find(`^(`+setting+`)\s*=\s*`+value+`[ \t]*(?:#.*)?$`, text) != "" &&
-			find(`^[ \t]*(from \S*local\S* import \*|django(?:_on)?_heroku\.settings)`, text) == ""
+		return len(findAll(`^[ \t]*(`+setting+`)\b`, text)) == 1 && find(`^(`+setting+`)\s*=\s*`+value+`[ \t]*(?:#.*)?$`, text) != "" && !overridden
 	}
 	if constant("DEBUG", "True") {
 		p.warn("%s sets DEBUG = True, so error pages show source code and settings to visitors. Set DEBUG = False", name)
@@ -111,6 +121,25 @@ func (p *project) checkDjangoSettings(name string) {
 	} else if constant("ALLOWED_HOSTS", `\[(?:\s*["'][\w.:\[\]-]+["']\s*,?)+\s*\]`) {
 		p.because("ALLOWED_HOSTS in %s is a fixed list; add this project's domains to it, because Django responds with status 400 on any other", name)
 	}
+}
+
+// settingsFile returns the file with the settings of the module that name would hold, which may be a package. It returns "" for a
+// package that chooses among its modules, or if a variable selects one of them.
+func (p *project) settingsFile(name string) string {
+	const variable = "DJANGO_SETTINGS_MODULE"
+	if p.has(name) {
+		return name
+	}
+	name = strings.TrimSuffix(name, ".py") + "/__init__.py"
+	code := strings.Join(findAll(`^([ \t]*[^#\s][^#\n]*)`, p.read(name)), "\n")
+	imports := slices.DeleteFunc(findAll(`\bfrom (\S+) import \*`, code), func(module string) bool { return strings.Contains(module, "local") })
+	if _, set := p.spec.Env[variable]; set || strings.Contains(p.commands(), variable) || len(imports) > 1 || find(`\b(import_module|__import__|exec|include)\(`, code) != "" {
+		return ""
+	}
+	if only := find(`\Afrom [\w.]*\.(\w+) import \*\s*\z`, code); only != "" {
+		return path.Join(path.Dir(name), only+".py")
+	}
+	return name
 }
 
 // debugSwitch returns the variable whose absence enables DEBUG through a negation, and a value that disables it.

@@ -1,0 +1,20 @@
+package detect
+
+import "testing"
+
+func TestDjangoSettingsInAPackageAreChecked(t *testing.T) {
+	const debug = "sets DEBUG = True"
+	settings := func(init, more string) string {
+		return djangoFiles + files("shop/settings/__init__.py", init, "shop/settings/base.py", "DEBUG = True\nALLOWED_HOSTS = []\n"+more)
+	}
+	const base, local = "from .base import *  # noqa\n", "try:\n    from .local import *\nexcept ImportError:\n    pass"
+	checkCases(t, map[string]productionCase{
+		"one module":          {settings(base, ""), []string{"shop/settings/base.py " + debug, "has none of this project's domains"}},
+		"absent local file":   {settings(base, local), []string{debug}},
+		"local file":          {settings(base, local) + files("shop/settings/local.py", "DEBUG = False"), []string{"!" + debug}},
+		"local in a package":  {settings(base+local, ""), []string{debug}},
+		"chosen at run time":  {settings(base+"if LIVE:\n    from .live import *", ""), []string{"!" + debug}},
+		"chosen by a command": {settings(base, "") + files("Procfile", "web: DJANGO_SETTINGS_MODULE=shop.settings.live gunicorn shop.wsgi"), []string{"!" + debug}},
+		"production module":   {settings("from .live import *", "") + files("shop/settings/live.py", base+"DEBUG = False"), []string{"!" + debug, "ALLOWED_HOSTS in shop/settings/live.py"}},
+	})
+}
