@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 )
 
 const (
@@ -64,6 +65,9 @@ func (p *project) findDjangoData(root string, files []string) {
 		p.addStore(store{what: uploadData, dir: root, setting: "MEDIA_ROOT"})
 	} else if dir, unless := djangoPath(base, value); dir != "" {
 		p.addStore(store{what: uploadData, dir: dir, setting: "MEDIA_ROOT", unless: unless})
+	} else if len(mountedPaths(p.spec)) == 0 && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh && find(`^(DEFAULT_FILE_STORAGE)\b`, settings) == "" {
+		p.warn("cannot determine the directory in MEDIA_ROOT, so no volume keeps the uploaded files, and they are lost when the container is replaced. Unless production uses object storage, " +
+			"add volumes: [\"data:/data\"] to kontiki.yaml and set MEDIA_ROOT to /data/uploads. If the project is live, first save the files with kontiki exec")
 	}
 }
 

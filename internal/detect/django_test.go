@@ -18,3 +18,13 @@ func TestDjangoSettingsInAPackageAreChecked(t *testing.T) {
 		"production module":   {settings("from .live import *", "") + files("shop/settings/live.py", base+"DEBUG = False"), []string{"!" + debug, "ALLOWED_HOSTS in shop/settings/live.py"}},
 	})
 }
+
+func TestComputedMediaRootGetsAWarning(t *testing.T) {
+	const unknown = "cannot determine the directory in MEDIA_ROOT"
+	computed, photos := djangoWith(`":memory:"`, `MEDIA_ROOT = below("media")`), files("photos/models.py", "image = models.ImageField()")
+	checkCases(t, map[string]productionCase{
+		"uploads":    {computed + photos, []string{unknown, "!VOLUME"}},
+		"no uploads": {computed, []string{"!" + unknown}},
+		"volume":     {computed + photos + files("kontiki.yaml", `volumes: ["data:/data"]`), []string{"!" + unknown}},
+	})
+}
