@@ -146,6 +146,7 @@ func (p *project) settingsFile(name string) string {
 func debugSwitch(settings string) (variable, value string) {
 	const lookup = `(?:os\.)?(?:getenv|environ\.get)\(["'](\w+)["']\)`
 	expression := find(`^DEBUG\s*=\s*(.*?)[ \t]*(?:#.*)?$`, settings)
+	expression = cmp.Or(find(`^\((.*)\)$`, expression), expression)
 	if name := find(`^not (\w+)$`, expression); name != "" {
 		expression = "not " + find(`^`+name+`\s*=\s*(.*?)[ \t]*(?:#.*)?$`, settings)
 	}

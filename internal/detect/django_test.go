@@ -28,3 +28,10 @@ func TestComputedMediaRootGetsAWarning(t *testing.T) {
 		"volume":     {computed + photos + files("kontiki.yaml", `volumes: ["data:/data"]`), []string{"!" + unknown}},
 	})
 }
+
+func TestDebugSwitchInParentheses(t *testing.T) {
+	checkCases(t, map[string]productionCase{
+		"on by default":  {djangoFiles + files("shop/settings.py", `DEBUG = (os.getenv("VERBOSE") != "no")  # (see above)`), []string{"VERBOSE is required; set it to no"}},
+		"off by default": {djangoFiles + files("shop/settings.py", `DEBUG = (os.getenv("VERBOSE") == "yes")`), []string{"!VERBOSE is required"}},
+	})
+}
