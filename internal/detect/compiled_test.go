@@ -81,3 +81,23 @@ func TestSQLxFixMatchesItsVersion(t *testing.T) {
 		"new": {with("0.8"), []string{"commit the .sqlx folder"}},
 	})
 }
+
+func TestGoServerIsChosenAmongPrograms(t *testing.T) {
+	const tool, thin, server = "package main", "package main\nimport \"example.com/shop/app\"", "package main\nhttp.ListenAndServe(address, nil)"
+	programs := func(pairs ...string) string {
+		input := files("go.mod", "module example.com/shop")
+		for i := 0; i < len(pairs); i += 2 {
+			input += files("cmd/"+pairs[i]+"/main.go", pairs[i+1])
+		}
+		return input
+	}
+	checkCases(t, map[string]productionCase{
+		"only one listens":       {programs("shop", tool, "gateway", server), []string{"start command: bin/gateway "}},
+		"client and daemon":      {programs("shop", thin, "preview", server, "shopd", server), []string{"start command: bin/shopd "}},
+		"only a server's name":   {programs("seed", tool, "shop-server", thin), []string{"start command: bin/shop-server "}},
+		"usual name listens":     {programs("shop", server, "shopd", server), []string{"start command: bin/shop "}},
+		"usual name may listen":  {programs("shop", thin, "preview", server), []string{"start command: bin/shop "}},
+		"ambiguous":              {programs("shop", tool, "admin", server, "store", server), []string{"no start command"}},
+		"another program's port": {programs("shop", server, "preview", "package main\nhttp.ListenAndServe(\":4000\", nil)"), []string{"!4000"}},
+	})
+}

@@ -29,20 +29,22 @@ func detectGo(p *project) error {
 	}
 	module := strings.TrimSuffix(find(`^module\s+"?([^\s"]+)`, mod), find(`^module\s+"?[^\s"]+(/v\d+)"?\s*$`, mod))
 	programs := p.mainPackages()
+	all := slices.Clone(programs)
 	binary := func(dir string) string { return path.Base(path.Join(module, dir)) }
 	if len(programs) == 0 && p.settings.Command == "" {
 		return unsupported("Go module has no main package in its root, a top-level folder or cmd/", "set build.command and build.start in kontiki.yaml")
 	}
 	if p.needsStart() {
-		likely := slices.IndexFunc(programs, func(dir string) bool {
-			return len(programs) == 1 || slices.Contains([]string{path.Base(module), "server", "web", "api", "app"}, binary(dir))
-		})
-		if likely < 0 {
+		server := p.goServer(module, programs)
+		if server == "" {
 			return errs.New(errs.NoIndex, "found a Go project, but no start command; main packages found: %s", errs.ClipTo(strings.Join(programs, ", "), 200)).
 				WithHint("add a Procfile with a line such as \"web: bin/NAME\", or set build.start in kontiki.yaml")
 		}
-		programs = programs[likely : likely+1]
+		programs = []string{server}
 		p.start, p.startFrom = quote("bin/"+binary(programs[0])), "the main package in "+programs[0]
+	}
+	if started := func(dir string) bool { return p.start == "bin/"+binary(dir) }; slices.ContainsFunc(all, started) {
+		p.otherPrograms = slices.DeleteFunc(all, started)
 	}
 	if len(programs) == 1 {
 		p.mainFile = p.first(path.Join(programs[0], "main.go"), path.Join(programs[0], "server.go"))
@@ -60,6 +62,43 @@ func detectGo(p *project) error {
 	}
 	p.addAssets(true)
 	return nil
+}
+
+// goServer returns the main package to start, or "" if that is ambiguous. A program with a usual name may be live and listen in a
+// package that it imports, so it gives way only if it cannot listen, or if another program is named as its server.
+func (p *project) goServer(module string, programs []string) string {
+	if len(programs) == 1 {
+		return programs[0]
+	}
+	named := func(dirs []string, names ...string) string {
+		return cmp.Or(slices.DeleteFunc(slices.Clone(dirs), func(dir string) bool { return !slices.Contains(names, path.Base(path.Join(module, dir))) })...)
+	}
+	var listening, opaque []string // an opaque program imports packages outside the standard library
+	for _, dir := range programs[:min(len(programs), 20)] {
+		var text string
+		files := slices.DeleteFunc(p.glob(path.Join(dir, "*.go")), isTestName)
+		for _, name := range files[:min(len(files), 20)] {
+			text += string(p.head(name, 64<<10)) + "\n"
+		}
+		if find(`^[^/\n]*(\.(?:Listen(?:AndServe\w*|TLS)?|Serve(?:TLS)?)\(|\bhttp\.Server\{|\b(?:gin|echo|fiber)\.(?:New|Default)\()`, text) != "" {
+			listening = append(listening, dir)
+		} else if len(files) > 20 || strings.Contains(text, `"`+module+"/") || find(`^(?:import)?[ \t]+(?:[\w.]+ )?"([\w-]+\.[\w.-]+/)`, text) != "" {
+			opaque = append(opaque, dir)
+		}
+	}
+	name := path.Base(module)
+	usual, server := named(programs, name, "server", "web", "api", "app"), named(slices.Concat(listening, opaque), name+"d", name+"-server", "server")
+	switch {
+	case slices.Contains(listening, usual), slices.Contains(opaque, usual) && (usual != named(programs, name) || !slices.Contains(listening, server)):
+		return usual
+	case server != "":
+		return server
+	case len(listening) == 1:
+		return listening[0]
+	case len(listening) > 1:
+		return named(listening, name, "web", "api", "app")
+	}
+	return cmp.Or(usual, named(programs, name+"d", name+"-server"))
 }
 
 // sqliteTags returns the flag for the features of go-sqlite3 that the project's own build enables, or "". Without it, the program

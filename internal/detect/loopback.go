@@ -3,6 +3,7 @@ package detect
 import (
 	"cmp"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -123,6 +124,9 @@ func (p *project) reportListener(sources []sourceFile) {
 		defaultsTo  = `(?i)\b(?:default_?)?port(?:: u16)? :?= (?:[\w.]+\.unwrap_or\()?"?([3-9]\d{3})\b`
 		mayReadPort = `(\("PORT"|(?:\{|(?i:env).{0,20})\bPORT\b|\b8080\b|envconfig|AutomaticEnv)`
 	)
+	sources = slices.DeleteFunc(slices.Clone(sources), func(s sourceFile) bool {
+		return extension(s.name) == ".go" && slices.Contains(p.otherPrograms, path.Dir(s.name))
+	})
 	if !p.portUnknown || !strings.HasPrefix(p.start, "bin/") && p.start != "./start-app" || strings.Contains(p.start, " ") ||
 		slices.ContainsFunc(sources, func(s sourceFile) bool { return find(mayReadPort, s.text) != "" }) {
 		return

@@ -38,10 +38,11 @@ type project struct {
 	release          string
 	workers          []Process
 	output           string
-	mainFile         string // the source file that starts the server, if it is known
-	documentRoot     string // the directory that Apache serves, or ""
-	node             int    // the major version of Node.js in the build, or 0
-	portUnknown      bool   // nothing in the settings, the start command or the main file selects the port
+	mainFile         string   // the source file that starts the server, if it is known
+	otherPrograms    []string // the directories of the Go programs that the start command does not run
+	documentRoot     string   // the directory that Apache serves, or ""
+	node             int      // the major version of Node.js in the build, or 0
+	portUnknown      bool     // nothing in the settings, the start command or the main file selects the port
 	skipped          []skippedScript
 }
 
