@@ -119,7 +119,7 @@ func (p *project) searchSources() {
 	}) && find(`("[\w:-]*(?:build|start|install)[\w:-]*"\s*:.*(?:migrate|db push))`, p.read("package.json")) == "" {
 		p.noteMigrations()
 	}
-	if script := find(`"((?:pre|post)?(?:build|install)|[\w]+-(?:post)?build)"\s*:.*(?:migrate deploy|db push|migrate:latest|drizzle-kit (?:migrate|push))`, p.read("package.json")); script != "" {
+	if script := p.migratingBuildScript(); script != "" {
 		p.because("the %s script migrates the database, but a build cannot reach one from kontiki db add; for such a database, move that command to \"release\" in kontiki.yaml", script)
 	}
 }

@@ -2,6 +2,7 @@ package detect
 
 import (
 	"cmp"
+	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -121,4 +122,24 @@ func (p *project) installCalled(manager string, manifests ...packageJSON) (setup
 		}
 	}
 	return setup
+}
+
+// migratingBuildScript returns the name of a build or install script that migrates the database, itself or through other scripts, or "".
+func (p *project) migratingBuildScript() string {
+	var manifest packageJSON
+	_ = json.Unmarshal([]byte(p.read("package.json")), &manifest) // without a valid file, there are no scripts
+	// Each script is searched once.
+	pending := maps.Clone(manifest.Scripts)
+	var migrates func(name string) bool
+	migrates = func(name string) bool {
+		script := pending[name]
+		delete(pending, name)
+		return script != "" && len(manifest.Scripts)-len(pending) <= 50 && (find(`(migrate deploy|db push|migrate:latest|drizzle-kit (?:migrate|push))`, script) != "" ||
+			slices.ContainsFunc(findAll(`\b(?:npm|yarn|pnpm|bun) (?:run(?:-script)? )?(?:-\S+ )*([\w:.-]+)`, script), migrates))
+	}
+	names := findAll(`^((?:pre|post)?(?:build|install)|\w+-(?:post)?build)$`, strings.Join(slices.Sorted(maps.Keys(pending)), "\n"))
+	if i := slices.IndexFunc(names, migrates); i >= 0 {
+		return names[i]
+	}
+	return ""
 }

@@ -193,3 +193,15 @@ func TestUninstalledAssetPackagesAreReported(t *testing.T) {
 		"after the fix": {djangoFiles + nodeFiles("styles", "build", "true") + settings, []string{"!" + warning, "npm install"}},
 	})
 }
+
+func TestMigrationInACalledScriptIsNoted(t *testing.T) {
+	const note = "script migrates the database"
+	with := func(postbuild string) string {
+		return nodeFiles("next", "build", "next build", "postbuild", postbuild, "setup", "yarn db:up", "db:up", "drizzle-kit migrate", "loop", "npm run loop")
+	}
+	checkCases(t, map[string]productionCase{
+		"directly":   {with("npm run db:up"), []string{"the postbuild " + note}},
+		"indirectly": {with("echo done && pnpm run setup"), []string{"the postbuild " + note}},
+		"not called": {with("npm run loop"), []string{"!" + note}},
+	})
+}
