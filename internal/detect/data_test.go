@@ -278,3 +278,19 @@ func TestUnusedActiveStorageGetsNoNewVolume(t *testing.T) {
 		t.Errorf("the live project loses its volume:\n%s", got)
 	}
 }
+
+func TestRailsJobsWithoutAWorkerGetAWarning(t *testing.T) {
+	const idle = "Rails queues with"
+	queue := func(adapter string) string {
+		return railsFiles + files("config/environments/production.rb", "  config.active_job.queue_adapter = :"+adapter, "app/jobs/application_job.rb", "")
+	}
+	job := files("app/jobs/invoice_job.rb", "")
+	checkCases(t, map[string]productionCase{
+		"no worker":      {queue("sidekiq") + job, []string{idle, "worker: bundle exec sidekiq", "!SOLID_QUEUE_IN_PUMA"}},
+		"worker":         {queue("sidekiq") + job + files("Procfile", "web: puma\nworker: sidekiq"), []string{"!" + idle}},
+		"no jobs":        {queue("solid_queue"), []string{"!" + idle}},
+		"in the process": {queue("async") + job, []string{"!" + idle}},
+		"Puma's option":  {queue("solid_queue") + job + files("config/puma.rb", `plugin :solid_queue if ENV["SOLID_QUEUE_IN_PUMA"]`), []string{"unless SOLID_QUEUE_IN_PUMA is set"}},
+		"always in Puma": {queue("solid_queue") + job + files("config/puma.rb", "plugin :solid_queue"), []string{"!" + idle}},
+	})
+}

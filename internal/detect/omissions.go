@@ -335,3 +335,40 @@ func (p *project) reportLaravelWorkers() {
 		p.warn("unless QUEUE_CONNECTION is sync, Laravel's queued jobs do not run. Add \"worker: php artisan queue:work\" to a Procfile that also has \"web: %s\"", p.start)
 	}
 }
+
+// railsWorkers has the worker's command for each adapter of Active Job that requires one.
+var railsWorkers = map[string]string{"solid_queue": "rake solid_queue:start", "sidekiq": "sidekiq", "good_job": "good_job start",
+	"delayed_job": "rake jobs:work", "resque": "rake environment resque:work QUEUE='*'"}
+
+// reportRailsWorker warns about queued jobs that no process runs. start is the web process.
+func (p *project) reportRailsWorker(start string) {
+	const setting = `^[ \t]*config\.active_job\.queue_adapter *= *([^#\n]*)`
+	config, puma := p.read("config/environments/production.rb")+"\n"+p.read("config/application.rb"), p.read("config/puma.rb")
+	adapter := strings.Trim(find(setting, config), `:"' `)
+	// Another command may start the worker.
+	if railsWorkers[adapter] == "" || len(p.workers) > 0 || p.output != "" || find(`\b(puma|rails s(?:erver)?)\b`, start) == "" || find(`((?:^|[^&])&(?:[^&]|$))`, start) != "" {
+		return
+	}
+	embedded := find(`^([^#\n]*(?:plugin\W+solid_queue|configure_embed).*)`, puma)
+	variable := ""
+	if embedded != "" {
+		variable = find(`^[^#\n]*\b(SOLID_QUEUE_IN_PUMA)\b`, puma)
+	}
+	if _, set := p.spec.Env[variable]; set || embedded != "" && (variable == "" || strings.Contains(start, variable) || find(`(unless|production|true["']\))`, embedded) != "") {
+		return
+	}
+	if _, set := p.spec.Env["GOOD_JOB_EXECUTION_MODE"]; adapter == "good_job" && (set || find(`(execution_mode\W+(?:async|inline))`, config+p.read("config/initializers/good_job.rb")) != "") {
+		return
+	}
+	// A new application has an adapter and no jobs.
+	if !slices.ContainsFunc(p.glob("app/jobs/*.rb", "app/jobs/*/*.rb"), func(name string) bool { return name != "app/jobs/application_job.rb" }) &&
+		!p.mentions(`^[^#\n]*\.deliver_later\b`, "app/models/*.rb", "app/controllers/*.rb") {
+		return
+	}
+	worker := fmt.Sprintf(`"worker: bundle exec %s" to a Procfile that also has "web: %s"`, railsWorkers[adapter], start)
+	if variable != "" {
+		p.warn("unless %s is set, the jobs that Rails queues with %s do not run. Set it to true with kontiki env set, or add %s", variable, adapter, worker)
+	} else {
+		p.warn("the jobs that Rails queues with %s do not run. Unless another project runs them, add %s", adapter, worker)
+	}
+}

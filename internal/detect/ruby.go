@@ -55,6 +55,7 @@ func detectRuby(p *project) error {
 		p.checkRailsSetup(gemfile)
 		p.checkMailerHost(uses)
 		start, from = "bundle exec rails server --binding 0.0.0.0 --port $PORT", "Rails"
+		p.reportRailsWorker(cmp.Or(p.start, start))
 	case p.needsStart() && p.has("_config.yml") && (uses("jekyll|github-pages") || p.isJekyllTheme(gemfile)):
 		p.names, p.env = append(p.names, "Jekyll"), append(p.env, "JEKYLL_ENV=production")
 		p.build, p.output = []string{"bundle exec jekyll build"}, "_site"
