@@ -81,3 +81,15 @@ func TestUnreachableServerGetsAWarning(t *testing.T) {
 		"foreground":      {crate("daemonize = '1'", "") + files("Procfile", "web: bin/a -f"), []string{silent}},
 	})
 }
+
+func TestComposerPlatformSelectsPHP(t *testing.T) {
+	with := func(platform, require string) string {
+		return files("index.php", "", "composer.json", `{"config": {"platform": {"php": `+platform+`}}, "require": {`+require+`}}`)
+	}
+	checkCases(t, map[string]productionCase{
+		"only source":  {with(`"7.4.3"`, ""), []string{"PHP 7.4 (config.platform in composer.json)"}},
+		"with a range": {with(`"8.1.0"`, `"php": "^8.1"`), []string{"PHP 8.4 (composer.json)"}},
+		"too old":      {with(`"5.6"`, ""), []string{"PHP 8.4"}},
+		"disabled":     {with("false", ""), []string{"PHP 8.4"}},
+	})
+}
