@@ -104,6 +104,7 @@ func (p *project) nodeVersion(root *project) string {
 	}
 	version := p.lockedVersion("Node.js", nodeVersions, lock, limits, requests...)
 	p.node = numbers(version)[0]
+	p.lacksNpmCI = resolveVersion("<8.12 || 9 || 10 <10.3", []string{version}) == version
 	if major := find(`^[\^~]?([1-8])\.`, manifest.version("better-sqlite3")); major != "" && p.node >= 24 && p.settings.Image == "" {
 		p.warn("better-sqlite3 %s does not compile for Node.js %d, so the build fails. Upgrade the package, or select an older Node.js in .nvmrc", major, p.node)
 	}

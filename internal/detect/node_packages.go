@@ -59,10 +59,10 @@ func (p *project) installNode(root *project) (manager string, setup []string) {
 	// Each command installs the development dependencies, which builds need, regardless of NODE_ENV.
 	tool, install, frozen, noScripts, rebuild := manager, "", " --frozen-lockfile", " --ignore-scripts", "npm rebuild"
 	switch {
-	case manager == "npm" && lock != "":
+	case manager == "npm" && lock != "" && (!p.lacksNpmCI || version != ""):
 		install, frozen = "npm ci --include=dev --no-audit --no-fund", ""
 	case manager == "npm":
-		install = "npm install --include=dev --no-audit --no-fund"
+		install, frozen = "npm install --include=dev --no-audit --no-fund", ""
 	case manager == "pnpm" && numbers(version)[0] >= 12: // it ignores NODE_ENV, and its first releases reject --prod=false
 		install, rebuild = "pnpm install", "pnpm rebuild --recursive"
 	case manager == "pnpm":
@@ -146,7 +146,7 @@ func (p *project) installFolders(manifest packageJSON, manager string) (setup []
 			continue
 		}
 		const install = `\b(?:install|ci|i)\b`
-		folder := &project{tree: p.tree, dir: path.Join(p.dir, dir)}
+		folder := &project{tree: p.tree, dir: path.Join(p.dir, dir), lacksNpmCI: p.lacksNpmCI}
 		own := decode[packageJSON](folder, "package.json")
 		needed := slices.Concat(slices.Collect(maps.Keys(own.Dependencies)), slices.Collect(maps.Keys(own.DevDependencies)))
 		if find(`(`+install+`[^&;\n]*`+name+`|`+name+`.*(?:`+install+`|yarn\s*(?:&|$)))`, scripts) != "" || len(slices.DeleteFunc(needed, manifest.uses)) == 0 {

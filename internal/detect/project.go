@@ -42,6 +42,7 @@ type project struct {
 	otherPrograms    []string // the directories of the Go programs that the start command does not run
 	documentRoot     string   // the directory that Apache serves, or ""
 	node             int      // the major version of Node.js in the build, or 0
+	lacksNpmCI       bool     // the npm of that version is older than 5.7
 	portUnknown      bool     // nothing in the settings, the start command or the main file selects the port
 	skipped          []skippedScript
 }

@@ -584,3 +584,11 @@ func TestQueriesDuringTheBuildGetAWarning(t *testing.T) {
 		"no client":   {nodeFiles("next") + files("pages/a.js", query+"export const getStaticProps = list"), []string{"!" + warning}},
 	})
 }
+
+func TestOldNpmInstallsWithoutCI(t *testing.T) {
+	cases := map[string]productionCase{}
+	for version, command := range map[string]string{"6": "install", "8.11.4": "install", "8.12.0": "ci", "8": "ci", "9": "install", "10.2.1": "install", "10.3": "ci", "10": "ci", "22": "ci"} {
+		cases[version] = productionCase{expressWith("") + files("package-lock.json", "{}", ".nvmrc", version), []string{"npm " + command + " --include=dev", "!--frozen-lockfile"}}
+	}
+	checkCases(t, cases)
+}
