@@ -92,6 +92,20 @@ func DevelopmentModes(env map[string]string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(env)), func(name string) bool { return !developmentMode.MatchString(name + "=" + env[name]) })
 }
 
+// FromArguments returns the variables that the stage sets to the value of one of the build arguments.
+func (s Stage) FromArguments(args map[string]string) map[string]string {
+	env := map[string]string{}
+	for _, assignment := range s.env {
+		name, value, _ := strings.Cut(assignment, "=")
+		if argument, ok := args[find(`^\$\{?(\w+)(?::?-[^}]*)?\}?$`, value)]; ok {
+			env[name] = argument
+		} else {
+			delete(env, name)
+		}
+	}
+	return env
+}
+
 // isApache reports whether the stage is based on the official image of PHP with Apache.
 func (s Stage) isApache() bool {
 	return find(`^(?:docker\.io/)?(?:library/)?(php):\S*apache`, s.base) != ""

@@ -3,6 +3,7 @@ package compose
 import (
 	"cmp"
 	"io/fs"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -64,12 +65,19 @@ func (s *service) warnOfDevelopment() {
 		s.warn(s.at("build", "dockerfile"), "%s is meant for development. Use a production Dockerfile, %s", dockerfile, s.alternatives())
 	}
 	const advice = "the service is %s and runs in a development or debug mode, which can reveal code and secrets. Set a production value for %s"
-	switch modes := strings.Join(detect.DevelopmentModes(s.out.Env), ", "); {
+	env, at := map[string]string{}, s.at("environment")
+	if s.in.Build != nil {
+		env = image.FromArguments(s.in.Build.Args.ToMapping())
+	}
+	if maps.Copy(env, s.out.Env); len(detect.DevelopmentModes(s.out.Env)) == 0 {
+		at = s.at("build", "args")
+	}
+	switch modes := strings.Join(detect.DevelopmentModes(env), ", "); {
 	case modes == "":
 	case !s.compose.Worker:
-		s.warn(s.at("environment"), advice, "public", modes)
+		s.warn(at, advice, "public", modes)
 	case s.in.Build != nil && !s.out.OneShot && !s.isDatastore() && slices.ContainsFunc(s.services, func(front *service) bool { return !front.compose.Worker && front.dependsOn(s) }):
-		s.warn(s.at("environment"), advice, "behind a public service", modes)
+		s.warn(at, advice, "behind a public service", modes)
 	}
 }
 

@@ -262,3 +262,20 @@ func TestSourceOfARoutedServiceIsChecked(t *testing.T) {
 		equal(t, c.base+" "+c.service+"hosts", strings.Contains(strings.Join(app.Warnings, ""), "status 400"), c.hosts)
 	}
 }
+
+func TestDevelopmentModeFromABuildArgumentIsReported(t *testing.T) {
+	for _, c := range []struct {
+		instructions, more string
+		want               bool
+	}{
+		{"ENV APP_ENV=${MODE}", "", true},
+		{"ENV APP_ENV $MODE", "", true},
+		{"ENV APP_ENV=$MODE", ", environment: {APP_ENV: production}", false},
+		{"ENV APP_ENV=$MODE\nENV APP_ENV=production", "", false},
+		{"RUN make $MODE", "", false},
+	} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {build: {context: ., args: {MODE: development}}, ports: ['80:80']" + c.more + "}}",
+			"Dockerfile": "FROM a\nARG MODE\n" + c.instructions}, Options{})
+		equal(t, c.instructions+c.more, strings.Contains(strings.Join(app.Warnings, "\n"), "Set a production value for APP_ENV"), c.want)
+	}
+}
