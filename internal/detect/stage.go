@@ -174,6 +174,7 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 		p.reportDevelopmentImage(dockerfile, stage)
 		p.reportServedFiles(dockerfile, stage)
 		p.reportMountedSettings(dockerfile, stage)
+		p.reportOtherTargets(dockerfile)
 		if bareImage.MatchString(stage.base) && len(stage.volumes)+len(mountedPaths(spec)) == 0 && p.has(".gitignore") {
 			p.reportIgnoredSettings(p.readSources(p.nearestFiles()), dockerfile+p.scriptsOf(stage)+strings.Join(p.warnings, "\n"))
 		}

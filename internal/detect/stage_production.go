@@ -146,9 +146,25 @@ func (p *project) reportMountedSettings(dockerfile string, stage Stage) {
 	}
 }
 
+// reportOtherTargets warns if the unused compose file runs several stages of the Dockerfile, and no setting selects one.
+func (p *project) reportOtherTargets(dockerfile string) {
+	compose := cmp.Or(p.glob(composeFiles...)...)
+	var targets []string
+	for _, service := range composeServices(p.read(compose)) {
+		target := find(`^[^#\n]*\btarget: *["']?([A-Za-z][\w.-]*)`, service)
+		if target != "" && isBuilt(service) && find(`(?i)(dev|test|lint|debug|build)`, target) == "" && find(`^ +(profiles) *:`, service) == "" && ParseStage(dockerfile, target).Name != "" {
+			targets = append(targets, target)
+		}
+	}
+	if targets = slices.Compact(slices.Sorted(slices.Values(targets))); len(targets) > 1 && p.spec.Build.Target == "" {
+		p.warn("%s runs several stages of the Dockerfile (%s), and only the last stage is deployed. To deploy all of them, pass -f %s. To choose one, set build.target in kontiki.yaml",
+			compose, errs.ClipTo(strings.Join(targets, ", "), 200), path.Join(p.dir, compose))
+	}
+}
+
 // composeServices returns the text of each service in a compose file.
 func composeServices(compose string) []string {
-	services := find(`^services:.*\n((?:(?:[ #].*)?(?:\n|\z))*)`, compose)
+	services := find(`^services *:.*\n((?:(?:[ #].*)?(?:\n|\z))*)`, compose)
 	indent := find(`^( +)[^\s#]`, services)
 	if indent == "" || len(indent) > 16 {
 		return nil

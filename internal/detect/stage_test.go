@@ -310,3 +310,13 @@ func TestUploadsBelowADataVariableGetNoWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestStagesThatOnlyTheComposeFileRunsAreReported(t *testing.T) {
+	const dockerfile = "FROM a AS dev\nFROM a AS app\nFROM b AS proxy"
+	for second, want := range map[string]bool{"app": true, "proxy": false, "dev": false, "absent": false, "app\n    profiles: [tools]": false} {
+		tree := treeOf(files("compose.yaml", "services :\n  one:\n    build:\n      context: .\n      target: proxy\n  two:\n    build:\n      context: .\n      target: "+second))
+		if got := SourceWarnings(dockerfile, tree, specWithPort()); strings.Contains(strings.Join(got, ""), "several stages of the Dockerfile (app, proxy)") != want || !want && got != nil {
+			t.Errorf("%q: got %q", second, got)
+		}
+	}
+}
