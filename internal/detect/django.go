@@ -89,7 +89,7 @@ func (p *project) checkDjangoSettings(name string) {
 		base := p.read(path.Join(path.Dir(name), shared+".py"))
 		overrides += "\n" + base
 		for _, setting := range []string{"DEBUG", "ALLOWED_HOSTS"} {
-			if assigned := `^([ \t]*` + setting + `\b.*)`; find(assigned, text) == "" {
+			if assigned := `^([ \t]*` + setting + `\b(?:[^\n#\[]*\[(?:"[^"\n]*"|'[^'\n]*'|[^\]])*\])?.*)`; find(assigned, text) == "" {
 				text += "\n" + strings.Join(findAll(assigned, base), "\n")
 			}
 		}

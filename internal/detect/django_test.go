@@ -35,3 +35,14 @@ func TestDebugSwitchInParentheses(t *testing.T) {
 		"off by default": {djangoFiles + files("shop/settings.py", `DEBUG = (os.getenv("VERBOSE") == "yes")`), []string{"!VERBOSE is required"}},
 	})
 }
+
+func TestInheritedListOfHostsSpansLines(t *testing.T) {
+	hosts := func(list string) string {
+		return djangoFiles + files("shop/settings.py", "from .base import *", "shop/base.py", "ALLOWED_HOSTS = [\n"+list+"]\nAPPS = [\n]")
+	}
+	checkCases(t, map[string]productionCase{
+		"local": {hosts("    '[::1]',\n    'localhost',\n"), []string{"has none of this project's domains"}},
+		"fixed": {hosts("    '.shop.example',\n"), []string{"is a fixed list"}},
+		"any":   {hosts("    '*',\n"), []string{"!ALLOWED_HOSTS in"}},
+	})
+}
