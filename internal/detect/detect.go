@@ -338,7 +338,7 @@ func (p *Plan) Summary() []string {
 // noStart returns the error for a stack whose start command cannot be determined.
 func noStart(stack, looked string) error {
 	return errs.New(errs.NoIndex, "found a %s project, but %w: looked for a Procfile and %s", stack, errNoStart, looked).
-		WithHint("add a Procfile with a line such as \"web: COMMAND\", set build.start in kontiki.yaml, or add a Dockerfile")
+		WithHint("add a Procfile with a line such as \"web: COMMAND\", set build.start in kontiki.yaml, or add a Dockerfile. For a static site, set build.command and build.output instead")
 }
 
 // noteMigrations points out that nothing migrates the database of a framework that has migrations.
