@@ -297,21 +297,46 @@ func (p *project) findSystemData(sources []sourceFile) {
 			case isFreeDirectory(dir):
 				p.addGuess(dir, s.name, line)
 			case within(dir, "/tmp"):
-				p.reportTemporaryStorage(s.name, line, dir)
+				p.reportTemporaryStorage(sources, s.name, line, dir)
 			}
 		}
 	}
 }
 
-// reportTemporaryStorage warns about a line that sets the application's storage to a directory in /tmp. A project with a volume has
-// probably overridden the setting.
-func (p *project) reportTemporaryStorage(file, line, dir string) {
+// reportTemporaryStorage warns about a line that sets the application's storage to a directory in /tmp. A project that uses a volume
+// has probably overridden the setting.
+func (p *project) reportTemporaryStorage(sources []sourceFile, file, line, dir string) {
 	setting := find(`(?i)([\w.-]*storage[\w.-]*)["'\]]* ?(?::?=|:)`, line)
 	_, overridden := p.spec.Env[find(variableLookup, line)]
 	if setting != "" && find(`(?i)(te?mp|cache|session|lock|test|dev)`, setting+" "+file+strings.TrimPrefix(dir, "/tmp")) == "" && !overridden &&
-		len(mountedPaths(p.spec)) == 0 && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
+		!p.mayUseMount(sources, appDir, p.commands()) && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
 		p.reportUnkept("data", []string{dir + " (" + setting + " in " + file + ")"}, "Unless production overrides the setting, add", "")
 	}
+}
+
+// mayUseMount reports whether the code, a settings file, the commands or a variable may refer to one of the project's mounts.
+// root is the application's directory in the container.
+func (p *project) mayUseMount(sources []sourceFile, root, commands string) bool {
+	mounted := mountedPaths(p.spec)
+	if len(mounted) == 0 {
+		return false
+	}
+	for name := range p.spec.Env { // the values are encrypted
+		if find(`(?i)(db|data|sqlite|stor|dir|path|file|conf|settings)`, name) != "" {
+			return true
+		}
+	}
+	return slices.ContainsFunc(mounted, func(dir string) bool {
+		pattern := `(?:^|[\s"'\x60=:]|//)` + regexp.QuoteMeta(dir) + `\b`
+		if within(dir, root) { // the path may be relative, or joined from parts
+			pattern = `["'\x60/=]` + regexp.QuoteMeta(path.Base(dir)) + `\b`
+		}
+		refers := func(s sourceFile) bool { return find("("+pattern+")", s.text) != "" }
+		return within(root, dir) || within(dir, "/tmp") || refers(sourceFile{text: commands}) || p.mentions(pattern, "*.conf", "*.cfg", "*.ini", "*.json", "config/*") ||
+			slices.ContainsFunc(sources, func(s sourceFile) bool {
+				return find(`(?:^|/)(kontiki|(?:docker-)?compose)\b.*\.ya?ml$`, s.name) == "" && refers(s)
+			})
+	})
 }
 
 // findWrittenDirectories records the directories in which the code creates files with computed names.
@@ -371,9 +396,13 @@ func (p *project) reportHiddenData(sources []sourceFile) {
 
 // reportUnkept warns about files that no volume keeps. add and more are the beginning and the end of the fix.
 func (p *project) reportUnkept(what string, files []string, add, more string) {
+	fix := add + ` volumes: ["data:/data"] to kontiki.yaml and move each path to /data`
+	if slices.Contains(mountedPaths(p.spec), "/data") {
+		fix = strings.TrimSuffix(add, "add") + "move each path to the volume at /data"
+	}
 	if files != nil {
-		p.warn("no volume keeps the %s in %s, so it is lost when the container is replaced. %s volumes: [\"data:/data\"] to kontiki.yaml and move each path to /data%s. "+
-			"If the project is live, first save the files with kontiki exec", what, errs.ClipTo(strings.Join(slices.Compact(slices.Sorted(slices.Values(files))), ", "), 300), add, more)
+		p.warn("no volume keeps the %s in %s, so it is lost when the container is replaced. %s%s. "+
+			"If the project is live, first save the files with kontiki exec", what, errs.ClipTo(strings.Join(slices.Compact(slices.Sorted(slices.Values(files))), ", "), 300), fix, more)
 	}
 }
 

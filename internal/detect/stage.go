@@ -188,6 +188,8 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 		}
 		p.reportComposeVolumes(stage)
 		p.reportLaravelImage(stage, nil, nil) // the values in spec.Env are encrypted
+	} else if spec.Container.ImageVolumes != fsm.ImageVolumesFresh && len(stage.volumes) == 0 && bareImage.MatchString(stage.base) {
+		p.reportDatabaseBesideMounts(dockerfile, stage)
 	}
 	p.reportVolumeOwner(dockerfile, stage)
 	if stage.Entrypoint+stage.Command != "" || stage.isApache() || bareImage.MatchString(stage.base) && spec.Build.Output == "" {
@@ -328,6 +330,17 @@ func (p *project) isBelowData(stage Stage, s store) bool {
 		return strings.EqualFold(strings.ReplaceAll(name, "_", ""), strings.ReplaceAll(s.base, "_", "")) &&
 			slices.ContainsFunc(volumes, func(volume string) bool { return within(dir, volume) })
 	})
+}
+
+// reportDatabaseBesideMounts warns about an SQLite file in the code, if nothing refers to the project's mounts.
+func (p *project) reportDatabaseBesideMounts(dockerfile string, stage Stage) {
+	commands := strings.Join(slices.Concat(stage.env, []string{stage.Entrypoint, stage.Command, p.scriptsOf(stage)}), " ")
+	if !plainWord.MatchString(stage.workdir) || len(p.spec.Container.Command) > 0 || find(`(?i)(\.db\b|sqlite|postgres|mysql|\bcd |\bln -)`, commands) != "" || strings.Contains(dockerfile, "ln -") {
+		return
+	}
+	if sources := p.readSources(p.nearestFiles()); !p.mayUseMount(sources, stage.workdir, commands) {
+		p.reportSQLite(sources)
+	}
 }
 
 // reportUnkeptFiles warns about the data that the code stores outside the volumes of a stage.

@@ -320,3 +320,24 @@ func TestStagesThatOnlyTheComposeFileRunsAreReported(t *testing.T) {
 		}
 	}
 }
+
+func TestDatabaseOutsideTheVolumeIsReported(t *testing.T) {
+	for _, c := range []struct {
+		volume, file, more string
+		lost               bool
+	}{
+		{"/data", "data/shop.sqlite", "", true},
+		{"/srv/uploads", "data/shop.sqlite", "", true},
+		{"/srv/data", "data/shop.sqlite", "", false},
+		{"/data", "/data/shop.sqlite", "", false},
+		{"/data", "shop.sqlite", "ENV STATE=/data", false},
+		{"/data", "data/shop.sqlite", "RUN ln -s /data data", false},
+	} {
+		spec := specWithPort()
+		spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: c.volume}}
+		got := SourceWarnings("FROM node\nWORKDIR /srv\nCOPY . .\nCMD node app.js\n"+c.more, treeOf(expressWith("require('../data/words')\nopen('"+c.file+"')")), spec)
+		if strings.Contains(strings.Join(got, ""), "no volume keeps the SQLite data") != c.lost {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
