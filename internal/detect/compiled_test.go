@@ -101,3 +101,14 @@ func TestGoServerIsChosenAmongPrograms(t *testing.T) {
 		"another program's port": {programs("shop", server, "preview", "package main\nhttp.ListenAndServe(\":4000\", nil)"), []string{"!4000"}},
 	})
 }
+
+func TestDataSourceInSpringProfilesIsNoted(t *testing.T) {
+	const url, silent = "spring.datasource.url=jdbc:postgresql://db/shop", "!SPRING_PROFILES_ACTIVE"
+	live := files("src/main/resources/application-live.properties", url)
+	checkCases(t, map[string]productionCase{
+		"only in a profile": {springWith("shop.name=a") + live, []string{"the data source is configured only in Spring profiles: live;"}},
+		"also by default":   {springWith(url) + live, []string{silent}},
+		"selected":          {springWith("spring.profiles.active=live") + live, []string{silent}},
+		"only for tests":    {springWith("") + files("src/main/resources/application-test.properties", url), []string{silent}},
+	})
+}

@@ -160,13 +160,30 @@ func (p *project) gradleVersion() string {
 	return find(`^distributionUrl.*gradle-(\d{1,2}\.\d{1,2})`, p.read("gradle/wrapper/gradle-wrapper.properties"))
 }
 
-// noteSpringProfiles names the profiles of an application that has no settings outside them, unless something selects one.
+// noteSpringProfiles names the profiles of an application that has no settings or no data source outside them, unless something selects one.
 func (p *project) noteSpringProfiles() {
 	files := p.glob("src/main/resources/application*", "src/main/resources/config/application*")
 	profiles := findAll(`/application-([\w-]+)\.(?:properties|ya?ml)$`, strings.Join(files, "\n"))
 	_, set := p.spec.Env["SPRING_PROFILES_ACTIVE"]
-	if !set && len(files) > 0 && len(profiles) == len(files) && !slices.Contains(profiles, "default") && !strings.Contains(strings.ToLower(p.start), "profiles") {
-		p.because("all settings are in Spring profiles: %s; if the project does not have SPRING_PROFILES_ACTIVE, set it to one of them with kontiki env set", errs.ClipTo(strings.Join(profiles, ", "), 200))
+	if set || slices.Contains(profiles, "default") || strings.Contains(strings.ToLower(p.start), "profiles") {
+		return
+	}
+	what := "all settings are"
+	if len(profiles) < len(files) {
+		what, profiles = "the data source is configured only", nil
+		_, set = p.spec.Env["SPRING_DATASOURCE_URL"]
+		for _, name := range files[:min(len(files), 20)] {
+			text, profile := p.read(name), find(`/application-([\w-]+)\.\w+$`, name)
+			hasURL := strings.Contains(text, "datasource") && find(`^[^#\n]*(url *[:=])`, text) != ""
+			if profile == "" {
+				set = set || hasURL || find(`^[^#\n]*(profiles)`, text) != ""
+			} else if hasURL && !isTestName(name) {
+				profiles = append(profiles, profile)
+			}
+		}
+	}
+	if !set && len(profiles) > 0 {
+		p.because("%s in Spring profiles: %s; if the project does not have SPRING_PROFILES_ACTIVE, set it to one of them with kontiki env set", what, errs.ClipTo(strings.Join(profiles, ", "), 200))
 	}
 }
 
