@@ -93,7 +93,7 @@ func TestGoServerIsChosenAmongPrograms(t *testing.T) {
 	}
 	checkCases(t, map[string]productionCase{
 		"only one listens":       {programs("shop", tool, "gateway", server), []string{"start command: bin/gateway "}},
-		"client and daemon":      {programs("shop", thin, "preview", server, "shopd", server), []string{"start command: bin/shopd "}},
+		"client and daemon":      {programs("shop", thin, "preview", server, "shopd", server), []string{"start command: bin/shop ", "cmd/shopd may be the server"}},
 		"only a server's name":   {programs("seed", tool, "shop-server", thin), []string{"start command: bin/shop-server "}},
 		"usual name listens":     {programs("shop", server, "shopd", server), []string{"start command: bin/shop "}},
 		"usual name may listen":  {programs("shop", thin, "preview", server), []string{"start command: bin/shop "}},

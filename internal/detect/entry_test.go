@@ -82,14 +82,14 @@ func TestUnreachableServerGetsAWarning(t *testing.T) {
 	})
 }
 
-func TestComposerPlatformSelectsPHP(t *testing.T) {
+func TestAnOldComposerPlatformGetsAWarning(t *testing.T) {
 	with := func(platform, require string) string {
 		return files("index.php", "", "composer.json", `{"config": {"platform": {"php": `+platform+`}}, "require": {`+require+`}}`)
 	}
 	checkCases(t, map[string]productionCase{
-		"only source":  {with(`"7.4.3"`, ""), []string{"PHP 7.4 (config.platform in composer.json)"}},
-		"with a range": {with(`"8.1.0"`, `"php": "^8.1"`), []string{"PHP 8.4 (composer.json)"}},
-		"too old":      {with(`"5.6"`, ""), []string{"PHP 8.4"}},
+		"only source":  {with(`"7.4.3"`, ""), []string{"locked for PHP 7.4, and may fail on PHP 8.4"}},
+		"with a range": {with(`"7.4.3"`, `"php": ">=7.4"`), []string{"!locked for"}},
+		"same major":   {with(`"8.1"`, ""), []string{"!locked for"}},
 		"disabled":     {with("false", ""), []string{"PHP 8.4"}},
 	})
 }

@@ -65,7 +65,7 @@ func detectGo(p *project) error {
 }
 
 // goServer returns the main package to start, or "" if that is ambiguous. A program with a usual name may be live and listen in a
-// package that it imports, so it gives way only if it cannot listen, or if another program is named as its server.
+// package that it imports, so it gives way only if it cannot listen.
 func (p *project) goServer(module string, programs []string) string {
 	if len(programs) == 1 {
 		return programs[0]
@@ -89,7 +89,10 @@ func (p *project) goServer(module string, programs []string) string {
 	name := path.Base(module)
 	usual, server := named(programs, name, "server", "web", "api", "app"), named(slices.Concat(listening, opaque), name+"d", name+"-server", "server")
 	switch {
-	case slices.Contains(listening, usual), slices.Contains(opaque, usual) && (usual != named(programs, name) || !slices.Contains(listening, server)):
+	case slices.Contains(opaque, usual) && slices.Contains(listening, server):
+		p.warn("%s is started, but %s may be the server; to choose, set build.start in kontiki.yaml, for example to bin/%s", usual, server, path.Base(path.Join(module, server)))
+		return usual
+	case slices.Contains(listening, usual), slices.Contains(opaque, usual):
 		return usual
 	case server != "":
 		return server

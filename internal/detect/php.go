@@ -27,9 +27,11 @@ func detectPHP(p *project) error {
 	for _, c := range locked { // in Composer, ~8.1 allows 8.2
 		limits = append(limits, regexp.MustCompile(`~(\d+\.\d+)([^.\d]|$)`).ReplaceAllString(c.Require["php"], "^$1$2"))
 	}
-	// The platform is often only the oldest supported version, so it comes last. Composer 2 requires PHP 7.2.
-	platform := request{find(`^(7\.[2-4]|[89]\.\d+)\b`, manifest.Config.Platform.PHP), "config.platform in composer.json"}
-	version := p.lockedVersion("PHP", phpVersions, "composer.lock", limits, p.versionFile(".php-version"), p.toolVersion("php"), request{manifest.Require["php"], "composer.json"}, platform)
+	version := p.lockedVersion("PHP", phpVersions, "composer.lock", limits, p.versionFile(".php-version"), p.toolVersion("php"), request{manifest.Require["php"], "composer.json"})
+	// The platform is often only the oldest supported version, so it does not select one.
+	if platform := find(`^([57]\.\d)`, manifest.Config.Platform.PHP); platform != "" && version >= "8" && manifest.Require["php"] == "" && !p.has(".php-version") && p.settings.Image == "" {
+		p.warn("the Composer packages are locked for PHP %s, and may fail on PHP %s; to choose the version, add a .php-version file", platform, version)
+	}
 	p.runtimeImage, p.runtimeSetup = "php:"+version+"-apache", slices.Clone(phpSettings)
 	root := path.Dir(p.first("public/index.php", "web/index.php", "webroot/index.php", "public_html/index.php", "index.php", "htdocs/index.php", "www/index.php", "html/index.php"))
 	source := p.phpSource()
