@@ -25,6 +25,8 @@ const (
 	// are read; see snapshot.Store.Verified.
 	verifyInterval = 24 * time.Hour
 	copyRetry      = time.Minute
+	// abandonAfter is how long a partial copy that does not fit is kept, in case the shortage is temporary.
+	abandonAfter = time.Hour
 	// copyTurn is how long one project's copies may delay those of the others, and garbage collection.
 	copyTurn = 15 * time.Second
 )
@@ -51,7 +53,8 @@ type maintenance struct {
 	// resume has, by project, the unfinished snapshot that was the newest of its node when its copy began. It goes before newer ones, or no copy
 	// would ever be completed while snapshots are created faster than they are copied.
 	resume    map[string]fsm.SnapshotRef
-	tooLarge  map[fsm.SnapshotRef]bool // the snapshots whose last copy did not fit
+	fullSince map[fsm.SnapshotRef]time.Time // when each copy that does not fit first failed
+	abandoned []fsm.SnapshotRef             // the partial copies to remove
 	expiry    time.Time
 	losses    uint64 // snapshot.Store.Losses when next was last cleared
 	collected string // hash of the snapshot list at the last garbage collection
@@ -62,7 +65,7 @@ func (m *Snapshotter) maintain(ctx context.Context) {
 	var w maintenance
 	for ctx.Err() == nil {
 		if losses := m.Store.Losses(); time.Now().After(w.expiry) || losses != w.losses {
-			w = maintenance{next: map[fsm.SnapshotRef]time.Time{}, resume: map[string]fsm.SnapshotRef{}, tooLarge: map[fsm.SnapshotRef]bool{},
+			w = maintenance{next: map[fsm.SnapshotRef]time.Time{}, resume: map[string]fsm.SnapshotRef{}, fullSince: map[fsm.SnapshotRef]time.Time{},
 				expiry: time.Now().Add(verifyInterval), losses: losses}
 		}
 		changed, unfinished := m.Replica.Changed(), false
@@ -107,11 +110,7 @@ func (m *Snapshotter) takeTurn(ctx context.Context, w *maintenance, project stri
 			continue // leave the disk and the network to the snapshots that services are waiting for
 		}
 		err := m.keep(ctx, v, verified(), t.over)
-		full := errs.CodeOf(err) == errs.DiskFull
-		if full && !w.tooLarge[v.Ref()] {
-			w.collected = ""
-		}
-		w.tooLarge[v.Ref()] = full
+		m.noteRoom(w, v, errs.CodeOf(err) != errs.DiskFull)
 		if errors.Is(err, snapshot.ErrIncomplete) {
 			if !slices.ContainsFunc(queue[:i], func(newer *fsm.VolumeSnapshot) bool { return newer.Node == v.Node }) {
 				w.resume[project] = v.Ref()
@@ -128,6 +127,21 @@ func (m *Snapshotter) takeTurn(ctx context.Context, w *maintenance, project stri
 		}
 	}
 	return false
+}
+
+// noteRoom records whether a copy has fit. A partial one that cannot be completed would keep this node from storing any other
+// snapshot, so it is abandoned, unless its files may be needed.
+func (m *Snapshotter) noteRoom(w *maintenance, v *fsm.VolumeSnapshot, fits bool) {
+	s := m.Replica.State()
+	ready := func(id string) bool { return s.Node(id) != nil && s.Node(id).State == fsm.NodeReady }
+	switch since, failed := w.fullSince[v.Ref()]; {
+	case fits || v.Node == m.Node || slices.Contains(v.Copies, m.Node) || slices.Contains(v.Damaged, m.Node) || !slices.ContainsFunc(v.Copies, ready):
+		delete(w.fullSince, v.Ref())
+	case !failed:
+		w.fullSince[v.Ref()] = time.Now()
+	case time.Since(since) >= abandonAfter:
+		w.abandoned = append(w.abandoned, v.Ref())
+	}
 }
 
 // fetchNewRoots downloads the root of each assigned snapshot that no turn has reached, so that garbage collection keeps its
@@ -282,7 +296,9 @@ func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
 		fmt.Fprintln(sum, m.imports.Load(), importRoots(s))
 		return string(sum.Sum(nil)), creating
 	}
-	if now, creating := summary(m.Replica.State()); creating || now == w.collected {
+	abandoned := w.abandoned
+	w.abandoned = nil
+	if now, creating := summary(m.Replica.State()); creating || now == w.collected && abandoned == nil {
 		return nil
 	}
 	unlock, ok := m.files.TryExclusive("")
@@ -304,12 +320,15 @@ func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
 	if creating {
 		return nil
 	}
+	if now != w.collected {
+		abandoned = nil // they may fit after this collection
+	}
 	w.collected = now
 	keep := map[string]bool{}
 	for _, v := range s.VolumeSnapshots("") {
-		// A partial copy that cannot be completed would keep this node from storing any other snapshot.
-		abandoned := w.tooLarge[v.Ref()] && len(v.Copies) > 0 && v.Node != m.Node && !slices.Contains(v.Copies, m.Node) && !slices.Contains(v.Damaged, m.Node)
-		if v.Root != "" && m.holds(v) && !abandoned {
+		if slices.Contains(abandoned, v.Ref()) {
+			delete(w.fullSince, v.Ref())
+		} else if v.Root != "" && m.holds(v) {
 			keep[v.Root] = true
 		}
 	}

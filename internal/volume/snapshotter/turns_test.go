@@ -150,7 +150,13 @@ func TestACopyThatDoesNotFitLeavesTheSpaceToOthers(t *testing.T) {
 		a, b, post := strings.Repeat("a", 1000), strings.Repeat("b", 1000), strings.Repeat("p", 1000)
 		l.add("db", a, b)
 		l.during[a] = func() { room = 2000; l.add("blog", post) }
-		ctx, cancel := context.WithTimeout(t.Context(), 10*copyRetry)
+		start := time.Now()
+		l.during[post] = func() {
+			if time.Since(start) < abandonAfter {
+				t.Error("the partial copy was removed during what may be a temporary shortage")
+			}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), abandonAfter+10*copyRetry)
 		defer cancel()
 		l.m.maintain(ctx)
 		if !slices.Equal(l.events, []string{a, post, "blog#1"}) {
