@@ -126,7 +126,7 @@ func (c SnapshotChoice) Warnings() (out []string) {
 		out = append(out, fmt.Sprintf("snapshot %d predates the migration of deployment #%d; redeploy to run the migration again", c.Snapshot.Number, c.Migration))
 	}
 	if c.BeforeShrink != 0 {
-		out = append(out, fmt.Sprintf("snapshot %d has less than half the data of snapshot %d; if that loss was not intended, restore the earlier one afterwards", c.Snapshot.Number, c.BeforeShrink))
+		out = append(out, fmt.Sprintf("snapshot %d has less than half the data of snapshot %d, or a new database; if that loss was not intended, restore the earlier one afterwards", c.Snapshot.Number, c.BeforeShrink))
 	}
 	for _, x := range c.Skipped {
 		out = append(out, fmt.Sprintf("skipped snapshot %d: %s", x.Number, x.Reason))

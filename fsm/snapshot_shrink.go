@@ -155,12 +155,13 @@ func surplusHolds[T any](held []*T, limit int, size func(*T) int64) (surplus []*
 }
 
 // beforeShrink returns the number of the oldest snapshot that is kept because one of the volumes lost most of its content, if v
-// still lacks that content. Otherwise it returns 0.
+// still lacks that content. Otherwise it returns 0. A new database counts only at first, because it may have been filled again.
 func beforeShrink(snapshots []*VolumeSnapshot, v *VolumeSnapshot, volumes []string) uint64 {
 	for _, old := range snapshots {
 		if old.Number < v.Number && old.Restorable() && slices.ContainsFunc(old.Shrunk, func(x VolumeShrink) bool {
 			size, measured := v.Sizes[x.Volume]
-			return !x.RolledBack && x.holds(v.FinishedAt) && slices.Contains(volumes, x.Volume) && old.inLineage(x.Volume) && measured && lostMost(old.Sizes[x.Volume], size)
+			lost := measured && lostMost(old.Sizes[x.Volume], size) || v.reinitializedSince(old, x.Volume) && v.FinishedAt < x.At+maxDecline
+			return !x.RolledBack && x.holds(v.FinishedAt) && slices.Contains(volumes, x.Volume) && old.inLineage(x.Volume) && lost
 		}) {
 			return old.Number
 		}

@@ -48,8 +48,8 @@ func (o View) backupShrinkAlerts() (out []api.Alert) {
 			if p == nil || p.CreateIndex > b.CreateIndex || !o.State.BackupHere(b) || fsm.Time(o.State.UptimeSince(x.Uptime)) >= shrinkAlertFor {
 				continue
 			}
-			policy, r := o.State.SnapshotPolicy(p), p.Restore
-			snapshotted := policy.Enabled() && (policy.Hook == nil || policy.Hook.Volume == x.Volume)
+			omits := func(v *fsm.VolumeSnapshot) bool { return slices.Contains(v.Omitted, x.Volume) }
+			r, snapshotted := p.Restore, o.State.SnapshotPolicy(p).Enabled() && !slices.ContainsFunc(o.State.VolumeSnapshots(p.Name), omits)
 			restored := r != nil && r.Move == nil && r.Preview == 0 && r.Phase == fsm.RestoreComplete && r.CreatedAt >= b.At && slices.Contains(r.Volumes, x.Volume)
 			if snapshotted || restored || slices.ContainsFunc(out, func(a api.Alert) bool { return a.Object == object }) {
 				continue

@@ -118,6 +118,9 @@ func TestADatabaseThatInitializesItselfAgainIsALoss(t *testing.T) {
 		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0].Message, c.want)) {
 			t.Errorf("%s: got %+v", name, got)
 		}
+		if warned := s.ChooseSnapshot(fsm.SnapshotQuery{Project: "db", Volumes: []string{"data"}}).BeforeShrink != 0; warned != (c.want != "") {
+			t.Errorf("%s: a recovery warns: %t", name, warned)
+		}
 	}
 }
 
