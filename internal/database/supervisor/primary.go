@@ -134,6 +134,9 @@ func (m *member) lead(ctx context.Context) error {
 	if m.Synchronous {
 		c.standbyNames = m.standbyNames()
 	}
+	if server.replicated != 0 {
+		c.backlog = max(int64(m.r.Position.LSN)-int64(server.replicated), 0)
+	}
 	m.r.Barrier = server.barrier.Load()
 	// Until its barrier is on a standby, a new primary may have commits that the next one will not.
 	ready := m.r.Barrier != 0 || server.standbyNames == ""

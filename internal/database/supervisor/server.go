@@ -42,6 +42,7 @@ type server struct {
 	confirming atomic.Bool   // a barrier is being committed
 	barrier    atomic.Uint64 // its LSN, once a standby has it
 	slotsAt    time.Time
+	replicated uint64 // the highest LSN that a synchronous standby has flushed, or 0
 
 	segment   uint64 // the last result of replayedSegment
 	segmentAt time.Time
@@ -254,7 +255,8 @@ func (s *supervisor) setUpRoles(ctx context.Context, replicationPassword string)
 func (s *supervisor) observePrimary(ctx context.Context, replicationPassword string, r *failover.Report) (string, error) {
 	v, err := s.query(ctx, `select pg_current_wal_flush_lsn(), pg_walfile_name(pg_current_wal_flush_lsn()), current_setting('synchronous_standby_names'),
 		(select system_identifier from pg_control_system()),
-		(select rolcanlogin and datallowconn from pg_roles, pg_database where rolname = session_user and datname = current_database()) where not pg_is_in_recovery()`)
+		(select rolcanlogin and datallowconn from pg_roles, pg_database where rolname = session_user and datname = current_database()),
+		(select max(flush_lsn) from pg_stat_replication where sync_priority > 0) where not pg_is_in_recovery()`)
 	if failure, ok := errors.AsType[*pgconn.PgError](err); ok && (failure.Code == "28000" || failure.Code == "3D000") && !s.server.setUp && !s.server.standby {
 		return "", refuse("%s: Kontiki requires the database \"postgres\", and the superuser that POSTGRES_USER names", failure.Message)
 	} else if err != nil {
@@ -274,6 +276,7 @@ func (s *supervisor) observePrimary(ctx context.Context, replicationPassword str
 		}
 		s.server.setUp = true
 	}
+	s.server.replicated = max(s.server.replicated, parseLSN(v[5]))
 	var systemID int64 // SQL has no unsigned type
 	_, err = fmt.Sscan(v[3], &systemID)
 	r.Role, r.SystemID, r.Position = failover.Primary, uint64(systemID), fsm.WALPosition{Timeline: timelineOf(v[1]), LSN: parseLSN(v[0])}

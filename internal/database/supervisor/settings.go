@@ -123,6 +123,18 @@ type config struct {
 	primary      string // primary_conninfo
 	slot         string
 	standbyNames string
+	backlog      int64 // bytes of WAL that no standby has
+}
+
+// slotLimit returns how many bytes of WAL a slot may retain. While the disk has room, the limit counts from the most advanced
+// standby, so that a bulk write cannot invalidate the slots of both.
+func (s *supervisor) slotLimit(backlog int64) int64 {
+	free, total, _ := disk.Space(s.data) // 0 selects the lower bound
+	limit := min(max(total/10, 256<<20), 32<<30)
+	if free < limit+almostFull {
+		return limit
+	}
+	return limit + backlog - backlog%(limit/4) // each change causes a reload
 }
 
 func quoteSetting(value string) string {
@@ -132,8 +144,7 @@ func quoteSetting(value string) string {
 // writeConfig writes the configuration files, and reports whether any has changed.
 func (s *supervisor) writeConfig(c config) (bool, error) {
 	conf := "include " + quoteSetting(s.settings.values["config_file"]) + "\n"
-	_, total, _ := disk.Space(s.data) // 0 selects the lower bound
-	conf = fmt.Sprintf("max_slot_wal_keep_size = %dMB\n", min(max(total/10>>20, 256), 32<<10)) + conf
+	conf = fmt.Sprintf("max_slot_wal_keep_size = %dMB\n", s.slotLimit(c.backlog)>>20) + conf
 	if s.mode == fsm.PostgresReplicated {
 		conf = "wal_sender_timeout = 15s\nwal_receiver_timeout = 15s\nwal_receiver_status_interval = 2s\n" + conf +
 			fmt.Sprintf("primary_conninfo = %s\nprimary_slot_name = %s\nsynchronous_standby_names = %s\n", quoteSetting(c.primary), quoteSetting(c.slot), quoteSetting(c.standbyNames))
