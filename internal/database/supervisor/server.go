@@ -34,6 +34,8 @@ type server struct {
 	primary      bool
 	setUp        bool // the roles are as configured
 	checkpointed bool // a checkpoint has been requested since the promotion
+	// roleDigest is the result of roleDigestQuery after the replication role was set up.
+	roleDigest string
 	// received is set once the server has been told to stream, and fenced is the end of its WAL until it is told again.
 	received     bool
 	fenced       fsm.WALPosition
@@ -207,9 +209,34 @@ func (s *supervisor) disconnect() {
 // replicationRole is the role with which members connect to the primary.
 const replicationRole = "kontiki_replication"
 
-// setUpRoles applies the passwords of the environment, and creates the application's role and database. It creates
-// the replication role with the given password, or, if that is "", disables it and drops it if possible.
-func (s *supervisor) setUpRoles(ctx context.Context, replicationPassword string) error {
+// roleDigestQuery returns a hash of the replication role.
+const roleDigestQuery = "select sha256(textsend(a::text)) from pg_authid a where rolname = '" + replicationRole + "'"
+
+func literal(text string) string { return "E" + quoteSetting(text) }
+
+// setUpReplicationRole creates or resets the replication role. It is one transaction, so the digest includes no later change.
+func (s *supervisor) setUpReplicationRole(ctx context.Context, password string, create bool) error {
+	sql := fmt.Sprintf(`alter role %[1]s login replication valid until 'infinity' connection limit -1 password %[2]s;
+		grant pg_checkpoint, pg_read_all_stats to %[1]s; grant connect on database postgres to %[1]s;
+		grant execute on function pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_read_binary_file(text),
+			pg_read_binary_file(text, bigint, bigint, boolean) to %[1]s; `, replicationRole, literal(password))
+	if create {
+		sql = "create role " + replicationRole + "; " + sql
+	}
+	v, err := s.query(ctx, sql+roleDigestQuery)
+	if err != nil {
+		return err
+	}
+	if s.server.roleDigest != "" {
+		logger.Printf("restored the role %s: Kontiki manages it", replicationRole)
+	}
+	s.server.roleDigest = v[0]
+	return nil
+}
+
+// setUpRoles applies the passwords of the environment, and creates the application's role and database. Unless the server
+// is replicated, it disables the replication role and drops it if possible.
+func (s *supervisor) setUpRoles(ctx context.Context, replicated bool) error {
 	var err error
 	run := func(sql string) (found bool) {
 		if err == nil {
@@ -219,7 +246,6 @@ func (s *supervisor) setUpRoles(ctx context.Context, replicationPassword string)
 		}
 		return false
 	}
-	literal := func(text string) string { return "E" + quoteSetting(text) }
 	ensure := func(role, attributes, password string) {
 		if !run("select 1 from pg_roles where rolname = " + literal(role)) {
 			run("create role " + quoteName(role))
@@ -236,11 +262,7 @@ func (s *supervisor) setUpRoles(ctx context.Context, replicationPassword string)
 		}
 		run("alter database " + quoteName(name) + " owner to " + quoteName(owner))
 	}
-	if replicationPassword != "" {
-		ensure(replicationRole, "login replication", replicationPassword)
-		run("grant pg_checkpoint, pg_read_all_stats to " + replicationRole + "; grant connect on database postgres to " + replicationRole + "; grant execute on function pg_ls_dir(text, boolean, boolean), " +
-			"pg_stat_file(text, boolean), pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) to " + replicationRole)
-	} else if run("select 1 from pg_roles where rolname = " + literal(replicationRole)) {
+	if !replicated && run("select 1 from pg_roles where rolname = "+literal(replicationRole)) {
 		run("alter role " + replicationRole + " nologin noreplication password null")
 		run("drop owned by " + replicationRole + "; drop role " + replicationRole)
 		if failure, ok := errors.AsType[*pgconn.PgError](err); ok && failure.Code == "2BP01" { // a dump has copied its grants to another database
@@ -256,7 +278,7 @@ func (s *supervisor) observePrimary(ctx context.Context, replicationPassword str
 	v, err := s.query(ctx, `select pg_current_wal_flush_lsn(), pg_walfile_name(pg_current_wal_flush_lsn()), current_setting('synchronous_standby_names'),
 		(select system_identifier from pg_control_system()),
 		(select rolcanlogin and datallowconn from pg_roles, pg_database where rolname = session_user and datname = current_database()),
-		(select max(flush_lsn) from pg_stat_replication where sync_priority > 0) where not pg_is_in_recovery()`)
+		(select max(flush_lsn) from pg_stat_replication where sync_priority > 0), (`+roleDigestQuery+`) where not pg_is_in_recovery()`)
 	if failure, ok := errors.AsType[*pgconn.PgError](err); ok && (failure.Code == "28000" || failure.Code == "3D000") && !s.server.setUp && !s.server.standby {
 		return "", refuse("%s: Kontiki requires the database \"postgres\", and the superuser that POSTGRES_USER names", failure.Message)
 	} else if err != nil {
@@ -271,10 +293,15 @@ func (s *supervisor) observePrimary(ctx context.Context, replicationPassword str
 		}
 	}
 	if !s.server.setUp {
-		if err := s.setUpRoles(ctx, replicationPassword); err != nil {
+		if err := s.setUpRoles(ctx, replicationPassword != ""); err != nil {
 			return "", fmt.Errorf("set up roles: %w", err)
 		}
 		s.server.setUp = true
+	}
+	if digest := v[6]; replicationPassword != "" && (digest == "" || digest != s.server.roleDigest) {
+		if err := s.setUpReplicationRole(ctx, replicationPassword, digest == ""); err != nil {
+			return "", fmt.Errorf("set up the role %s: %w", replicationRole, err)
+		}
 	}
 	s.server.replicated = max(s.server.replicated, parseLSN(v[5]))
 	var systemID int64 // SQL has no unsigned type
