@@ -4,9 +4,11 @@ package postgres
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -44,4 +46,71 @@ func (h *host) sqlIn(database string, statements ...string) {
 	for _, sql := range statements {
 		must(h.t, conn.Exec(h.t.Context(), sql).Close())
 	}
+}
+
+// lockOut runs a statement and ends the supervisor's sessions, before the supervisor can undo the statement.
+func (h *host) lockOut(sql string) {
+	h.t.Helper()
+	must(h.t, h.cmd.Process.Signal(syscall.SIGSTOP))
+	h.sqlIn("app", sql, "select pg_terminate_backend(pid, 5000) from pg_stat_activity where datname = 'postgres'")
+	must(h.t, h.cmd.Process.Signal(syscall.SIGCONT))
+}
+
+func TestTheDatabasePostgresIsRestored(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	const drop = "drop database postgres with (force)"
+	c := startCluster(t, unpack(t))
+	// awaitAccess waits until a member could run pg_rewind.
+	awaitAccess := func() {
+		t.Helper()
+		eventually(t, "the replication role can read files", func() error {
+			conn, err := connect(t.Context(), c.primary().Addr.String(), "kontiki_replication", "replication: secret", "dbname=postgres")
+			if err != nil {
+				return err
+			}
+			defer conn.Close(t.Context())
+			return conn.Exec(t.Context(), "select pg_read_binary_file('PG_VERSION')").Close()
+		})
+	}
+	for _, r := range []round{
+		{"it is dropped", func(_ *cluster, _ uint32, p, _, _ *host) {
+			p.sqlIn("template1", drop)
+			awaitAccess()
+		}},
+		{"a script creates it again", func(_ *cluster, _ uint32, p, _, _ *host) {
+			p.sqlIn("template1", drop, "select pg_sleep(2)", "create database postgres")
+			awaitAccess()
+		}},
+		{"it refuses connections", func(_ *cluster, _ uint32, p, _, _ *host) {
+			p.lockOut("alter database postgres allow_connections false")
+			awaitAccess()
+		}},
+		{"the primary fails before it is restored", func(c *cluster, epoch uint32, p, _, _ *host) {
+			p.sqlIn("template1", drop)
+			c.kill(p)
+			c.awaitFailover(epoch)
+			awaitAccess()
+		}},
+	} {
+		c.primary().sql("checkpoint") // before version 16, a member cannot be rewound without one on its timeline
+		c.play(r)
+	}
+	if c.finish(); c.group().Named > 3 {
+		t.Errorf("a member was replaced: %s", c.describe())
+	}
+}
+
+func TestASingleServerStartsWithoutTheDatabasePostgres(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	h := newHost(t, unpack(t), "alone", fsm.PostgresArchived)
+	h.start()
+	h.awaitReady()
+	h.sql("drop database postgres with (force)")
+	h.kill()
+	h.start()
+	h.awaitReady()
 }

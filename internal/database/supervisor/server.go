@@ -3,6 +3,7 @@
 package supervisor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,6 +46,8 @@ type server struct {
 	barrier    atomic.Uint64 // its LSN, once a standby has it
 	slotsAt    time.Time
 	replicated uint64 // the highest LSN that a synchronous standby has flushed, or 0
+
+	lockedOutAt time.Time // since when the database postgres has been missing or has refused connections, or zero
 
 	segment   uint64 // the last result of replayedSegment
 	segmentAt time.Time
@@ -209,8 +212,8 @@ func (s *supervisor) disconnect() {
 // replicationRole is the role with which members connect to the primary.
 const replicationRole = "kontiki_replication"
 
-// roleDigestQuery returns a hash of the replication role.
-const roleDigestQuery = "select sha256(textsend(a::text)) from pg_authid a where rolname = '" + replicationRole + "'"
+// roleDigestQuery returns a hash of the replication role, and of the identity of the database that holds its grants.
+const roleDigestQuery = "select sha256(textsend(a::text || d.oid)) from pg_authid a, pg_database d where datname = 'postgres' and rolname = '" + replicationRole + "'"
 
 func literal(text string) string { return "E" + quoteSetting(text) }
 
@@ -279,8 +282,13 @@ func (s *supervisor) observePrimary(ctx context.Context, replicationPassword str
 		(select system_identifier from pg_control_system()),
 		(select rolcanlogin and datallowconn from pg_roles, pg_database where rolname = session_user and datname = current_database()),
 		(select max(flush_lsn) from pg_stat_replication where sync_priority > 0), (`+roleDigestQuery+`) where not pg_is_in_recovery()`)
-	if failure, ok := errors.AsType[*pgconn.PgError](err); ok && (failure.Code == "28000" || failure.Code == "3D000") && !s.server.setUp && !s.server.standby {
-		return "", refuse("%s: Kontiki requires the database \"postgres\", and the superuser that POSTGRES_USER names", failure.Message)
+	failure, failed := errors.AsType[*pgconn.PgError](err)
+	if failed && (failure.Code == "3D000" || failure.Code == "55000") { // the database is missing, or refuses connections
+		return "", cmp.Or(s.restoreDatabase(ctx, failure.Code == "3D000"), err)
+	}
+	s.server.lockedOutAt = time.Time{}
+	if failed && failure.Code == "28000" && !s.server.setUp && !s.server.standby {
+		return "", refuse("%s: Kontiki requires the superuser that POSTGRES_USER names", failure.Message)
 	} else if err != nil {
 		return "", err
 	} else if v[0] == "" {
@@ -308,6 +316,36 @@ func (s *supervisor) observePrimary(ctx context.Context, replicationPassword str
 	_, err = fmt.Sscan(v[3], &systemID)
 	r.Role, r.SystemID, r.Position = failover.Primary, uint64(systemID), fsm.WALPosition{Timeline: timelineOf(v[1]), LSN: parseLSN(v[0])}
 	return v[2], err
+}
+
+// restoreDelay is how long a script that drops the database postgres has to create it again.
+const restoreDelay = 5 * time.Second
+
+// restoreDatabase creates the database postgres, or allows connections to it, once it has been unusable for restoreDelay.
+func (s *supervisor) restoreDatabase(ctx context.Context, missing bool) error {
+	if s.server.lockedOutAt.IsZero() {
+		s.server.lockedOutAt = time.Now()
+	}
+	if time.Since(s.server.lockedOutAt) < restoreDelay {
+		return nil
+	}
+	sql := "alter database postgres allow_connections true"
+	if missing {
+		sql = "create database postgres template template0" // template1 cannot be copied while others are connected to it
+	}
+	ctx, cancel := context.WithTimeout(ctx, 3*queryTimeout)
+	defer cancel()
+	conn, err := s.connect(ctx, "dbname=template1")
+	if err == nil {
+		defer hangUp(conn)
+		_, err = execute(ctx, conn, sql)
+	}
+	if err != nil {
+		return fmt.Errorf("restore the database postgres: %w", err)
+	}
+	logger.Printf("ran %q: Kontiki requires that database", sql)
+	s.server.lockedOutAt = time.Time{}
+	return errStarting
 }
 
 // runAlone supervises a server that is not replicated, until it exits or ctx is done.

@@ -189,7 +189,7 @@ var (
 // accessRules returns the server's pg_hba.conf: the supervisor's rules, followed by the user's. A network rule that
 // trusts its clients requires a password instead, because other containers can share the loopback interface.
 func accessRules(superuser string, c config, userRules, userDir string) string {
-	rules := "local postgres,replication " + quoteName(superuser) + " trust\n"
+	rules := "local postgres,template1,replication " + quoteName(superuser) + " trust\n"
 	if c.standbys {
 		rules += "host postgres,replication " + replicationRole + " all scram-sha-256\n"
 	}
