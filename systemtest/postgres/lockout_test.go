@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
@@ -113,4 +114,28 @@ func TestASingleServerStartsWithoutTheDatabasePostgres(t *testing.T) {
 	h.kill()
 	h.start()
 	h.awaitReady()
+}
+
+func TestTheArchiverReportsThatItIsLockedOut(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	m := unpack(t)
+	alone := newHost(t, m, "alone", fsm.PostgresArchived)
+	alone.start()
+	c := startCluster(t, m)
+	alone.awaitReady()
+	for _, h := range []*host{alone, c.primary()} {
+		h.lockOut("alter role postgres nologin")
+		eventually(t, "the archiver of "+h.name+" reports the error", func() error {
+			if s, err := h.client.Archiver().Status(t.Context()); !strings.Contains(s.Error, "not permitted to log in") {
+				return fmt.Errorf("%q, %v", s.Error, err)
+			}
+			return nil
+		})
+		time.Sleep(5 * time.Second) // the first failures precede the supervisor's report
+		if s, err := h.client.Archiver().Status(t.Context()); s.Error == "" {
+			t.Errorf("%s no longer reports the error: %v", h.name, err)
+		}
+	}
 }

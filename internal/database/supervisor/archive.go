@@ -27,6 +27,12 @@ func (s *supervisor) newArchiver() (*archiver.Archiver, error) {
 		names += fmt.Sprintf(", role %s, database %s", owner, os.Getenv(fsm.DatabaseNameVariable))
 	}
 	return &archiver.Archiver{Spool: spool.Spool{Dir: filepath.Join(s.volume, "spool")}, DataDir: s.data, Program: []string{self, Command, WALAction}, Names: names,
-		Serving: func() bool { r := s.currentReport(); return r.Ready && r.Role == failover.Primary },
+		Serving: s.serving,
 		Connect: func(ctx context.Context) (*pgconn.PgConn, error) { return s.connect(ctx, "") }}, err
+}
+
+// serving reports whether the server is a primary that may have clients. One that locks the supervisor out is not ready, but still commits.
+func (s *supervisor) serving() bool {
+	r := s.currentReport()
+	return (r.Role == failover.Primary || s.mode != fsm.PostgresReplicated) && (r.Ready || r.Error != "")
 }
