@@ -41,9 +41,9 @@ func IsEventAlert(kind string) bool {
 	return slices.Contains([]string{fsm.AlertFailedOver, AlertDatabaseFailedOver, AlertContainerDataLost, "volume_rolled_back", AlertWALGap, AlertWALReplayIncomplete}, kind)
 }
 
-// DataAlerts returns a project's alerts about failovers, missing volumes, damaged snapshots, databases, memory and error rates, which its health does not show.
+// DataAlerts returns a project's alerts about failovers, missing or emptied volumes, damaged snapshots, databases, memory and error rates, which its health does not show.
 func DataAlerts(all []Alert, project string) []Alert {
 	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, AlertDatabaseOutsideVolume, AlertContainerDataSaved, AlertContainerDataLost, AlertWALFailing, AlertWALGap, "failover_blocked", "volume_missing",
-		AlertWALReplayIncomplete, AlertDatabaseFailedOver, AlertDatabaseLagging, AlertDatabaseMember, AlertErrorRate, AlertOutOfMemory, AlertDatabaseConverted}
+		"volume_shrunk", "volume_rolled_back", AlertWALReplayIncomplete, AlertDatabaseFailedOver, AlertDatabaseLagging, AlertDatabaseMember, AlertErrorRate, AlertOutOfMemory, AlertDatabaseConverted}
 	return slices.DeleteFunc(slices.Clone(all), func(a Alert) bool { return a.Project != project || !slices.Contains(kinds, a.Kind) })
 }

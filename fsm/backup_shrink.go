@@ -14,6 +14,8 @@ type BackupVolume struct {
 	Size    int64  `cbor:"size,omitempty"` // bytes, without PostgreSQL's WAL
 	// Initialized is when the database in the volume was created, or 0 if it has none.
 	Initialized Time `cbor:"initialized,omitempty"`
+	// Restored is set once a restore or import has replaced the volume's data. Nodes do not report it.
+	Restored bool `cbor:"restored,omitempty"`
 }
 
 // BackupShrink records that the next backup lacks most of a volume's content. It is stored in the earlier backup.
@@ -24,6 +26,8 @@ type BackupShrink struct {
 	After   int64  `json:"after"`  // bytes in the next one
 	// Reinitialized means that the volume has a new database instead of the earlier one, whatever its size.
 	Reinitialized bool `json:"reinitialized,omitempty"`
+	// Restored is set once a restore or import has replaced the volume's data since this backup.
+	Restored bool `json:"restored,omitempty"`
 	// Uptime is the cluster's uptime when the next backup was finished.
 	Uptime Millis `json:"-" cbor:"uptime,omitempty"`
 }
@@ -57,7 +61,7 @@ func (t *tx) noteBackupShrinks(next *Backup, volumes []BackupVolume) {
 				continue
 			}
 			x := BackupShrink{Project: before.Project, Volume: before.Name, Before: before.Size, After: next.Volumes[i].Size, Uptime: s.Uptime(),
-				Reinitialized: reinitialized(before.Initialized, old.At, next.Volumes[i].Initialized)}
+				Restored: before.Restored, Reinitialized: reinitialized(before.Initialized, old.At, next.Volumes[i].Initialized)}
 			if x.Reinitialized || lostMost(x.Before, x.After) {
 				t.limitBackupHolds(x)
 				c.Shrunk = append(slices.Clip(c.Shrunk), x)
@@ -78,5 +82,22 @@ func (t *tx) limitBackupHolds(x BackupShrink) {
 		c, i := *b, slices.IndexFunc(b.Shrunk, same)
 		c.Shrunk = slices.Concat(c.Shrunk[:i], c.Shrunk[i+1:])
 		put(t, tableBackups, &c, &c.Indexes)
+	}
+}
+
+// noteBackupRestores records in the backups that a restore has replaced the data of a project's volumes.
+func (t *tx) noteBackupRestores(project string, volumes []string) {
+	for _, b := range collect(t.state().Backups()) {
+		c := *b
+		c.Volumes, c.Shrunk = slices.Clone(b.Volumes), slices.Clone(b.Shrunk)
+		for i, v := range c.Volumes {
+			c.Volumes[i].Restored = v.Restored || v.Project == project && slices.Contains(volumes, v.Name)
+		}
+		for i, x := range c.Shrunk {
+			c.Shrunk[i].Restored = x.Restored || x.Project == project && slices.Contains(volumes, x.Volume)
+		}
+		if !slices.Equal(c.Volumes, b.Volumes) || !slices.Equal(c.Shrunk, b.Shrunk) {
+			put(t, tableBackups, &c, &c.Indexes)
+		}
 	}
 }

@@ -396,6 +396,9 @@ func (t *tx) awaitsOtherVolume(p *Project, w *Deployment, r *Restore) bool {
 // endRestore stores a restore that has ended, and starts the services that it has stopped.
 func (t *tx) endRestore(cmd Command, project string, r Restore) {
 	t.putRestore(project, r)
+	if r.Phase == RestoreComplete && r.Move == nil && r.Preview == 0 {
+		t.noteBackupRestores(project, r.Volumes)
+	}
 	if r.Preview != 0 {
 		var records []VolumeRecord
 		for _, name := range r.Targets() {

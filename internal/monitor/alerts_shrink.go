@@ -49,14 +49,13 @@ func (o View) backupShrinkAlerts() (out []api.Alert) {
 				continue
 			}
 			omits := func(v *fsm.VolumeSnapshot) bool { return slices.Contains(v.Omitted, x.Volume) }
-			r, snapshotted := p.Restore, o.State.SnapshotPolicy(p).Enabled() && !slices.ContainsFunc(o.State.VolumeSnapshots(p.Name), omits)
-			restored := r != nil && r.Move == nil && r.Preview == 0 && r.Phase == fsm.RestoreComplete && r.CreatedAt >= b.At && slices.Contains(r.Volumes, x.Volume)
-			if snapshotted || restored || slices.ContainsFunc(out, func(a api.Alert) bool { return a.Object == object }) {
+			snapshotted := o.State.SnapshotPolicy(p).Enabled() && !slices.ContainsFunc(o.State.VolumeSnapshots(p.Name), omits)
+			if snapshotted || x.Restored || slices.ContainsFunc(out, func(a api.Alert) bool { return a.Object == object }) {
 				continue
 			}
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_shrunk", Object: object, Project: p.Name,
 				Message: fmt.Sprintf("volume %s of project %s %s after backup %s, which is kept for 30 days", x.Volume, p.Name, describeLoss(x.Reinitialized, x.Before, x.After), b.Name),
-				Hint:    fmt.Sprintf("if data was lost, get that file from %s and restore it: kontiki volume restore %s %s --volume %s", b.To, p.Name, b.Name, x.Volume)})
+				Hint:    fmt.Sprintf("if data was lost, get that file from %s and restore it: kontiki volume restore %s %s --volume %s --replace --identity-file <key>", b.To, p.Name, b.Name, x.Volume)})
 		}
 	}
 	return out

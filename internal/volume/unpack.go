@@ -7,12 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -149,23 +147,6 @@ func setMetadata(path string, h *tar.Header) error {
 		}
 	}
 	return dated(path, h.ModTime)
-}
-
-// XattrsOf returns the extended attributes in an entry's PAX records.
-func XattrsOf(h *tar.Header) (map[string]string, error) {
-	attributes := map[string]string{}
-	for key, value := range h.PAXRecords {
-		if name, found := strings.CutPrefix(key, recordXattr); found {
-			attributes[name] = value
-		} else if escaped, found := strings.CutPrefix(key, recordEscapedXattr); found {
-			name, err := url.QueryUnescape(escaped)
-			if err != nil {
-				return nil, err
-			}
-			attributes[name] = value
-		}
-	}
-	return attributes, nil
 }
 
 func fill(path string, h *tar.Header, content io.Reader) error {

@@ -6,8 +6,11 @@
 package volume
 
 import (
+	"archive/tar"
 	"encoding/binary"
 	"io"
+	"net/url"
+	"strings"
 )
 
 // PAX record keys: our own, and the conventional prefix for extended attributes.
@@ -26,6 +29,23 @@ const (
 	updatePatch   = "patch"   // the file keeps its content outside the entry's ranges
 	updateRewrite = "rewrite" // the file keeps only its inode
 )
+
+// XattrsOf returns the extended attributes in an entry's PAX records.
+func XattrsOf(h *tar.Header) (map[string]string, error) {
+	attributes := map[string]string{}
+	for key, value := range h.PAXRecords {
+		if name, found := strings.CutPrefix(key, recordXattr); found {
+			attributes[name] = value
+		} else if escaped, found := strings.CutPrefix(key, recordEscapedXattr); found {
+			name, err := url.QueryUnescape(escaped)
+			if err != nil {
+				return nil, err
+			}
+			attributes[name] = value
+		}
+	}
+	return attributes, nil
+}
 
 // end is the name of the last entry. An archive without it is truncated.
 const end = "./"

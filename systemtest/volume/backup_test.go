@@ -60,6 +60,13 @@ func TestScheduledBackupRestoresVolumes(t *testing.T) {
 		t.Errorf("there is %v, and %+v: %v", files, made, err)
 	}
 	c.AwaitServing(t, harness.Host("shop"), "/read?path=/data/file", "kept") // the application keeps running
+	if _, err := harness.Get(first, harness.Host("shop"), "/write?path=/data/file&text=damaged"); err != nil {
+		t.Fatal(err)
+	}
+	restore := []string{"volume", "restore", "shop", filepath.Join(to, made.Name), "--identity-file", key, "--volume", "data", "--yes"}
+	harness.WantText(t, first.Refused(t, 1, restore...), "--replace")
+	first.Run(t, append(restore, "--replace")...)
+	c.AwaitServing(t, harness.Host("shop"), "/read?path=/data/file", "kept")
 	first.Stop(t)
 
 	t.Run("given up", func(t *testing.T) {

@@ -42,7 +42,7 @@ func runBackupList(ctx context.Context, a *cli.App) error {
 	for _, b := range all.Items {
 		warnIncomplete(a, b.Name, b.Lacks)
 		for _, x := range b.Shrunk {
-			a.Say("%s is kept for 30 days, because volume %s of project %s lost most of its content after it", b.Name, x.Volume, x.Project)
+			a.Say("%s is kept for 30 days, because volume %s of project %s lost most of its content or got a new database after it", b.Name, x.Volume, x.Project)
 		}
 		if b.Message != "" {
 			a.Say("! %s failed on node %s and will be retried: %s\n  next: %s", b.Name, b.Node, b.Message, b.Hint)

@@ -30,6 +30,7 @@ type volumeRestoreCmd struct {
 	preview  uint64
 	cancel   bool
 	manual   bool
+	replace  bool
 	yes      bool
 }
 
@@ -45,7 +46,8 @@ interrupt this command. You can cancel it with --cancel until it starts replacin
 With --stale, it snapshots the data that a move, restore or failover left on a node, and restores that snapshot in the same way.
 
 With a backup file, it restores missing volumes from a backup that was made with --volumes, and starts the project again. The backup is
-decrypted and verified on this machine, and only this project's volume data is uploaded. Volumes that are not missing are unchanged.
+decrypted and verified on this machine, and only this project's volume data is uploaded. Volumes that are not missing are unchanged, unless
+you add --replace and --volume: it then stops the services that use that volume, snapshots its data, replaces it, and starts them again.
 
 With --manual, you confirm that you have copied the data to the node's Docker engine yourself. kontiki volume list shows the command that
 creates the Docker volume.`,
@@ -53,6 +55,7 @@ creates the Docker volume.`,
   kontiki volume restore db --snapshot 12 --into db-copy
   kontiki volume restore db --stale --node n1
   kontiki volume restore db cluster.age
+  kontiki volume restore db cluster.age --volume data --replace
   kontiki volume restore db --manual`,
 		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], args[1:]) },
 	}
@@ -63,7 +66,8 @@ creates the Docker volume.`,
 	c.Flags().Uint64Var(&v.snapshot, "snapshot", 0, "restore the snapshot with this `number`")
 	c.Flags().StringVar(&v.from, "from", "", "restore the data that was backed up from this `node`")
 	c.Flags().BoolVar(&v.manual, "manual", false, "mark the volume as restored, after you have copied the data into the node's Docker volume yourself")
-	c.Flags().StringVar(&v.to, "to", "", "`node` to restore the volumes to (requires --snapshot or --manual)")
+	c.Flags().StringVar(&v.to, "to", "", "`node` to restore the volumes to (requires --snapshot, --manual or --replace)")
+	c.Flags().BoolVar(&v.replace, "replace", false, "with a backup file and --volume, replace the data of a volume that is not missing")
 	c.Flags().StringVar(&v.into, "into", "", "with --snapshot, restore into this `project`")
 	c.Flags().Uint64Var(&v.preview, "preview", 0, "with --snapshot, restore into the preview with this `number`")
 	c.Flags().BoolVar(&v.cancel, "cancel", false, "cancel the restore or import that is in progress")
@@ -74,6 +78,9 @@ creates the Docker volume.`,
 func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []string) error {
 	if err := v.stale.check(v.snapshot); err != nil {
 		return err
+	}
+	if v.replace {
+		return v.replaceFromBackup(ctx, project, file)
 	}
 	if v.stale.enabled {
 		return v.fromStale(ctx, project, file)
@@ -108,6 +115,9 @@ func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []strin
 		return err
 	}
 	missing, err := missingVolumes(project, volumes, v.selector)
+	if err != nil && !v.manual && len(volumes.Items) > 0 {
+		return errs.From(err).WithHint("to replace the data of an existing volume, add --replace and --volume. To list the volumes, run: kontiki volume list %s", project)
+	}
 	if err != nil {
 		return err
 	}

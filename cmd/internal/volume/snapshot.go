@@ -158,6 +158,13 @@ func showSnapshots(a *cli.App, project string, all api.Snapshots) error {
 	if len(discarded) > 0 {
 		a.Say("\nSnapshots of data that has since been replaced, which failovers and automatic restores skip: %s", strings.Join(discarded, ", "))
 	}
+	for _, s := range all.Items {
+		for _, x := range s.Shrunk {
+			if x.KeptUntil() > fsm.Now() {
+				a.Say("\nSnapshot %d is kept until %s, because volume %s may have lost data after it", s.Number, x.KeptUntil().Std().Format(time.DateOnly), x.Volume)
+			}
+		}
+	}
 	if last := all.Items[len(all.Items)-1]; last.Error != "" {
 		a.Say("\nSnapshot %d failed: %s", last.Number, last.Error)
 	}

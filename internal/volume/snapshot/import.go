@@ -301,11 +301,8 @@ func (im *importer) header(from *tar.Header) (*tar.Header, error) {
 	return h, nil
 }
 
-// GNU tar escapes these characters in the names of extended attributes.
-var (
-	xattrEscaper   = strings.NewReplacer("%", "%25", "=", "%3D")
-	xattrUnescaper = strings.NewReplacer("%25", "%", "%3D", "=")
-)
+// xattrUnescaper reverses what GNU tar escapes in the names of extended attributes.
+var xattrUnescaper = strings.NewReplacer("%25", "%", "%3D", "=")
 
 // record adds an entry, after any parent directories that the archive omits. Those get the entry's owner, so that an application
 // without root can write to them. Every parent must be a directory, so that unpacking never follows a symbolic link.

@@ -51,7 +51,7 @@ func plainHeader(e entry) (*tar.Header, error) {
 	}
 	attributes, err := volume.XattrsOf(e.Header)
 	for name, value := range attributes {
-		h.PAXRecords["SCHILY.xattr."+xattrEscaper.Replace(name)] = value
+		h.PAXRecords[volume.GNUXattrKey(name)] = value
 	}
 	return &h, err
 }

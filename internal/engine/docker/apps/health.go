@@ -165,7 +165,7 @@ func (rn *Runner) checkOwn(ctx context.Context, p daemon.Part, c container.Inspe
 		if log := c.State.Health.Log; len(log) > 0 {
 			output = containers.TruncateOutput(log[len(log)-1].Output)
 		}
-		return errs.New(errs.Unhealthy, "health check failed: %s", output)
+		return errs.New(errs.Unhealthy, "health check failed: %s", cmp.Or(output, "no output"))
 	}
 	return rn.execute(ctx, p, c, limit)
 }
