@@ -488,7 +488,7 @@ func (s *State) PlanStoppedPromotion(g *DatabaseGroup) (DatabaseAcceptLoss, erro
 		return DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no eligible member is available").WithHint("%s", LastCopyHint(g.Project, g.PrimaryNode()))
 	case len(copies) > 1 || !g.Synchronous:
 		return DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the database has enough members to start without losing commits").
-			WithHint("start it: kontiki start %s %s. If that fails because a member cannot run, repeat this command during the start", g.Project, g.Service)
+			WithHint("start it with `kontiki start %s %s`, which also detects lost volumes. If a member has its data but cannot run, repeat this command during the start", g.Project, g.Service)
 	default:
 		return DatabaseAcceptLoss{Group: g.Ref(), Member: copies[0].Name}, nil
 	}

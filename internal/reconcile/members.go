@@ -54,17 +54,19 @@ func (p *planner) dropAbsentMembers(d *fsm.Deployment) bool {
 	})
 	reason, live := "a member of the database is unavailable", p.s.ActiveFor(d)
 	starts := live != nil && live.Stopped
-	// No other container runs a stopped database's primary, and the standbys may be waiting for it.
-	if node := g.PrimaryNode(); starts && !slices.Contains(d.Targets, node) && p.ready(node) && p.o.Hosts[node].Engine == "" {
-		targets, reason = slices.Sorted(slices.Values(append(targets, node))), "the node of the database's primary has returned"
+	lost := starts && g.Synchronous && !slices.ContainsFunc(p.s.Copies(g), func(m fsm.DatabaseMember) bool { return m.Name == g.Primary })
+	switch primary := g.PrimaryNode(); {
+	case lost: // a standby takes over
+		targets, reason = p.only(targets, func(node string) bool { return node != primary }), "the database's primary has lost its data"
+	case starts && !slices.Contains(d.Targets, primary) && p.ready(primary) && p.o.Hosts[primary].Engine == "":
+		// No other container runs a stopped database's primary, and the standbys may be waiting for it.
+		targets, reason = slices.Sorted(slices.Values(append(targets, primary))), "the node of the database's primary has returned"
 	}
 	if i := slices.IndexFunc(targets, func(node string) bool { return p.blocksStart(d, g, node) }); i >= 0 && len(targets) == fsm.DatabaseGroupSize {
 		targets = slices.Delete(targets, i, i+1)
 	}
-	if len(targets) == 1 && g.Synchronous && starts && !isDone(d, targets[0]) {
-		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Code: errs.Unhealthy,
-			Message: fmt.Sprintf("%s cannot start: it requires two members, and only the one on node %s is left", d.DisplayName(), targets[0]),
-			Hint:    "start the other members' nodes, and try again"}})
+	if failure := p.tooFewMembers(d, g, targets, lost); starts && g.Synchronous && failure != nil {
+		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})
 		return true
 	}
 	if len(targets) == 0 || slices.Equal(targets, d.Targets) {
@@ -72,6 +74,29 @@ func (p *planner) dropAbsentMembers(d *fsm.Deployment) bool {
 	}
 	p.emit(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: targets[0], Targets: targets, Reason: reason})
 	return true
+}
+
+// tooFewMembers returns why a stopped database with synchronous commits cannot start on the targets, or nil. lost is set if its
+// primary has no data.
+func (p *planner) tooFewMembers(d *fsm.Deployment, g *fsm.DatabaseGroup, targets []string, lost bool) *fsm.Failure {
+	left := targets
+	if !slices.Contains(targets, g.PrimaryNode()) { // no standby can rejoin without the primary
+		left = p.only(targets, func(node string) bool { return g.MemberOn(node).State == fsm.MemberEligible })
+	}
+	if len(left) == 0 && (lost || len(targets) > 0) {
+		return &fsm.Failure{Phase: d.Phase, Code: errs.Unhealthy, Message: d.DisplayName() + " cannot start: no member with its data is available",
+			Hint: "start a node that has its data. If there is none, remove any lost nodes, and run the restore command that `kontiki volume list " + g.Project + "` prints"}
+	}
+	if len(left) != 1 || isDone(d, left[0]) {
+		return nil
+	}
+	step := d.Step(d.Phase, left[0])
+	if len(targets) > 1 && step != nil && step.State == fsm.StepPending && p.o.InStep[StepID{d.ID, step.Phase, left[0], step.Attempt, step.State}] < p.settings.NodeLost.Std() {
+		return nil // the last standby may yet report that its volume is empty too
+	}
+	return &fsm.Failure{Phase: d.Phase, Code: errs.Unhealthy,
+		Message: fmt.Sprintf("%s cannot start: it requires two members, and only the one on node %s is left", d.DisplayName(), left[0]),
+		Hint:    fmt.Sprintf("start the node of another eligible member. If there is none, run `kontiki db promote %s %s --accept-loss`, and start the database again", g.Project, g.Service)}
 }
 
 // isDone reports whether a node has completed the deployment's current phase.

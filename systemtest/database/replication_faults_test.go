@@ -249,17 +249,8 @@ func TestMembersAreReplaced(t *testing.T) {
 	writers.Check(t)
 
 	t.Log("lose the primary's volume while the database is stopped")
-	engine = c.Engine(primary)
-	volume = dataVolume(t, c, primary)
-	c.CLI(t, primary, "stop", bank, "db", "--yes")
-	for _, id := range harness.DockerFields(t, "--host", engine, "ps", "--all", "--quiet", "--filter", "volume="+volume) {
-		harness.DockerFields(t, "--host", engine, "rm", "--force", id)
-	}
-	harness.DockerFields(t, "--host", engine, "volume", "rm", volume)
-	if out, err := c.CLIUser(t, primary, c.Token).Command(t, "start", bank, "db").CombinedOutput(); err != nil { // the node had not noticed yet
-		t.Logf("the first start has failed: %s", out)
-		c.CLI(t, primary, "start", bank, "db")
-	}
+	stopAndRemoveVolumes(t, c, primary)
+	c.CLI(t, primary, "start", bank, "db")
 	primary = c.AwaitProtected(t)
 	writers.Check(t)
 
@@ -289,6 +280,29 @@ func TestMembersAreReplaced(t *testing.T) {
 		t.Fatal("a former member became the primary")
 	}
 	writers.Check(t)
+}
+
+func TestAStoppedDatabaseStartsFromItsLastStandby(t *testing.T) {
+	if !harness.InNamespace(t) {
+		return
+	}
+	c := harness.StartReplicated(t, harness.ReplicatedOptions{})
+	c.AwaitLive(t, c.Deploy(t, harness.ReplicatedApp{Version: "v1", Mode: fsm.PostgresReplicated}))
+	primary := c.AwaitProtected(t)
+	c.SQL(t, "CREATE TABLE marks AS SELECT 'kept' AS name")
+	standbys := c.Others(primary)
+	stopAndRemoveVolumes(t, c, primary, standbys[0])
+	out, err := c.CLIUser(t, primary, c.Token).Command(t, "start", bank, "db").CombinedOutput()
+	if err == nil {
+		t.Fatalf("the database has started with one member: %s", out)
+	}
+	harness.WantText(t, string(out), "only the one on node "+standbys[1].Name, "--accept-loss")
+	c.CLI(t, primary, "db", "promote", bank, "db", "--accept-loss", "--ignore-archive")
+	c.CLI(t, primary, "start", bank, "db")
+	if c.AwaitProtected(t) != standbys[1] {
+		t.Fatal("a member without data became the primary")
+	}
+	harness.WantText(t, c.SQL(t, "SELECT name FROM marks"), "kept")
 }
 
 // A snapshot and a backup each hold one copy, from which a new group is built.
@@ -341,4 +355,19 @@ func TestReplicatedDatabaseIsRestored(t *testing.T) {
 	c.AwaitProtected(t)
 	wantMarks("backup snapshot")
 	c.StartWriters(t, 50*time.Millisecond).Check(t)
+}
+
+// stopAndRemoveVolumes stops the database, and removes its volumes on the nodes.
+func stopAndRemoveVolumes(t *testing.T, c *harness.ReplicatedCluster, nodes ...*harness.Node) {
+	volumes := map[string]string{}
+	for _, n := range nodes {
+		volumes[c.Engine(n)] = dataVolume(t, c, n)
+	}
+	c.CLI(t, nodes[0], "stop", bank, "db", "--yes")
+	for engine, volume := range volumes {
+		for _, id := range harness.DockerFields(t, "--host", engine, "ps", "--all", "--quiet", "--filter", "volume="+volume) {
+			harness.DockerFields(t, "--host", engine, "rm", "--force", id)
+		}
+		harness.DockerFields(t, "--host", engine, "volume", "rm", volume)
+	}
 }

@@ -173,3 +173,41 @@ func TestAStoppedDatabaseKeepsReplicationWithoutItsPrimary(t *testing.T) {
 		}
 	}
 }
+
+func TestAStartWithoutThePrimarysVolume(t *testing.T) {
+	standby := failover.Report{Role: failover.Standby}
+	for name, tt := range map[string]struct {
+		n1, n3 failover.Report
+		hint   string // of the start's failure
+	}{
+		"both standbys have data": {standby, standby, ""},
+		"one has":                 {emptied, standby, "--accept-loss"},
+		"none has":                {emptied, emptied, "kontiki volume list shop"},
+	} {
+		c := failedOver(t, 3)
+		c.stop()
+		w := c.beginStart()
+		c.Must(t, fsm.VolumesReport{Project: "shop", Node: "n2", Volumes: []fsm.FoundVolume{{Name: "data", Generation: c.Group().MemberOn("n2").Generation}}})
+		c.endStep(w, "n2", &fsm.Failure{Phase: fsm.PhaseCopyingFiles, Code: errs.Conflict, Message: "the volume is missing"})
+		assigned := plan[fsm.DeploymentAssign](c)
+		if len(assigned) != 1 || !slices.Equal(assigned[0].Targets, []string{"n1", "n3"}) || len(plan[fsm.DeploymentFail](c)) > 0 {
+			t.Fatalf("%s: the assignments are %+v", name, assigned)
+		}
+		if c.Must(t, assigned[0]); len(plan[fsm.DeploymentAssign](c)) > 0 {
+			t.Fatalf("%s: the primary is taken back", name)
+		}
+		c.report(tt.n1, tt.n3)
+		w = c.State().Deployment(w.ID)
+		o := reconcile.Observation{Silent: map[string]time.Duration{"n1": 0, "n2": 0, "n3": 0},
+			InStep: map[reconcile.StepID]time.Duration{{Deployment: w.ID, Phase: w.Phase, Node: "n3", Attempt: w.Step(w.Phase, "n3").Attempt, State: fsm.StepPending}: time.Minute}}
+		hint := ""
+		for _, b := range reconcile.Plan(c.State(), o) {
+			if failed, ok := b.(fsm.DeploymentFail); ok {
+				hint = failed.Failure.Hint
+			}
+		}
+		if !strings.Contains(hint, tt.hint) || tt.hint == "" && hint != "" {
+			t.Errorf("%s: the hint is %q, want %q", name, hint, tt.hint)
+		}
+	}
+}
