@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// Extract copies one top-level directory of an archive that Pack wrote to a standard tar archive, in which holes are zeros. It
-// completes that archive only if r is complete.
+// Extract copies one top-level directory of an archive that Pack wrote to the root of a standard tar archive, in which holes are
+// zeros. It completes that archive only if r is complete.
 func Extract(w io.Writer, r io.Reader, name string) error {
 	in, out := tar.NewReader(r), tar.NewWriter(w)
 	for {
@@ -23,6 +23,9 @@ func Extract(w io.Writer, r io.Reader, name string) error {
 		case h.Name == end:
 			return out.Close()
 		case strings.HasPrefix(h.Name, name+"/"):
+			if h.Name = "." + strings.TrimPrefix(h.Name, name); h.Typeflag == tar.TypeLink {
+				h.Linkname = "." + strings.TrimPrefix(h.Linkname, name)
+			}
 			if err := extractEntry(out, h, in); err != nil {
 				return fmt.Errorf("failed to copy %q: %w", h.Name, err)
 			}

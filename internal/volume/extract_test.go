@@ -43,7 +43,7 @@ func TestExtract(t *testing.T) {
 		t.Fatal(err)
 	}
 	content, err := io.ReadAll(in)
-	if err != nil || h.Name != "data/sparse" || string(content) != "\x00xx\x00\x00x\x00\x00" || !maps.Equal(h.PAXRecords, map[string]string{"SCHILY.xattr.user.a%3D%25": "1"}) {
+	if err != nil || h.Name != "./sparse" || string(content) != "\x00xx\x00\x00x\x00\x00" || !maps.Equal(h.PAXRecords, map[string]string{"SCHILY.xattr.user.a%3D%25": "1"}) {
 		t.Errorf("got %+v with %q: %v", h, content, err)
 	}
 	if h, err := in.Next(); err != io.EOF {

@@ -64,10 +64,13 @@ func TestScheduledBackupRestoresVolumes(t *testing.T) {
 		t.Fatal(err)
 	}
 	restore := []string{"volume", "restore", "shop", filepath.Join(to, made.Name), "--identity-file", key, "--volume", "data", "--yes"}
-	harness.WantText(t, first.Refused(t, 1, restore...), "--replace")
-	first.Run(t, append(restore, "--replace")...)
+	user := c.CLIUser(t, first, c.Token)
+	harness.WantText(t, user.Refused(t, 1, restore...), "--replace")
+	user.Run(t, append(restore, "--replace")...)
 	c.AwaitServing(t, harness.Host("shop"), "/read?path=/data/file", "kept")
 	first.Stop(t)
+	exported := first.Run(t, "volume", "export", "shop", "data", "--backup", filepath.Join(to, made.Name), "--identity-file", key)
+	harness.WantText(t, string(exported), "./file", "kept")
 
 	t.Run("given up", func(t *testing.T) {
 		next, bare := restoredCluster(t, c, filepath.Join(to, made.Name), key)

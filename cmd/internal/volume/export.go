@@ -9,6 +9,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
+	backupcmd "kontiki/cmd/internal/backup"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -21,6 +22,8 @@ type volumeExportCmd struct {
 	node     string
 	snapshot uint64
 	stale    staleFlags
+	backup   string
+	key      backupcmd.KeyFlags
 	sparse   bool
 	yes      bool
 }
@@ -30,9 +33,10 @@ func newVolumeExport(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "export <project> <volume>", Short: "Download a volume as a tar archive", Args: cobra.ExactArgs(2),
 		Long: `Writes a volume's files as a plain, unencrypted tar archive. Without --snapshot, it creates a temporary snapshot, which briefly pauses
-the containers that use the volume.`,
+the containers that use the volume. With --backup, it reads a backup file on this machine instead, and does not require a cluster.`,
 		Example: `  kontiki volume export db data -o data.tar
   kontiki volume export db data --stale --node n1 -o old.tar
+  kontiki volume export db data --backup cluster.age -o data.tar
   kontiki volume export db data --snapshot 12 | docker run -i -v data:/d busybox tar x -C /d`,
 		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], volumeName(args[1])) },
 	}
@@ -40,6 +44,8 @@ the containers that use the volume.`,
 	c.Flags().Uint64Var(&v.snapshot, "snapshot", 0, "export the snapshot with this `number` instead of the current data")
 	c.Flags().StringVar(&v.node, "node", "", "export the replica's or stale volume on this `node`")
 	v.stale.add(c, "export")
+	c.Flags().StringVar(&v.backup, "backup", "", "export the data in this backup `file` instead of the current data")
+	v.key.Add(c)
 	c.Flags().BoolVar(&v.sparse, "sparse", false, "store sparse files efficiently, like tar --sparse; not supported by BusyBox tar")
 	c.Flags().BoolVar(&v.yes, "yes", false, "overwrite the file without asking")
 	return c
@@ -52,8 +58,14 @@ func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error
 	if v.snapshot != 0 && v.node != "" {
 		return cli.Usage("remove --node", "--node cannot be combined with --snapshot")
 	}
+	if v.backup != "" && (v.snapshot != 0 || v.stale.enabled || v.sparse) {
+		return cli.Usage("remove the other flag", "--backup cannot be combined with --snapshot, --stale or --sparse")
+	}
 	if err := CheckArchiveOutput(v.app, v.output, v.yes); err != nil {
 		return err
+	}
+	if v.backup != "" {
+		return v.fromBackup(project, volume)
 	}
 	c, err := v.app.Client()
 	if err != nil {

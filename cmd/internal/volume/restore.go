@@ -137,22 +137,18 @@ func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []strin
 
 // upload verifies the backup. Then it uploads the data of the missing volumes, in one request per node if they are in one archive.
 func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project, file string, missing []api.Volume) error {
-	with, err := backupcmd.Openers(v.app, v.key)
+	b, err := openBackup(v.app, v.key, file)
 	if err != nil {
 		return err
 	}
-	m, err := backup.ReadFile(file, with, backup.Visitor{})
-	if err != nil {
-		return cli.ConfigError(err)
-	}
 	sources := make([]backup.VolumeData, len(missing))
 	for i, lost := range missing {
-		data, err := m.DataFor(project, lost.Name, lost.Node, v.from)
+		data, err := b.DataFor(project, lost.Name, lost.Node, v.from)
 		if err != nil {
 			return cli.ConfigError(err)
 		}
 		sources[i] = data
-		v.app.Say("+ restore volume %s of node %s from the backup created at %s (cluster %s, node %s)", lost.Name, lost.Node, m.CreatedAt.Std().UTC().Format(time.RFC3339), m.Cluster, data.Node)
+		v.app.Say("+ restore volume %s of node %s from %s", lost.Name, lost.Node, b.origin(data))
 		warnOfArchive(v.app, lost)
 	}
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Restore these volumes of %s?", project)); err != nil {
@@ -177,7 +173,7 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 			continue
 		}
 		uploaded[which] = true
-		content := backup.NewVolumeReader(file, with, data)
+		content := backup.NewVolumeReader(file, b.with, data)
 		_, err := c.RestoreVolumes(ctx, project, which, content, data.Size)
 		content.Stop()
 		if err != nil {

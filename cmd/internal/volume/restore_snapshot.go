@@ -55,7 +55,7 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 	for _, x := range current.Items {
 		if target == project && v.preview == 0 && slices.Contains(s.Volumes, x.Name) && cmp.Or(v.selector.Name, x.Name) == x.Name {
 			if warnOfArchive(v.app, x); x.RollForward == "" && s.HasBase(x.Name) {
-				v.app.Notice("The database in volume %s can also be recovered to a later time. For the range, run: kontiki db status %s", x.Name, project)
+				noteLaterRecovery(v.app, project, x.Name)
 			}
 		}
 	}

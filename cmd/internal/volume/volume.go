@@ -89,6 +89,10 @@ func warnOfArchive(a *cli.App, v api.Volume) {
 	}
 }
 
+func noteLaterRecovery(a *cli.App, project, volume string) {
+	a.Notice("The database in volume %s can also be recovered to a later time. For the range, run: kontiki db status %s", volume, project)
+}
+
 // addVolumeSelector adds the flags that select missing volumes.
 func addVolumeSelector(c *cobra.Command, which *api.VolumeSelector) {
 	c.Flags().Var((*nameFlag)(&which.Name), "volume", "apply only to the volume with this `name`")
