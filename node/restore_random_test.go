@@ -308,7 +308,7 @@ func (c *randomCluster) content(t *testing.T) backup.Content {
 	content.Blobs = []backup.Blob{{Digest: c.blob.Digest, Size: c.blob.Size}}
 	content.Blob = func(b backup.Blob) (io.ReadCloser, error) { return held.Get(b.Digest) }
 	volumes := &transfer.Volumes{Node: "n1", Replica: c.FSM, Engine: c.engine, Read: c.engine.ReadVolumes}
-	must(t, create.AddVolumes(t.Context(), volumes, c.State(), held, &content, func() {}))
+	must(t, create.AddVolumes(t.Context(), volumes, c.State(), held, &content, false, func() {}))
 	if content.Incomplete() {
 		t.Fatalf("the backup lacks %s", create.DescribeMissing(content.Manifest))
 	}
