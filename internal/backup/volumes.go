@@ -92,7 +92,7 @@ func (m Manifest) DataFor(project, volume, node, from string) (VolumeData, error
 	switch len(copies) {
 	case 0:
 		return VolumeData{}, errs.New(errs.NotFound, "the backup has no matching data for volume %q of project %q", volume, project).
-			WithHint("use a backup that was created with --volumes before the volume was lost, or select other volumes with --volume")
+			WithHint("use a backup that was created with --volumes before the data was lost, or select another volume or node")
 	case 1:
 		return copies[0], nil
 	}

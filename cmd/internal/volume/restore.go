@@ -104,7 +104,7 @@ func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []strin
 		return cli.Usage("see the options with: kontiki volume list "+project, "specify exactly one of: a backup file, --snapshot or --manual")
 	}
 	if v.manual && v.from != "" || !v.manual && v.to != "" {
-		return cli.Usage("add the required argument, or remove the flag", "--from requires a backup file, and --to requires --manual or --snapshot")
+		return cli.Usage("add the required argument, or remove the flag", "--from requires a backup file, and --to requires --manual, --snapshot or --replace")
 	}
 	c, err := v.app.Client()
 	if err != nil {
