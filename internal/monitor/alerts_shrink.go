@@ -55,7 +55,7 @@ func (o View) backupShrinkAlerts() (out []api.Alert) {
 			}
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_shrunk", Object: object, Project: p.Name,
 				Message: fmt.Sprintf("volume %s of project %s %s after backup %s, which is kept for 30 days", x.Volume, p.Name, describeLoss(x.Reinitialized, x.Before, x.After), b.Name),
-				Hint:    fmt.Sprintf("if data was lost, get that file from %s and restore it: kontiki volume restore %s %s --volume %s --replace --identity-file <key>", b.To, p.Name, b.Name, x.Volume)})
+				Hint:    fmt.Sprintf("if data was lost, get that file from the backup destination and restore it: kontiki volume restore %s %s --volume %s --replace --identity-file <key>", p.Name, b.Name, x.Volume)})
 		}
 	}
 	return out

@@ -144,6 +144,9 @@ func TestBackupsReportALossIfSnapshotsDoNot(t *testing.T) {
 		if (len(got) == 1 && got[0].Kind == "volume_shrunk") != (level == fsm.Level8) {
 			t.Errorf("level %d: got %+v", level, got)
 		}
+		if len(got) > 0 && strings.Contains(got[0].Message+got[0].Hint, settings.BackupTo) {
+			t.Errorf("the project's users can read the cluster's backup destination in %+v", got[0])
+		}
 		other := log.Until(log.State().Index)
 		other.Must(t, fsm.SnapshotCreate{Project: "db"})
 		other.Must(t, fsm.SnapshotReport{Ref: other.State().VolumeSnapshot("db", 1).Ref(), Root: aDigest}, fsm.ProjectStop{Project: "db"})

@@ -295,7 +295,7 @@ func (k *Keeper) ensureWatchdog(ctx context.Context) error {
 	return nil
 }
 
-// grant gives the projects leases that expire no later than a renewal would make them. It returns an instant
+// grant writes leases for the projects that expire no later than a renewal would make them. It returns an instant
 // from before that renewal, from which the leases count.
 func (k *Keeper) grant(ctx context.Context, wanted map[string]fsm.Millis, held fsm.Lease) (Instant, error) {
 	now, err := k.watchdogClock(ctx)

@@ -77,7 +77,7 @@ const (
 )
 
 // slots limits concurrent snapshots. Those with a hook and those of a point in time have their own pools, because they may run for hours.
-// So do those that a deployment or a stopped service waits for, because a large volume's first snapshot may too.
+// Those that a deployment or a stopped service waits for also have their own, so that a large volume's first snapshot does not delay them.
 type slots struct{ plain, hooks, recoveries, awaited chan struct{} }
 
 func newSlots() slots {
