@@ -46,7 +46,7 @@ var volumeRoutes = []Route{
 	{Name: "CancelMove", Method: "DELETE", Path: "/api/projects/:project/volumes/move", Role: fsm.Operator, Of: OfProject, Write: true,
 		Summary: "Cancels the project's volume move, and resumes the services on the old node."},
 	{Name: "ImportVolume", Method: "POST", Path: "/api/projects/:project/volumes/import", Role: fsm.Operator, Of: OfProject, Write: true,
-		Query: []string{"volume", "to", "strip_components", "confirm"}, Media: []string{ContentTypeTar, "application/gzip"}, Response: of[Snapshots](), Commands: []string{"volume import"},
+		Query: []string{"volume", "to", "strip_components", "written_by", "confirm"}, Media: []string{ContentTypeTar, "application/gzip"}, Response: of[Snapshots](), Commands: []string{"volume import"},
 		Summary: "Starts a restore of one volume from the tar archive in the request body. Set the confirm parameter to the project's name."},
 	{Name: "ExportVolume", Method: "POST", Path: "/api/projects/:project/snapshots/:number/export", Role: fsm.Operator, Of: OfProject, Write: true,
 		Request: of[ExportVolume](), Commands: []string{"volume export"}, Summary: "Downloads one volume of a snapshot as a tar archive."},

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -16,11 +17,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/base/loopback"
 )
 
@@ -220,6 +223,26 @@ func TestPreparationDoesNotExtendTheTimeoutOfTheBody(t *testing.T) {
 	if _, err := io.ReadAll(res.body); err == nil {
 		t.Error("a stalled body did not time out")
 	}
+}
+
+// readingTransport accepts a request once it has read the body.
+type readingTransport struct{}
+
+func (readingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if _, err := io.Copy(io.Discard, r.Body); cmp.Or(err, r.Context().Err()) != nil {
+		return nil, cmp.Or(err, r.Context().Err())
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader("{}"))}, nil
+}
+
+func TestASlowSourceDoesNotTimeOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClient(t, Config{HTTPClient: &http.Client{Transport: readingTransport{}}}, "http://localhost")
+		archive := iofunc.BeforeRead(strings.NewReader("data"), func() { time.Sleep(time.Hour) })
+		if _, err := c.ImportVolume(t.Context(), "db", "data", api.ImportVolume{}, archive); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestMinIndexIsSentBack(t *testing.T) {

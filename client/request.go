@@ -182,7 +182,7 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response,
 	})
 	touch := func() { alive.Reset(idle) }
 	stop := func() { alive.Stop(); cancel(nil) }
-	req, upload, err := c.request(ctx, k, node, func() { alive.Reset(idle + k.prepare) })
+	req, upload, err := c.request(ctx, k, node, func() { alive.Stop() }, func() { alive.Reset(idle + k.prepare) })
 	if err != nil {
 		stop()
 		return nil, err
@@ -194,6 +194,7 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response,
 		stop()
 		if upload != nil {
 			upload.detach()
+			alive.Stop() // a read in progress has restarted it
 		}
 	}
 	if err != nil {
@@ -228,7 +229,7 @@ func (c *Client) transmit(req *http.Request, abort func()) (*http.Response, erro
 	return res, err
 }
 
-func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func()) (*http.Request, *content, error) {
+func (c *Client) request(ctx context.Context, k call, node *url.URL, pause, touch func()) (*http.Request, *content, error) {
 	target := node.String() + k.path
 	if len(k.query) > 0 {
 		target += "?" + k.query.Encode()
@@ -253,7 +254,7 @@ func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func(
 	if _, err := k.body.Seek(0, io.SeekStart); err != nil {
 		return nil, nil, errs.New(errs.Invalid, "failed to rewind the request body: %w", err)
 	}
-	body := &content{from: k.body, touch: touch, sent: k.sent}
+	body := &content{from: k.body, pause: pause, touch: touch, sent: k.sent}
 	req.ContentLength = k.size
 	if k.size != 0 {
 		req.Body = body

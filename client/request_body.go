@@ -11,11 +11,12 @@ var errDetached = errors.New("the request has ended")
 // content is the request body for one attempt. The HTTP transport may keep reading after the attempt ends; detach stops the
 // transport from consuming the next attempt's data.
 type content struct {
-	mu    sync.Mutex
-	from  io.Reader // nil after detach has been called
-	n     int64
-	touch func()
-	sent  func(int64)
+	mu   sync.Mutex
+	from io.Reader // nil after detach has been called
+	n    int64
+	// pause stops the idle timer, and touch restarts it. The time that a slow source takes is not the node's silence.
+	pause, touch func()
+	sent         func(int64)
 }
 
 // Read implements io.Reader.
@@ -25,8 +26,9 @@ func (b *content) Read(p []byte) (int, error) {
 	if b.from == nil {
 		return 0, errDetached
 	}
-	b.touch()
+	b.pause()
 	n, err := b.from.Read(p)
+	b.touch()
 	b.n += int64(n)
 	if b.sent != nil && n > 0 {
 		b.sent(b.n)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -20,6 +21,10 @@ func (c *Client) ImportVolume(ctx context.Context, project, volume string, in ap
 	setIf(query, "to", in.To)
 	if in.StripComponents != nil {
 		query.Set("strip_components", strconv.Itoa(*in.StripComponents))
+	}
+	if in.WrittenBy.Engine != "" {
+		writer, _ := json.Marshal(in.WrittenBy) // it has only strings and booleans
+		query.Set("written_by", string(writer))
 	}
 	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {api.ContentTypeTar}}
 	body, ok := archive.(io.ReadSeeker)

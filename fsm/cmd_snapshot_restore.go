@@ -32,6 +32,8 @@ type VolumeImport struct {
 	To      string `cbor:"to,omitempty"` // as in RestoreStart
 	Node    string `cbor:"node"`
 	Root    string `cbor:"root"`
+	// WrittenBy is the database that wrote the data, if it is known.
+	WrittenBy VolumeWriter `cbor:"written_by,omitzero" level:"9,optional"`
 }
 
 // Kind implements Body.
@@ -127,18 +129,8 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 		r.Volumes = []string{b.Volume}
 	}
 	for _, name := range r.Volumes {
-		w := v.WrittenBy[name]
-		const hint = "restore it into a database that runs the earlier image: "
-		switch db, err := t.state().checkWriter(b.Project, name, w); {
-		case err == nil || b.Preview != 0: // a preview's data is disposable
-		case db.Attached == "":
-			return nil, err.WithHint("run `kontiki stop %[1]s`, restore the snapshot, and deploy the database with the image %[2]s. "+
-				"If that deployment is refused, run `kontiki volume accept-change %[1]s` and deploy again", b.Project, w.Image)
-		case t.state().hasOneService(b.Project):
-			return nil, err.WithHint(hint+"run `%s --image %s`, and restore with --into <other-project>", db.addCommand("<other-project>", w.Engine), w.Image)
-		default:
-			return nil, err.WithHint(hint+"run `kontiki db remove %s %s` and `%s --image %s` first, or add that database to another project and use --into",
-				b.Project, db.Service, db.addCommand(b.Project, w.Engine), w.Image)
+		if err := t.state().checkRestorable(b.Project, name, v.WrittenBy[name], "restore with --into <other-project>"); err != nil && b.Preview == 0 { // a preview's data is disposable
+			return nil, err
 		}
 	}
 	return nil, t.startRestore(b.Project, r, v, b.To)
@@ -160,21 +152,28 @@ func applyVolumeImport(t *tx, _ Command, b VolumeImport) (any, error) {
 	if !ValidDigest(b.Root) || t.state().Node(b.Node) == nil {
 		return nil, errs.New(errs.BadCommand, "invalid volume import: the digest is malformed or the node is unknown")
 	}
-	if err := CheckVolumeName(b.Volume); err != nil {
+	if err := b.checkData(t.state()); err != nil {
 		return nil, err
 	}
 	r, v := b.restore()
 	return nil, t.startRestore(b.Project, r, v, b.To)
 }
 
+func (b VolumeImport) checkData(s *State) error {
+	if err := cmp.Or(CheckVolumeName(b.Volume), b.WrittenBy.check()); err != nil || s.Project(b.Project) == nil {
+		return err
+	}
+	return s.checkRestorable(b.Project, b.Volume, b.WrittenBy, "pipe `kontiki volume export --backup` to `kontiki volume import <other-project>`")
+}
+
 func (b VolumeImport) restore() (Restore, *VolumeSnapshot) {
-	r := Restore{ID: b.ID, Root: b.Root, Volumes: []string{b.Volume}, From: b.Node}
+	r := Restore{ID: b.ID, Root: b.Root, Volumes: []string{b.Volume}, From: b.Node, WrittenBy: b.WrittenBy}
 	return r, &VolumeSnapshot{Project: b.Project, Volumes: r.Volumes, Copies: []string{b.Node}}
 }
 
 // Check returns the error with which the import would be refused now. It ignores Root, so that it can precede the upload.
 func (b VolumeImport) Check(s *State) error {
-	if err := CheckVolumeName(b.Volume); err != nil {
+	if err := b.checkData(s); err != nil {
 		return err
 	}
 	r, v := b.restore()

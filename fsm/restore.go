@@ -58,6 +58,8 @@ type Restore struct {
 	SetAside string `json:"set_aside,omitempty" level:"9,optional"`
 	// Substitute is set if Previous has only what was in the place of missing volumes. Restoring it does not undo the restore.
 	Substitute bool `json:"substitute,omitempty" level:"9,optional"`
+	// WrittenBy is VolumeImport.WrittenBy.
+	WrittenBy VolumeWriter `json:"-" cbor:"written_by,omitzero" level:"9,optional"`
 	// Move is set if this is a move, which has its own phases and commands.
 	Move *Move `json:"move,omitempty"`
 }

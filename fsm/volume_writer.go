@@ -27,6 +27,14 @@ type VolumeWriter struct {
 	Restored bool `json:"restored,omitempty"`
 }
 
+func (w VolumeWriter) check() error {
+	text := w.Image + w.Major + w.Distribution
+	if w != (VolumeWriter{}) && (dataDirectories[w.Engine] == "" || len(text) > maxPath || !Printable(text)) {
+		return invalid("written_by", "invalid database engine or image").WithHint("use the engine postgres, mariadb or redis, and an image reference")
+	}
+	return nil
+}
+
 func (w VolumeWriter) build() postgresBuild {
 	if w.Engine != EnginePostgres {
 		return postgresBuild{}
@@ -179,6 +187,23 @@ func (s *State) checkWriter(project, volume string, w VolumeWriter) (*Deployment
 	return nil, nil
 }
 
+// checkRestorable is checkWriter with the steps that avoid the conflict. elsewhere says how to restore the data into another project.
+func (s *State) checkRestorable(project, volume string, w VolumeWriter, elsewhere string) error {
+	const hint = "restore it into a database that runs the earlier image: "
+	switch db, err := s.checkWriter(project, volume, w); {
+	case err == nil:
+		return nil
+	case db.Attached == "":
+		return err.WithHint("run `kontiki stop %[1]s`, restore the data, and deploy the database with the image %[2]s. "+
+			"If that deployment is refused, run `kontiki volume accept-change %[1]s` and deploy again", project, w.Image)
+	case s.hasOneService(project):
+		return err.WithHint(hint+"run `%s --image %s`, and %s", db.addCommand("<other-project>", w.Engine), w.Image, elsewhere)
+	default:
+		return err.WithHint(hint+"run `kontiki db remove %s %s` and `%s --image %s` first, or add that database to another project and %s",
+			project, db.Service, db.addCommand(project, w.Engine), w.Image, elsewhere)
+	}
+}
+
 // opens reports whether the database's current image would open a volume after a restore. A database of the project's source may
 // have other volumes, such as one for dumps. If it is stopped, it can get the earlier image before it starts.
 func (db Database) opens(volume string) bool {
@@ -199,7 +224,7 @@ func (t *tx) restoreWriters(project string, r Restore) {
 	v := t.state().VolumeSnapshot(cmp.Or(r.Source, project), r.Snapshot)
 	t.editVolumes(project, func(p *Project) {
 		for _, name := range r.Volumes {
-			var w VolumeWriter
+			w := r.WrittenBy
 			if v != nil {
 				w = v.WrittenBy[name]
 			}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -9,23 +10,25 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/iofunc"
 )
 
 // ReadFile is like Read for a file.
-func ReadFile(file string, with Openers, v Visitor) (Manifest, error) {
+func ReadFile(ctx context.Context, file string, with Openers, v Visitor) (Manifest, error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return Manifest{}, errs.New(errs.Invalid, "failed to read the backup: %w", err).WithHint("specify a file that kontiki backup created")
 	}
 	defer f.Close()
-	return Read(f, with, v)
+	m, err := Read(iofunc.WithContext(ctx, f), with, v)
+	return m, cmp.Or(ctx.Err(), err) // Read takes a cancellation for damage
 }
 
 // NewVolumeReader returns a stream of the given volume data in a backup file. data must be an entry of the backup's
 // Manifest.Data.
-func NewVolumeReader(file string, with Openers, data VolumeData) *Stream {
+func NewVolumeReader(ctx context.Context, file string, with Openers, data VolumeData) *Stream {
 	return NewStream(func(w io.Writer) error {
-		_, err := ReadFile(file, with, Visitor{Data: func(d VolumeData, content io.Reader) error {
+		_, err := ReadFile(ctx, file, with, Visitor{Data: func(d VolumeData, content io.Reader) error {
 			if d.Digest != data.Digest {
 				return nil
 			}
@@ -97,4 +100,9 @@ func (m Manifest) DataFor(project, volume, node, from string) (VolumeData, error
 		return copies[0], nil
 	}
 	return VolumeData{}, errs.New(errs.Invalid, "the backup contains volume %q from nodes %s, but not from node %s", volume, strings.Join(nodes, ", "), node).WithHint("choose the source node with --from")
+}
+
+// Lacks returns the entries of DataMissing that concern a project.
+func (m Manifest) Lacks(project string) []string {
+	return slices.DeleteFunc(slices.Clone(m.DataMissing), func(text string) bool { return !strings.HasPrefix(text, "project "+project+" on node ") })
 }

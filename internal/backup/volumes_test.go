@@ -52,7 +52,7 @@ func TestVolumeReaderRestarts(t *testing.T) {
 	if err := os.WriteFile(file, out.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r := backup.NewVolumeReader(file, []age.Identity{id}, data[1])
+	r := backup.NewVolumeReader(t.Context(), file, []age.Identity{id}, data[1])
 	defer r.Stop()
 	for _, want := range []string{"ot", "other"} {
 		if _, err := r.Seek(0, io.SeekStart); err != nil {

@@ -232,7 +232,7 @@ func restoreProjectTwice(t *testing.T, c *harness.Cluster, project, file, keyFil
 	if err != nil {
 		t.Fatal(err)
 	}
-	archive, err := projectbackup.Open(projectbackup.Options{File: file, With: with, Project: project})
+	archive, err := projectbackup.Open(t.Context(), projectbackup.Options{File: file, With: with, Project: project})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -51,7 +51,7 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 	if o.With, err = backup.Openers(p.app, p.key); err != nil {
 		return err
 	}
-	archive, err := projectbackup.Open(o)
+	archive, err := projectbackup.Open(ctx, o)
 	if err != nil {
 		return cli.ConfigError(err)
 	}

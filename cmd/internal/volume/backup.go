@@ -1,47 +1,65 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/api"
 	backupcmd "kontiki/cmd/internal/backup"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/internal/backup"
 	"kontiki/internal/base/iofunc"
 	"kontiki/internal/volume"
 )
 
-// backupFile is a backup that has been verified.
+// backupFile is a backup that has been verified, opened for one project.
 type backupFile struct {
 	backup.Manifest
-	path string
-	with backup.Openers
+	path    string
+	with    backup.Openers
+	writers map[string]fsm.VolumeWriter // by volume
 }
 
-func openBackup(a *cli.App, key backupcmd.KeyFlags, path string) (b backupFile, err error) {
+func openBackup(ctx context.Context, a *cli.App, key backupcmd.KeyFlags, path, project string) (b backupFile, err error) {
 	if b.with, err = backupcmd.Openers(a, key); err != nil {
 		return b, err
 	}
-	if b.Manifest, err = backup.ReadFile(path, b.with, backup.Visitor{}); err != nil {
-		return b, cli.ConfigError(err)
+	readWriters := func(state io.Reader) error {
+		// The volumes must stay readable if the state is not, as when it is from a later version.
+		if machine := fsm.New(); machine.Restore(io.NopCloser(state)) == nil && machine.State().Project(project) != nil {
+			b.writers = machine.State().Project(project).VolumeWriters
+		}
+		return nil
+	}
+	if b.Manifest, err = backup.ReadFile(ctx, path, b.with, backup.Visitor{State: readWriters}); err != nil {
+		return b, cmp.Or(ctx.Err(), cli.ConfigError(err))
 	}
 	b.path = path
+	for _, missing := range b.Lacks(project) {
+		a.Notice("Warning: the backup is incomplete. It lacks the volumes of %s", cli.Visible(missing))
+	}
 	return b, nil
 }
 
-// origin describes where some of the backup's data is from.
-func (b backupFile) origin(data backup.VolumeData) string {
-	return fmt.Sprintf("the backup created at %s (cluster %s, node %s)", b.CreatedAt.Std().UTC().Format(time.RFC3339), b.Cluster, data.Node)
+// origin describes where a volume's data is from.
+func (b backupFile) origin(data backup.VolumeData, name string) string {
+	text := fmt.Sprintf("the backup created at %s (cluster %s, node %s)", b.CreatedAt.Std().UTC().Format(time.RFC3339), b.Cluster, data.Node)
+	if image := b.writers[name].Image; image != "" {
+		text += ", written by " + cli.Visible(image)
+	}
+	return text
 }
 
 // extract writes one volume as a plain tar archive.
-func (b backupFile) extract(w io.Writer, data backup.VolumeData, name string) error {
-	source := backup.NewVolumeReader(b.path, b.with, data)
+func (b backupFile) extract(ctx context.Context, w io.Writer, data backup.VolumeData, name string) error {
+	source := backup.NewVolumeReader(ctx, b.path, b.with, data)
 	if _, err := source.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -50,8 +68,8 @@ func (b backupFile) extract(w io.Writer, data backup.VolumeData, name string) er
 }
 
 // fromBackup exports a volume of a backup file, without contacting a cluster.
-func (v *volumeExportCmd) fromBackup(project, name string) error {
-	b, err := openBackup(v.app, v.key, v.backup)
+func (v *volumeExportCmd) fromBackup(ctx context.Context, project, name string) error {
+	b, err := openBackup(ctx, v.app, v.key, v.backup, project)
 	if err != nil {
 		return err
 	}
@@ -62,7 +80,7 @@ func (v *volumeExportCmd) fromBackup(project, name string) error {
 		return cli.ConfigError(err)
 	}
 	return saveArchive(v.app, v.output, name, func(w io.Writer) (size int64, err error) {
-		err = b.extract(iofunc.AfterWrite(w, func(total int64) { size = total }), data, name)
+		err = b.extract(ctx, iofunc.AfterWrite(w, func(total int64) { size = total }), data, name)
 		return size, err
 	})
 }
@@ -84,11 +102,11 @@ func (v *volumeRestoreCmd) replaceFromBackup(ctx context.Context, project string
 	if err != nil {
 		return err
 	}
-	b, err := openBackup(v.app, v.key, file[0])
+	b, err := openBackup(ctx, v.app, v.key, file[0], project)
 	if err != nil {
 		return err
 	}
-	records, node := slices.DeleteFunc(volumes.Items, func(x api.Volume) bool { return x.Name != name }), v.to
+	records, node := slices.DeleteFunc(slices.Clone(volumes.Items), func(x api.Volume) bool { return x.Name != name }), v.to
 	if len(records) == 1 && node == "" {
 		node = records[0].Node
 	}
@@ -98,7 +116,14 @@ func (v *volumeRestoreCmd) replaceFromBackup(ctx context.Context, project string
 	} else if err != nil {
 		return cli.ConfigError(err)
 	}
-	v.app.Say("~ replace the data of volume %s with that of %s", name, b.origin(data))
+	replicas := len(records) > 1 && !slices.ContainsFunc(records, func(x api.Volume) bool { return len(x.Standbys) > 0 })
+	if v.from == "" && data.Node != node && replicas {
+		return cli.Usage("to restore that replica's data, add --from "+data.Node, "the service has several replicas, and the backup contains volume %q only from node %s", name, data.Node)
+	}
+	v.app.Say("~ replace the data of volume %s with that of %s", name, b.origin(data, name))
+	if others := mountedWith(volumes.Items, name); len(others) > 0 {
+		v.app.Say("  ! its services also use %s, which this does not restore. If the data must match, run kontiki stop %s first, and restore each volume", strings.Join(others, ", "), project)
+	}
 	for _, x := range records {
 		if warnOfArchive(v.app, x); x.RollForward == "" && x.Snapshot != nil && x.Snapshot.HasBase(name) {
 			noteLaterRecovery(v.app, project, name)
@@ -109,11 +134,24 @@ func (v *volumeRestoreCmd) replaceFromBackup(ctx context.Context, project string
 	}
 	archive, w := io.Pipe()
 	defer archive.Close()
-	go func() { w.CloseWithError(b.extract(w, data, name)) }()
+	go func() { w.CloseWithError(b.extract(ctx, w, data, name)) }()
 	v.app.Notice("Uploading the volume's data")
-	started, err := c.ImportVolume(ctx, project, name, api.ImportVolume{To: v.to, StripComponents: new(0)}, archive)
+	started, err := c.ImportVolume(ctx, project, name, api.ImportVolume{To: v.to, StripComponents: new(0), WrittenBy: b.writers[name]}, archive)
 	if err != nil {
 		return importError(err, project)
 	}
 	return FollowRestore(ctx, v.app, c, project, started.Restore)
+}
+
+// mountedWith returns the other volumes of the services that mount a volume.
+func mountedWith(volumes []api.Volume, name string) (others []string) {
+	for _, v := range volumes {
+		for _, o := range volumes {
+			shared := len(v.Services) == 0 || slices.ContainsFunc(v.Services, func(s string) bool { return slices.Contains(o.Services, s) }) // a single container has none
+			if v.Name == name && o.Name != name && v.Needed && o.Needed && shared && !slices.Contains(others, o.Name) {
+				others = append(others, o.Name)
+			}
+		}
+	}
+	return others
 }

@@ -65,7 +65,7 @@ func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error
 		return err
 	}
 	if v.backup != "" {
-		return v.fromBackup(project, volume)
+		return v.fromBackup(ctx, project, volume)
 	}
 	c, err := v.app.Client()
 	if err != nil {

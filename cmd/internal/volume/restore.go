@@ -137,7 +137,7 @@ func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []strin
 
 // upload verifies the backup. Then it uploads the data of the missing volumes, in one request per node if they are in one archive.
 func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project, file string, missing []api.Volume) error {
-	b, err := openBackup(v.app, v.key, file)
+	b, err := openBackup(ctx, v.app, v.key, file, project)
 	if err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 			return cli.ConfigError(err)
 		}
 		sources[i] = data
-		v.app.Say("+ restore volume %s of node %s from %s", lost.Name, lost.Node, b.origin(data))
+		v.app.Say("+ restore volume %s of node %s from %s", lost.Name, lost.Node, b.origin(data, lost.Name))
 		warnOfArchive(v.app, lost)
 	}
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Restore these volumes of %s?", project)); err != nil {
@@ -173,7 +173,7 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 			continue
 		}
 		uploaded[which] = true
-		content := backup.NewVolumeReader(file, b.with, data)
+		content := backup.NewVolumeReader(ctx, file, b.with, data)
 		_, err := c.RestoreVolumes(ctx, project, which, content, data.Size)
 		content.Stop()
 		if err != nil {

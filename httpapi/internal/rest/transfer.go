@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"mime"
 	"net/http"
 	"slices"
@@ -16,9 +17,11 @@ import (
 // downloadStall is how long a download may stall.
 const downloadStall = time.Minute
 
-// uploadIdleTimeout is how long an upload may stall, and uploadResponseTimeout is how long its response may take.
 const (
-	uploadIdleTimeout     = 30 * time.Second
+	uploadIdleTimeout = 30 * time.Second // how long an upload may stall
+	// dataIdleTimeout replaces it for volume data. A backup can only be read in order, so its reader sends nothing while it skips
+	// the other volumes. TCP keepalives detect a client that is gone.
+	dataIdleTimeout       = 6 * time.Hour
 	uploadResponseTimeout = 5 * time.Minute
 )
 
@@ -39,6 +42,7 @@ type UploadBody struct {
 	from     io.Reader
 	n, limit int64
 	over     func() error
+	idle     time.Duration
 	extended time.Time
 	// ended is set at EOF. From then on net/http reads the connection itself, and a read deadline would cancel the
 	// request.
@@ -56,7 +60,7 @@ func (b *UploadBody) Read(p []byte) (int, error) {
 	}
 	if now := time.Now(); now.Sub(b.extended) > time.Second {
 		b.extended = now
-		b.call.extend(now.Add(uploadIdleTimeout), now.Add(uploadResponseTimeout))
+		b.call.extend(now.Add(b.idle), now.Add(b.idle+uploadResponseTimeout))
 		if b.Err = b.call.checkRevoked(); b.Err != nil {
 			return 0, b.Err
 		}
@@ -77,7 +81,12 @@ func (b *UploadBody) Read(p []byte) (int, error) {
 
 // LimitedBody returns a reader of an upload. It fails with the error that over returns once limit bytes are exceeded.
 func (c *Call) LimitedBody(from io.Reader, limit int64, over func() error) *UploadBody {
-	return &UploadBody{call: c, from: from, limit: limit, over: over}
+	return &UploadBody{call: c, from: from, limit: limit, over: over, idle: uploadIdleTimeout}
+}
+
+// DataBody returns a reader of an upload of volume data. It has no limit, because the stores reject what does not fit on the disk.
+func (c *Call) DataBody() *UploadBody {
+	return &UploadBody{call: c, from: c.Request.Body, limit: math.MaxInt64, idle: dataIdleTimeout}
 }
 
 // Uploaded starts the deadline for the response to an upload.

@@ -3,9 +3,9 @@ package volumes
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"io"
-	"math"
 	"net/http"
 	"strconv"
 
@@ -51,6 +51,9 @@ func (s *Handlers) ImportVolume(c *rest.Call) error {
 			return errs.New(errs.Invalid, "invalid number of path components to strip: %q", errs.Clip(text)).WithField("strip_components").WithHint("use the number of leading directories to remove, such as 1")
 		}
 	}
+	if text := c.Query["written_by"]; text != "" && json.Unmarshal([]byte(text), &b.WrittenBy) != nil {
+		return errs.New(errs.Invalid, "invalid written_by %q", errs.Clip(text)).WithField("written_by").WithHint(`use a JSON object, such as {"engine":"postgres","image":"postgres:17-bookworm"}`)
+	}
 	if _, err := rest.ArchiveMedia(c.Request.Header.Get("Content-Type")); err != nil {
 		return err
 	}
@@ -64,7 +67,7 @@ func (s *Handlers) ImportVolume(c *rest.Call) error {
 	if err := b.Check(state); err != nil && !c.Repeated() {
 		return err
 	}
-	body, sum := c.LimitedBody(c.Request.Body, math.MaxInt64, nil), sha256.New() // the store rejects data that does not fit on the disk
+	body, sum := c.DataBody(), sha256.New()
 	err := s.VolumeArchives.Import(c.Request.Context(), b.Project, b.Volume, strip, io.TeeReader(body, sum), func(root string) error {
 		c.Uploaded()
 		b.Root = root

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math"
 	"net/http"
 	"strings"
 
@@ -79,7 +78,7 @@ func unmanagedWarning(s *fsm.State, w *fsm.Deployment) string {
 }
 
 func (s *Handlers) importProject(c *rest.Call, project string) (warnings []string, err error) {
-	body := c.LimitedBody(c.Request.Body, math.MaxInt64, nil) // the store rejects data that does not fit on the disk
+	body := c.DataBody()
 	var older []fsm.SnapshotsImport
 	p := c.Replica.State().Project(project)
 	if p != nil && p.UnfinishedImport != "" { // an earlier request was interrupted after it had created the project

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"io"
-	"math"
 	"net/http"
 	"slices"
 
@@ -176,7 +175,7 @@ func (s *Handlers) RestoreVolumes(c *rest.Call) error {
 	if !state.Has(feature.ProjectRestore) {
 		return fsm.UpgradePending(fsm.Level(feature.ProjectRestore), state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
 	}
-	body, sum := c.LimitedBody(c.Request.Body, math.MaxInt64, nil), sha256.New() // the store rejects data that does not fit on the disk
+	body, sum := c.DataBody(), sha256.New()
 	var data fsm.KeptVolumes
 	if !c.Repeated() { // a retry's result is replayed, and its volumes may no longer be missing
 		missing, err := state.SelectMissing(project, c.Query["name"], node)

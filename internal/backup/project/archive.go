@@ -9,6 +9,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -73,10 +74,10 @@ type Archive struct {
 }
 
 // Open verifies a backup and extracts a project from it.
-func Open(o Options) (*Archive, error) {
+func Open(ctx context.Context, o Options) (*Archive, error) {
 	machine := fsm.New()
 	var keys backup.Keys
-	m, err := backup.ReadFile(o.File, o.With, backup.Visitor{Manifest: checkLevel, State: machine.Restore, Keys: func(k backup.Keys) error { keys = k; return nil }})
+	m, err := backup.ReadFile(ctx, o.File, o.With, backup.Visitor{Manifest: checkLevel, State: machine.Restore, Keys: func(k backup.Keys) error { keys = k; return nil }})
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +152,7 @@ func Open(o Options) (*Archive, error) {
 			a.Databases = append(a.Databases, d.Service)
 		}
 	}
-	a.Stream = backup.NewStream(func(w io.Writer) error { return write(w, o, c, list, definition) })
+	a.Stream = backup.NewStream(func(w io.Writer) error { return write(ctx, w, o, c, list, definition) })
 	return a, nil
 }
 
@@ -195,7 +196,7 @@ func entrySize(size int64) int64 {
 }
 
 // write writes an archive. It omits the tar trailer, because the contents say where the archive ends.
-func write(w io.Writer, o Options, c contents, list, definition []byte) error {
+func write(ctx context.Context, w io.Writer, o Options, c contents, list, definition []byte) error {
 	out := tar.NewWriter(w)
 	add := func(name string, size int64, r io.Reader) error {
 		if err := out.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, Format: tar.FormatGNU}); err != nil {
@@ -208,7 +209,7 @@ func write(w io.Writer, o Options, c contents, list, definition []byte) error {
 		return err
 	}
 	if len(c.Data) > 0 {
-		if _, err := backup.ReadFile(o.File, o.With, backup.Visitor{Data: func(d backup.VolumeData, r io.Reader) error {
+		if _, err := backup.ReadFile(ctx, o.File, o.With, backup.Visitor{Data: func(d backup.VolumeData, r io.Reader) error {
 			if d.Project != o.Project {
 				return nil
 			}
@@ -218,7 +219,7 @@ func write(w io.Writer, o Options, c contents, list, definition []byte) error {
 		}
 	}
 	// The blobs come last, because the cluster removes a blob that nothing uses a few minutes after its upload.
-	_, err := backup.ReadFile(o.File, o.With, backup.Visitor{Blob: func(b backup.Blob, r io.Reader) error {
+	_, err := backup.ReadFile(ctx, o.File, o.With, backup.Visitor{Blob: func(b backup.Blob, r io.Reader) error {
 		if !slices.Contains(c.Blobs, b) {
 			return nil
 		}

@@ -47,7 +47,7 @@ func TestDatabaseIsRestoredWithoutTheApplicationsContent(t *testing.T) {
 
 			o := backUp(t, source, keys, nil)
 			o.Project = "shop"
-			a, err := Open(o)
+			a, err := Open(t.Context(), o)
 			must(t, err)
 			defer a.Stop()
 			_, err = a.Seek(0, io.SeekStart)

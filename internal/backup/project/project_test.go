@@ -80,11 +80,11 @@ func TestOneProjectMovesToAClusterWithOtherKeys(t *testing.T) {
 	o := backUp(t, source, keys, map[string]string{"hello": "own data", "other": "foreign data"})
 
 	o.Project = "absent"
-	if _, err := Open(o); errs.CodeOf(err) != errs.NotFound {
+	if _, err := Open(t.Context(), o); errs.CodeOf(err) != errs.NotFound {
 		t.Errorf("a project that is not in the backup: %v", err)
 	}
 	o.Project = "hello"
-	a, err := Open(o)
+	a, err := Open(t.Context(), o)
 	must(t, err)
 	defer a.Stop()
 	_, err = a.Seek(0, io.SeekStart)
@@ -160,7 +160,7 @@ func TestABackupWithoutVolumesLooksForSnapshots(t *testing.T) {
 	source.Must(t, fsm.SettingsPut{From: source.State().Cluster().ModifyIndex, Settings: settings})
 	o := backUp(t, source, keys, nil)
 	o.Project, o.NoSnapshots = "shop", false
-	a, err := Open(o)
+	a, err := Open(t.Context(), o)
 	must(t, err)
 	defer a.Stop()
 	_, err = a.Seek(0, io.SeekStart)
@@ -220,7 +220,7 @@ func TestAWebhookIsNotRestoredWithoutTheAccessRules(t *testing.T) {
 		})
 		o := backUp(t, source, keys, nil)
 		o.Project = "hello"
-		a, err := Open(o)
+		a, err := Open(t.Context(), o)
 		must(t, err)
 		a.Stop()
 		if restricted := networks != nil; a.Live != nil || a.LostAccess != restricted || (a.Project.Hook == nil) != restricted {
