@@ -281,7 +281,8 @@ func (t *tx) noteReturn(node string) {
 	}
 }
 
-// forgetFailoverNode fails the failovers to a node that has left the cluster, and removes its lease.
+// forgetFailoverNode fails the failovers to a node that has left the cluster. It keeps a lease that lists projects, because the node may
+// only be cut off, and a failover from it must still wait.
 func (t *tx) forgetFailoverNode(node string) {
 	for _, p := range collect(t.state().Projects("")) {
 		if p.Failover.Active() && p.Failover.To == node {
@@ -290,7 +291,7 @@ func (t *tx) forgetFailoverNode(node string) {
 			t.putFailover(p.Name, f)
 		}
 	}
-	if l := get[Lease](t.state(), tableLeases, byID, node); l != nil {
+	if l := get[Lease](t.state(), tableLeases, byID, node); l != nil && (len(l.Projects) == 0 || !t.has(feature.RemovedLeases)) {
 		erase(t, tableLeases, l)
 	}
 }

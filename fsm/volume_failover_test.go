@@ -164,6 +164,26 @@ func TestFailoverAfterNodesChange(t *testing.T) {
 	l.finishFailover("", fsm.FailoverComplete, "n3")
 }
 
+func TestAFailoverFromARemovedNodeWaitsForItsLease(t *testing.T) {
+	for level, want := range map[fsm.Level]errs.Code{fsm.Level8: "", fsm.Level9: errs.Conflict} {
+		l := newFailoverLog(t, true, true)
+		if level > l.State().Level() {
+			l.Must(t, fsm.ClusterLevel{Level: level})
+		}
+		l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"})
+		if got := l.tryLater(0, manualFailover()); got != want {
+			t.Fatalf("at level %d, an immediate failover returns %q", level, got)
+		}
+		if want != "" && l.tryLater(testLease+fsm.LeaseMargin, manualFailover()) != "" {
+			t.Fatal("the failover is refused after the lease has expired")
+		}
+		l.finishFailover("", fsm.FailoverComplete, "n3")
+		if lease := l.State().Lease("n1"); len(lease.Projects) > 0 {
+			t.Errorf("the removed node still holds %v", lease.Projects)
+		}
+	}
+}
+
 func TestAStalledFailoverDoesNotCompleteDuringTheNodesNextAbsence(t *testing.T) {
 	l := newFailoverLog(t, true, false)
 	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, manualFailover(),

@@ -200,10 +200,10 @@ func applyLeaseRenew(t *tx, _ Command, b LeaseRenew) (any, error) {
 
 // revokeLease orders a node to stop the project's containers that use volumes, whether or not it held a lease.
 func (t *tx) revokeLease(node, project string) {
-	if t.state().Node(node) == nil {
+	l := t.state().Lease(node)
+	if t.state().Node(node) == nil && l.Expiry(project) == 0 {
 		return
 	}
-	l := t.state().Lease(node)
 	l.Projects, l.Revoked = maps.Clone(l.Projects), with(l.Revoked, project)
 	if delete(l.Projects, project); len(l.Projects) == 0 {
 		l.Projects = nil
