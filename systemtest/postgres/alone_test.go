@@ -122,6 +122,9 @@ func TestSystemServerWithoutReplication(t *testing.T) {
 	refused("keeps a tablespace or its WAL in /mnt/fast")
 	must(t, os.WriteFile(h.volumes+"/data/PG_VERSION", []byte("14\n"), 0o600))
 	refused("the data is from PostgreSQL 14")
+	h.env = []string{"PGDATA=" + dataDir + "/pgdata"}
+	refused(dataDir + " has a database, but PGDATA is")
+	h.env = nil
 	must(t, os.Remove(h.volumes+"/data/PG_VERSION"))
 	refused("but no database")
 	h.env = []string{"POSTGRES_HOST_AUTH_METHOD=trust"}

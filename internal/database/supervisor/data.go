@@ -177,6 +177,11 @@ func (s *supervisor) initialize(ctx context.Context) error {
 	case len(names) > 0:
 		return refuse("%s has files such as %q, but no database: set PGDATA to the directory that has the database, or to an empty one", s.data, names[0])
 	}
+	for dir := filepath.Dir(s.data); dir != filepath.Dir(dir); dir = filepath.Dir(dir) { // imported data may have another layout
+		if exists(filepath.Join(dir, "PG_VERSION")) {
+			return refuse("%s has a database, but PGDATA is %s, which is empty: set PGDATA to the directory that has the database", dir, s.data)
+		}
+	}
 	s.publish(func(r *failover.Report) { r.Role = failover.Initializing })
 	if err := s.save(func(st *state) { st.InitializingSince = time.Now().Unix() }); err != nil {
 		return err
