@@ -100,6 +100,11 @@ func (l *Loop) Run(ctx context.Context) {
 		select {
 		case <-changed:
 		case <-tick.C:
+			select { // a command that is always rejected must not stop the polls
+			case a := <-l.poller.results:
+				l.handleResponse(ctx, a)
+			default:
+			}
 		case a := <-answers:
 			l.handleResponse(ctx, a)
 		case h := <-l.cfg.Hints:

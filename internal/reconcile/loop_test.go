@@ -327,6 +327,21 @@ func TestFailedProposalsAreRetried(t *testing.T) {
 	})
 }
 
+func TestPollsContinueWhileEveryPassFails(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.f.Interrupt(func(fsm.Command) error { return errs.New(errs.Conflict, "refused") }, nil)
+		s.queue("d1", "blog")
+		polls := func() (n int) {
+			pass(5 * time.Minute)
+			s.set(func() { n = s.says.asked["n2"] })
+			return n
+		}
+		if before, after := polls(), polls(); after == before {
+			t.Errorf("the node was polled only %d times", after)
+		}
+	})
+}
+
 // An error before a commit leaves the pass without effect, and an error after it changes nothing.
 func TestFaultPoints(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
