@@ -99,6 +99,7 @@ func (p *pass) removeUnused(ctx context.Context, own *inventory, snapshots []*fs
 func (u *Uploader) expireLoop(ctx context.Context) {
 	var done string
 	var at time.Time
+	failures := 0
 	for range u.passes(ctx) {
 		s := u.Replica.State()
 		now := layout.OwnGeneration(s)
@@ -109,10 +110,11 @@ func (u *Uploader) expireLoop(ctx context.Context) {
 		}
 		if layout.OwnGeneration(s) != "" && (now != done || time.Since(at) >= verifyInterval) {
 			if err := u.expire(ctx, time.Now()); err == nil {
-				done, at = now, time.Now()
+				done, at, failures = now, time.Now(), 0
 			} else if ctx.Err() == nil {
 				u.Logger.Warn("cannot remove the snapshots of deleted projects from S3", "error", err)
-				_ = backoff.For(ctx, maxRetry) // the loop checks ctx
+				failures++                                                               // each attempt lists every catalog, which the uploads wait for
+				_ = backoff.For(ctx, backoff.Exponential(maxRetry, failures, time.Hour)) // the loop checks ctx
 			}
 		}
 	}
@@ -139,41 +141,36 @@ func (u *Uploader) expire(ctx context.Context, now time.Time) error {
 	}
 	for project, names := range byProject {
 		for _, name := range names {
-			s, dir := u.Replica.State(), generation.sub(name)
-			if p := s.Project(project); p != nil && projectDir(p) == name {
-				continue
-			}
-			marker, err := deletion(ctx, dir)
-			if err != nil {
-				return err
-			}
-			mark := marker == nil || stillNeeded(s, project, dir.url)
-			if !mark {
-				if now.Sub(marker.Modified) <= keepDeleted {
-					continue
-				}
-				uptime, err := deletionUptime(ctx, dir)
-				if err != nil {
-					return err
-				}
-				if s.Has(feature.Uptime) && s.UptimeSince(uptime).Std() < keepDeleted {
-					continue
-				}
-			}
-			if err := fault.Point("snapshot.s3.expire.before"); err != nil {
-				return err
-			}
-			if mark {
-				err = dir.putBytes(ctx, deletedMarker, fmt.Appendf(nil, "%s\n%d\n", now.UTC().Format(time.RFC3339), s.Uptime()))
-			} else {
-				err = removeProject(ctx, dir)
-			}
-			if err != nil {
-				return err
+			if p := u.Replica.State().Project(project); p == nil || projectDir(p) != name {
+				err = cmp.Or(err, u.expireDirectory(ctx, project, generation.sub(name), now)) // one that fails does not hold up the others
 			}
 		}
 	}
-	return nil
+	return err
+}
+
+func (u *Uploader) expireDirectory(ctx context.Context, project string, dir directory, now time.Time) error {
+	marker, err := deletion(ctx, dir)
+	if err != nil {
+		return err
+	}
+	s := u.Replica.State()
+	mark := marker == nil || stillNeeded(s, project, dir.url)
+	if !mark {
+		if now.Sub(marker.Modified) <= keepDeleted {
+			return nil
+		}
+		if uptime, err := deletionUptime(ctx, dir); err != nil || s.Has(feature.Uptime) && s.UptimeSince(uptime).Std() < keepDeleted {
+			return err
+		}
+	}
+	if err := fault.Point("snapshot.s3.expire.before"); err != nil {
+		return err
+	}
+	if mark {
+		return dir.putBytes(ctx, deletedMarker, fmt.Appendf(nil, "%s\n%d\n", now.UTC().Format(time.RFC3339), s.Uptime()))
+	}
+	return removeProject(ctx, dir)
 }
 
 // stillNeeded reports whether a project that was restored under its name may depend on the directory of the deleted one: for

@@ -995,3 +995,14 @@ func TestAPassYieldsAfterEachUpload(t *testing.T) {
 		}
 	}
 }
+
+func TestAPassYieldsAfterEachFileThatItReadsBack(t *testing.T) {
+	c, turns := newCluster(t), 0
+	c.snapshot("db", "pack")
+	must(t, c.sync("db"))
+	c.Must(t, fsm.SnapshotS3Copy{Ref: c.State().VolumeSnapshot("db", 1).Ref()}) // the next pass finds the files already there
+	c.progressOf("db").yield = func() { turns++ }
+	if must(t, c.sync("db")); turns != 3 || c.uploads.Load() != 3 {
+		t.Errorf("%d turns after %d uploads, want 3", turns, c.uploads.Load())
+	}
+}

@@ -192,6 +192,16 @@ func (in *inventory) check(ctx context.Context, f blob.Ref, deep bool) (err erro
 	return err
 }
 
+// check is inventory.check. After a download it lets other projects have a turn.
+func (p *pass) check(ctx context.Context, in *inventory, f blob.Ref, deep bool) error {
+	known := in.good[f.Digest]
+	err := in.check(ctx, f, deep)
+	if err == nil && deep && !known && p.yield != nil {
+		p.yield()
+	}
+	return err
+}
+
 // sampled reports whether the file's content is verified on the given day.
 func sampled(digest string, day time.Time) bool {
 	h := fnv.New32a()
@@ -216,7 +226,7 @@ func (p *pass) verify(ctx context.Context, v *fsm.VolumeSnapshot) error {
 		if suspect { // a listing may be incomplete or outdated, so only reading the file proves that it is lost
 			in.sizes[f.Digest], in.good[f.Digest] = f.Size, false
 		}
-		err = in.check(ctx, f, suspect || p.sampling && sampled(f.Digest, time.Now()))
+		err = p.check(ctx, in, f, suspect || p.sampling && sampled(f.Digest, time.Now()))
 		if suspect && err != nil && !lost(err) { // it is still unconfirmed for the next snapshot
 			in.sizes[f.Digest] = size
 		}
@@ -261,7 +271,7 @@ func (p *pass) upload(ctx context.Context, own *inventory, v *fsm.VolumeSnapshot
 		return err
 	}
 	for _, f := range files {
-		if err = own.check(ctx, f, true); lost(err) || own.archived[f.Digest] {
+		if err = p.check(ctx, own, f, true); lost(err) || own.archived[f.Digest] {
 			err = p.uploadFile(ctx, own, v, f)
 		}
 		if err != nil {

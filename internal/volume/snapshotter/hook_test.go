@@ -33,9 +33,9 @@ func TestHookOutputIsMaskedBeforeItIsCut(t *testing.T) {
 func TestHooksDoNotBlockOtherSnapshots(t *testing.T) {
 	slots := newSlots()
 	for range maxCreating {
-		slots.pool(&fsm.VolumeSnapshot{Hook: &fsm.SnapshotHook{}}, nil) <- struct{}{}
+		slots.pool(&fsm.VolumeSnapshot{Hook: &fsm.SnapshotHook{}}, nil, false) <- struct{}{}
 	}
-	if pool := slots.pool(&fsm.VolumeSnapshot{}, nil); cap(pool)-len(pool) != maxCreating {
+	if pool := slots.pool(&fsm.VolumeSnapshot{}, nil, false); cap(pool)-len(pool) != maxCreating {
 		t.Errorf("hooks occupy %d of the slots for other snapshots", len(pool))
 	}
 }

@@ -77,16 +77,17 @@ const (
 )
 
 // slots limits concurrent snapshots. Those with a hook and those of a point in time have their own pools, because they may run for hours.
-// Those that a deployment or a stopped service waits for also have their own, so that a large volume's first snapshot does not delay them.
-type slots struct{ plain, hooks, recoveries, awaited chan struct{} }
+// Those that a deployment or a stopped service waits for also have their own, so that a large volume's first snapshot does not delay them,
+// and so do those that an automatic failover depends on.
+type slots struct{ plain, hooks, recoveries, awaited, failover chan struct{} }
 
 func newSlots() slots {
 	pool := func() chan struct{} { return make(chan struct{}, maxCreating) }
-	return slots{pool(), pool(), pool(), pool()}
+	return slots{pool(), pool(), pool(), pool(), pool()}
 }
 
-// pool returns the semaphore for a snapshot.
-func (s slots) pool(v *fsm.VolumeSnapshot, r *fsm.Restore) chan struct{} {
+// pool returns the semaphore for a snapshot. failsOver is set for a project with automatic failover, except for its first snapshot.
+func (s slots) pool(v *fsm.VolumeSnapshot, r *fsm.Restore, failsOver bool) chan struct{} {
 	switch {
 	case v.Recovered != nil:
 		return s.recoveries
@@ -94,6 +95,8 @@ func (s slots) pool(v *fsm.VolumeSnapshot, r *fsm.Restore) chan struct{} {
 		return s.hooks
 	case v.Trigger == fsm.SnapshotDeployment, v.Trigger == fsm.SnapshotRestore, r.Moving() && r.Snapshot == v.Number && r.Phase != fsm.RestoreCopying:
 		return s.awaited
+	case failsOver:
+		return s.failover
 	}
 	return s.plain
 }
@@ -203,7 +206,9 @@ func (m *Snapshotter) nextJob(s *fsm.State, q queue, slots slots) func(context.C
 			continue
 		}
 		if q.pointInTime == (v.Recovered != nil) {
-			return func(ctx context.Context) error { return m.create(ctx, v, slots.pool(v, p.Restore)) }
+			return func(ctx context.Context) error {
+				return m.create(ctx, v, slots.pool(v, p.Restore, s.FailoverPolicy(p).Enabled() && m.previous(p.Name) != ""))
+			}
 		}
 		if r := p.Restore; v.Recovered != nil && (r.Moving() && r.From == m.Node || r.Active() && r.Owner == m.Node) {
 			return nil // the volumes are leaving this node, which would fail the recovery

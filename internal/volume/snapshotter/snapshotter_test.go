@@ -56,10 +56,10 @@ func TestWhatStartsDuringARecoveryToAPointInTime(t *testing.T) {
 func TestLongSnapshotsLeaveTheSlotsToOthers(t *testing.T) {
 	s := newSlots()
 	move := func(phase fsm.RestorePhase) chan struct{} {
-		return s.pool(&fsm.VolumeSnapshot{Number: 1, Trigger: fsm.SnapshotMove}, &fsm.Restore{Snapshot: 1, Phase: phase, Move: &fsm.Move{}})
+		return s.pool(&fsm.VolumeSnapshot{Number: 1, Trigger: fsm.SnapshotMove}, &fsm.Restore{Snapshot: 1, Phase: phase, Move: &fsm.Move{}}, false)
 	}
-	plain, awaited := s.pool(&fsm.VolumeSnapshot{}, nil), s.pool(&fsm.VolumeSnapshot{Trigger: fsm.SnapshotRestore}, nil)
-	if s.pool(&fsm.VolumeSnapshot{Recovered: &fsm.PointInTime{}}, nil) == plain || awaited == plain {
+	plain, awaited := s.pool(&fsm.VolumeSnapshot{}, nil, false), s.pool(&fsm.VolumeSnapshot{Trigger: fsm.SnapshotRestore}, nil, false)
+	if s.pool(&fsm.VolumeSnapshot{Recovered: &fsm.PointInTime{}}, nil, false) == plain || awaited == plain || s.pool(&fsm.VolumeSnapshot{}, nil, true) == plain {
 		t.Error("they share a pool")
 	}
 	if move(fsm.RestoreCopying) != plain || move(fsm.RestoreSyncing) != awaited {
