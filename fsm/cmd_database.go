@@ -254,7 +254,7 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 			WithHint("start the database on that data with --reuse-volume, or use another name: %s", offer)
 	case !hasVolume(volume) && b.ReuseVolume:
 		return errs.New(errs.NotFound, "project %q has no volume %s to reuse", p.Name, volume).WithField("reuse_volume").
-			WithHint("restore it from the trash first; see kontiki volume trash list %s", p.Name)
+			WithHint("select its database with --name, or restore it from the trash first; see kontiki volume trash list %s", p.Name)
 	}
 	return nil
 }
@@ -334,7 +334,7 @@ func (b DatabaseUpdate) Derive(s *State) (*Deployment, error) {
 	}
 	if b.Image != nil {
 		if conflict := imageConflict(w.Attached, w.Source.Image, b.Image); conflict != "" {
-			return nil, refuseUpgrade(d.keepDatabase(w), conflict)
+			return nil, s.refuseUpgrade(d.keepDatabase(w), conflict)
 		}
 	}
 	if change.Spec.Container.Postgres == w.Spec.Container.Postgres {
@@ -365,7 +365,8 @@ func (b DatabaseRemove) Derive(s *State) (*Deployment, error) {
 
 // hasOneService reports whether a project that has an attached database has no other service. That database cannot be removed.
 func (s *State) hasOneService(project string) bool {
-	return len(s.ActiveOf(s.Project(project)).Members) == 1
+	p := s.Project(project)
+	return p != nil && s.ActiveOf(p) != nil && len(s.ActiveOf(p).Members) == 1
 }
 
 // addCommand returns the command line that adds a database with the name and variable of the attached one that d runs.

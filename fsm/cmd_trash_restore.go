@@ -146,7 +146,7 @@ func (s *State) checkSameNode(p *Project, e *TrashEntry, entries []*TrashEntry) 
 			}
 			if nodes != nil && !slices.Contains(nodes, e.Node) {
 				return errs.New(errs.Conflict, "trash entry %s is on node %s, but %s also mounts volume %q, which is on %s", e.ID, e.Node, w.DisplayName(), v.Name, strings.Join(nodes, ", ")).
-					WithHint("restore both volumes in one command, or move the volumes first: kontiki volume move %s --to %s", p.Name, e.Node)
+					WithHint("restore both volumes in one command, or move the volumes first: kontiki volume move %s --volume %s --to %s", p.Name, v.Name, e.Node)
 			}
 		}
 	}

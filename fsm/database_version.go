@@ -149,7 +149,7 @@ func (s *State) checkPostgresData(w *Deployment) *errs.Error {
 		return nil
 	}
 	if w.Attached != "" {
-		return refuseUpgrade(w, change)
+		return s.refuseUpgrade(w, change)
 	}
 	err := errs.New(errs.Conflict, "%s", change).WithField("image")
 	ok := s.acceptedChange(w)
@@ -187,16 +187,21 @@ func (s *State) upgraderBesideServer(w *Deployment) string {
 }
 
 // refuseUpgrade returns the error for an attached database whose new image cannot open its data.
-func refuseUpgrade(w *Deployment, change string) *errs.Error {
+func (s *State) refuseUpgrade(w *Deployment, change string) *errs.Error {
 	err := errs.New(errs.Conflict, "%s", change).WithField("image")
 	if w.Attached == EngineRedis { // its dump is the file that the new image cannot read
 		return err.WithHint("nothing was stopped, and a dump would not load either. Add a second database with `kontiki db add %s redis --image %s --name NAME --variable VARIABLE`, "+
 			"copy the keys with a client, and remove %s last", w.Project, w.Source.Image.Reference, w.Service)
 	}
-	add := w.addCommand(w.Project, w.Attached) + " --image " + w.Source.Image.Reference
+	options := " --image " + w.Source.Image.Reference
 	if w.Replicated() {
-		add += " --replicated"
+		options += " --replicated"
 	}
+	if s.hasOneService(w.Project) { // it cannot be removed
+		return err.WithHint("nothing was stopped. To change the version: add a database to another project with `%s`, stop the clients, save the data with `kontiki db dump %s %s`, "+
+			"and load the dump there with `kontiki db import`", w.addCommand("<other-project>", w.Attached)+options, w.Project, w.Service)
+	}
+	add := w.addCommand(w.Project, w.Attached) + options
 	return err.WithHint("nothing was stopped. To change the version: stop the other services and jobs with `kontiki stop`, save the data with `kontiki db dump %[1]s %[2]s`, "+
 		"run `kontiki db remove %[1]s %[2]s`, add it again with `%[3]s`, load the dump with `kontiki db import`, and run `kontiki start`", w.Project, w.Service, add)
 }

@@ -53,7 +53,7 @@ func (s *State) restoreTarget(p *Project, v *VolumeSnapshot, volumes []string, t
 	for _, name := range s.VolumeGroup(p, owner, volumes) {
 		if !slices.Contains(volumes, name) {
 			return "", errs.New(errs.Conflict, "cannot separate the volumes of a service: volume %q was not selected and would stay on node %s", name, owner).WithField("to").
-				WithHint("restore all of the service's volumes, or move them first: kontiki volume move %s", p.Name)
+				WithHint("restore all of the service's volumes, or move them first: kontiki volume move %s%s", p.Name, s.restoreHint(" --volume "+name+" --from "+owner+" --to "+clip(to), ""))
 		}
 	}
 	return to, s.CheckVolumeTarget(p, volumes, to)
@@ -83,7 +83,8 @@ func (s *State) newVolumeNode(p *Project, v *VolumeSnapshot, volumes []string, t
 		}
 	}
 	return "", errs.New(errs.Conflict, "no suitable node for %s", strings.Join(volumes, ", ")).WithField("to").
-		WithHint("a target node must be ready, not drained, and able to run the images. It must not have a volume with the same name")
+		WithHint("a target node must be ready, not drained, and able to run the images. It must not have a volume with the same name%s",
+			s.restoreHint(". To download the data instead, use kontiki volume export", ""))
 }
 
 // hasApplication reports whether the project has been deployed, apart from its attached databases.

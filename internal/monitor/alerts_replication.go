@@ -21,6 +21,16 @@ const (
 	maxReplayLag = 256 << 20
 )
 
+// overtakenHint names the exact stale volume, because the standby's node may have older ones.
+func (o View) overtakenHint(g *fsm.DatabaseGroup) string {
+	for _, v := range o.State.Project(g.Project).StaleVolumes {
+		if v.Name == g.Volume && v.Node == g.Overtaken.Standby && v.Since >= g.Overtaken.At && !v.Deleting {
+			return fmt.Sprintf("to return to the standby's data, run: kontiki volume restore %s --stale --volume %s --node %s --generation %d", g.Project, v.Name, v.Node, v.Generation)
+		}
+	}
+	return "the standby's data is kept as a stale volume once the member has been replaced; see kontiki volume list " + g.Project
+}
+
 // replicationAlerts returns the alerts of live replicated databases.
 func (o View) replicationAlerts() (out []api.Alert) {
 	for g := range o.State.DatabaseGroups() {
@@ -37,7 +47,7 @@ func (o View) replicationAlerts() (out []api.Alert) {
 			out[len(out)-1].OccurredAt = f.EndedAt
 		}
 		if x := g.Overtaken; x.At != 0 && o.now() < x.At+shrinkAlertFor {
-			add(api.SeverityCritical, "volume_rolled_back", fmt.Sprintf("the standby's data is kept as a stale volume once the member has been replaced. To return to it, run: kontiki volume restore %s --stale --node %s", g.Project, x.Standby),
+			add(api.SeverityCritical, "volume_rolled_back", o.overtakenHint(g),
 				"may have lost acknowledged commits: its standby on node %s had newer WAL than its primary on node %s, whose disk may have been restored from an image", x.Standby, x.Primary)
 			out[len(out)-1].OccurredAt = x.At
 		}

@@ -69,6 +69,8 @@ func (o View) stalledRestore(p *fsm.Project) (a api.Alert, stalled bool) {
 	hint := fmt.Sprintf("start the node, or run: kontiki node failover %s %s", r.Node, p.Name)
 	if r.Cancelable() {
 		hint = "start the node, or cancel the restore: kontiki volume restore " + p.Name + " --cancel"
+	} else if o.State.PlanFailover(p, r.Node, "", 0).Refused != nil {
+		hint = "start the node. If it is permanently lost, run kontiki peers remove " + r.Worker() + ", and restore again"
 	}
 	return api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: hint,
 		Message: fmt.Sprintf("the restore of project %s from %s cannot continue until node %s returns", p.Name, r.Origin(), r.Worker())}, true

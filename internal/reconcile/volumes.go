@@ -26,8 +26,10 @@ func (p *planner) recoveryHint(d *fsm.Deployment, node string) string {
 	if d.HasUnmanagedData() && !d.HasVolumes() {
 		return "restart the node. If another node has the data, power this one off instead and run: kontiki node remove " + node
 	}
-	if live := p.s.ActiveFor(d); live != nil && live.HasVolumes() && !live.Replicated() && len(p.s.VolumeNodes(live)) > 1 { // replicas do not fail over
-		return "restart the node. To continue without it, power it off, run kontiki node remove " + node + ", and restore a snapshot of its replica if you need that data"
+	if live := p.s.ActiveFor(d); live != nil && live.Replicated() {
+		return "restart the node, or deploy again once a standby has been promoted: kontiki db members " + d.Project + " " + d.Service
+	} else if live != nil && live.HasVolumes() && len(p.s.VolumeNodes(live)) > 1 { // replicas do not fail over
+		return "restart the node. To continue without it, power it off, run kontiki node remove " + node + ", and export a snapshot of its replica if you need that data"
 	}
 	return "restart the node. To recover its services from snapshots instead, power it off and run: kontiki node failover " + node
 }

@@ -109,7 +109,7 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 		}
 	}
 	for _, project := range done.Databases {
-		r.app.Say("  then: if the replicated database of project %s is unavailable, continue with its remaining member: kontiki db promote %[1]s --accept-loss", project)
+		r.app.Say("  then: if a replicated database of project %s is unavailable, continue with its remaining member: kontiki db promote %[1]s --accept-loss (name the service if there are several)", project)
 	}
 	sayHowToStart(r.app, done.Unmanaged)
 	return nil

@@ -203,8 +203,10 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	if current.Stopped() && len(restored) == 0 { // start would not use restored variables
 		next = "kontiki start " + project
 	}
-	if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return strings.HasSuffix(e.Name, "-data") }) {
-		next += "\n  for a database from kontiki db add, first run: kontiki db add " + project + " <engine> --reuse-volume"
+	for _, e := range entries {
+		if name, ok := strings.CutSuffix(e.Name, "-data"); ok {
+			next += fmt.Sprintf("\n  if %s is from kontiki db add, first run: kontiki db add %s <engine> --name %s --reuse-volume (with its --variable, if it had one)", e.Name, project, name)
+		}
 	}
 	t.app.Say("Restored %s into project %s.\n  next: %s", cli.Count(len(ids), "volume", "volumes"), project, next)
 	return nil

@@ -114,8 +114,12 @@ func (s *Handlers) checkOwnerEngines(c *rest.Call, b fsm.RestoreStart) error {
 	hosts := s.Observer.Hosts(c.Request.Context())
 	for _, r := range state.CurrentVolumes(p) {
 		if r.Node != b.To && r.Missing == "" && slices.Contains(v.Volumes, r.Name) && cmp.Or(b.Volume, r.Name) == r.Name && hosts[r.Node].Engine != "" {
+			hint := "start Docker on " + r.Node
+			if slices.Contains(state.PlanFailover(p, r.Node, "", 0).Volumes, r.Name) { // replicas do not fail over
+				hint += ", or power that node off and run: kontiki node failover " + r.Node + " " + p.Name
+			}
 			return errs.New(errs.Conflict, "cannot restore volume %q on another node while Docker is not responding on node %s, which has it", r.Name, r.Node).
-				WithHint("start Docker on %[1]s, or power that node off and run: kontiki node failover %[1]s %[2]s", r.Node, p.Name)
+				WithHint("%s", hint)
 		}
 	}
 	return nil
