@@ -79,6 +79,8 @@ func backupRowOf(b fsm.Backup) backupRow {
 	switch {
 	case b.State == fsm.BackupWhole && b.Missing > 0:
 		return backupRow{b, "warning", "incomplete"}
+	case b.State == fsm.BackupWhole && b.Lacks != "":
+		return backupRow{b, "warning", "no volume data"}
 	case b.State == fsm.BackupWhole:
 		return backupRow{b, "ok", "complete"}
 	case b.State == fsm.BackupFailed || b.State == fsm.BackupRunning:

@@ -42,6 +42,13 @@ func TestBackupsAreScheduledWithAGeneratedKey(t *testing.T) {
 		t.Fatal("no backup was started")
 	}
 	c.wantPage(t, page, c.State().OpenBackup().Name, "No backups yet")
+
+	id := c.State().OpenBackup().ID
+	c.Must(t, fsm.BackupOrder{ID: id, Node: "n1", Attempt: 1},
+		fsm.BackupReport{ID: id, Attempt: 1, At: fsm.Now(), Size: 1, Digest: digest, Lacks: "the data of the volumes of shop"})
+	_, body = c.get(t, page)
+	const label = `<span class="st warning">no volume data</span>`
+	wantText(t, page, body, label+"</dd>", label+"</td>")
 }
 
 func TestBackupDownload(t *testing.T) {
