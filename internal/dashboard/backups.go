@@ -135,5 +135,12 @@ func (v *request) streamBackup(w http.ResponseWriter) error {
 	a := v.server.client(v.Request, v.api.token)
 	a.download = w
 	_, _, err := a.Backup(v.Context(), in, io.Discard)
+	if e := errs.From(err); e != nil && e.Field == "allow_incomplete" { // a download cannot show what it lacks
+		flags := "--allow-incomplete"
+		if in.Volumes {
+			flags += " --volumes"
+		}
+		return e.WithHint("check the nodes and alerts, then retry. A backup without this content requires the CLI: kontiki backup %s cluster.age", flags)
+	}
 	return err
 }

@@ -73,6 +73,12 @@ func TestBackupDownload(t *testing.T) {
 	if !strings.HasPrefix(res.Header.Get("Content-Disposition"), "attachment") || body != "backup with volumes: true" {
 		t.Errorf("the download is %v %q", res.Header, body)
 	}
+	wantText(t, "the form", c.text(t, admin, "/settings/backups"), "the backup has no volume data", "Host paths and volumes with a driver are never included")
+
+	c.unreachable = "n2"
+	res, body = c.postForm(t, admin, "/backups/download", url.Values{"passphrase": {good}, "again": {good}, "volumes": {"on"}})
+	check(t, "an incomplete backup", http.StatusConflict, res, body)
+	wantText(t, "the refusal", textOf(body), "the volumes of shop", "requires the CLI", "kontiki backup --allow-incomplete --volumes cluster.age")
 }
 
 func TestBackupDownloadRequiresHTTP11(t *testing.T) {
@@ -97,6 +103,9 @@ func newClusterWithKeys(t *testing.T) *cluster {
 	d.Monitor = leaderStatus{c}
 	d.JoinToken = func(secret string) string { return "join-" + secret }
 	d.Backup = func(_ context.Context, in api.Backup) (func(io.Writer) error, string, error) {
+		if c.unreachable != "" {
+			return nil, "", api.IncompleteBackup("the volumes of shop")
+		}
 		_, err := backup.For(in.Passphrase, in.Recipients)
 		return func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "backup with volumes: %t", in.Volumes)
