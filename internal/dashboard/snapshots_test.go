@@ -159,3 +159,18 @@ func TestOnlyTheSnapshotThatWasShownIsDeleted(t *testing.T) {
 	res, body := c.submit(t, operator, page, action, current)
 	wantRedirect(t, "the deletion", res, body, "/projects/db/volumes")
 }
+
+func TestASnapshotFromBeforeADataLossIsMarked(t *testing.T) {
+	c := newServicesCluster(t)
+	c.deployDatabase(t, "db")
+	for _, size := range []int64{5 << 20, 0} {
+		c.Must(t, fsm.SnapshotCreate{Project: "db"})
+		ref := c.State().VolumeSnapshot("db", c.State().Project("db").LastSnapshot).Ref()
+		c.Must(t, fsm.SnapshotReport{Ref: ref, Root: digest, Size: size, Sizes: map[string]int64{"data": size}})
+	}
+	const page, warning = "/projects/db/volumes", "may be the only copy"
+	me := c.signIn(t)
+	wantText(t, page, c.text(t, me, page), "Kept until", "Volume data may have lost data after this snapshot.")
+	wantText(t, page, c.text(t, me, page+"?delete=1"), warning)
+	wantNoText(t, page, c.text(t, me, page+"?delete=2"), warning)
+}
