@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strings"
 	"testing"
 
 	"kontiki/api"
@@ -173,4 +174,22 @@ func TestASnapshotFromBeforeADataLossIsMarked(t *testing.T) {
 	wantText(t, page, c.text(t, me, page), "Kept until", "Volume data may have lost data after this snapshot.")
 	wantText(t, page, c.text(t, me, page+"?delete=1"), warning)
 	wantNoText(t, page, c.text(t, me, page+"?delete=2"), warning)
+}
+
+func TestASnapshotOfReplacedDataIsMarked(t *testing.T) {
+	c := newServicesCluster(t)
+	c.deployDatabase(t, "db")
+	for _, copies := range [][]string{{"n2"}, nil} {
+		c.Must(t, fsm.SnapshotCreate{Project: "db"})
+		c.finishSnapshot(t, "db", copies...)
+	}
+	id := fsm.NewID() // a failover from snapshot 1 replaces the data of snapshot 2
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost, Reason: "no contact"},
+		fsm.FailoverStart{ID: id, Project: "db", From: "n1", To: "n2", Snapshot: 1}, fsm.FailoverReport{Project: "db", ID: id})
+	for query, want := range map[string]int{"": 1, "?restore=1": 1, "?restore=2": 2} {
+		text := c.text(t, c.signIn(t), "/projects/db/volumes"+query)
+		if got := strings.Count(text, "The data of data in this snapshot has since been replaced"); got != want {
+			t.Errorf("%q has %d warnings, want %d:\n%s", query, got, want, text)
+		}
+	}
 }
