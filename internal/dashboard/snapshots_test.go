@@ -193,3 +193,17 @@ func TestASnapshotOfReplacedDataIsMarked(t *testing.T) {
 		}
 	}
 }
+
+func TestADamagedSnapshotCanBeRestored(t *testing.T) {
+	c := newServicesCluster(t)
+	c.deployDatabase(t, "db")
+	c.Must(t, fsm.SnapshotCreate{Project: "db"})
+	c.finishSnapshot(t, "db")
+	c.Must(t, fsm.SnapshotCopy{Ref: c.State().VolumeSnapshot("db", 1).Ref(), Node: "n1", Lost: true})
+	const page = "/projects/db/volumes"
+	me := c.signIn(t)
+	wantText(t, page, c.text(t, me, page), "1 damaged manual", "Restore Delete")
+	wantText(t, page, c.text(t, me, page+"?restore=1"), "Every copy of this snapshot is damaged")
+	res, body := c.submit(t, me, page+"?restore=1", "/projects/db/snapshots/1/restore", url.Values{"confirm": {"db"}})
+	wantRedirect(t, "restore", res, body, page)
+}
