@@ -70,6 +70,24 @@ func TestFailoverPagesDescribeTheWALReplay(t *testing.T) {
 	c.Must(t, fsm.FailoverReport{Project: "shop", ID: c.State().Project("shop").Failover.ID, Replays: &[]fsm.Replay{{Volume: "orders", Until: 4e12}}})
 	wantText(t, volumes, c.text(t, operator, volumes), "are not included, unless they were replayed.",
 		"The database in volume orders was rolled forward, and lost only the commits after 2096-10-02 07:06:40 UTC.")
+	c.wantPage(t, volumes, `"st done">Failed over`, `"st warning">Failed over`)
+}
+
+func TestAFailoverWithWarningsIsNotShownAsASuccess(t *testing.T) {
+	for want, replayError := range map[string]string{"Skipped snapshot 2": "", "the WAL archive has a gap": "the WAL archive has a gap"} {
+		c := newCluster(t)
+		c.Log = fsmtest.NewArchived(t, "orders")
+		v := c.AddBases(t, "shop", "", fsm.DatabaseBase{Service: "orders", Volume: "orders", Archive: "a", Timeline: 1, Time: 100})
+		if replayError == "" {
+			c.AddBases(t, "shop", "") // only n1 has it
+		}
+		id := fsm.NewID()
+		c.Must(t, fsm.SnapshotCopy{Ref: v.Ref(), Node: "n2"}, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost, Reason: "no contact"},
+			fsm.FailoverStart{ID: id, Project: "shop", From: "n1", To: "n2", Snapshot: 1},
+			fsm.FailoverReport{Project: "shop", ID: id, Replays: &[]fsm.Replay{{Volume: "orders", Error: replayError}}})
+		_, body := c.get(t, "/projects/shop/volumes")
+		wantText(t, "the volumes page", body, `"notice warning"><span class="st warning">Failed over`, want)
+	}
 }
 
 func TestVolumesPageDescribesTheWALReplayOfARestore(t *testing.T) {
@@ -82,4 +100,5 @@ func TestVolumesPageDescribesTheWALReplayOfARestore(t *testing.T) {
 		fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreStopping}, fsm.RestoreReport{Project: "shop", ID: id, Phase: fsm.RestoreWriting})
 	const page = "/projects/shop/volumes"
 	wantText(t, page, c.text(t, c.as(t, fsm.Grant{Role: fsm.Viewer}), page), "The database in volume orders was rolled forward", "the WAL archive has a gap.")
+	c.wantPage(t, page, `"notice warning"><span class="st warning">Restored`, `"st done">Restored`)
 }

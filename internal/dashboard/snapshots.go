@@ -93,6 +93,11 @@ func (p *volumesPage) MissingFor() []api.Volume {
 	return slices.DeleteFunc(slices.Clone(p.Volumes), func(v api.Volume) bool { return v.Reason == "" || !slices.Contains(p.ToRestore.Volumes, v.Name) })
 }
 
+// ReplayFailed reports whether a WAL replay has left out commits that may have been archived.
+func (*volumesPage) ReplayFailed(replays []fsm.Replay) bool {
+	return slices.ContainsFunc(replays, func(r fsm.Replay) bool { return r.Error != "" })
+}
+
 // refresh returns the page's refresh interval. The page must poll, because the event stream reports only deployments.
 func (p *volumesPage) refresh() time.Duration {
 	if p.Restore.Active() || p.Move.Active() || p.Failover.Active() || slices.ContainsFunc(p.Snapshots, func(s fsm.VolumeSnapshot) bool { return s.Status == fsm.SnapshotPending }) {
