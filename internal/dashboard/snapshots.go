@@ -28,7 +28,8 @@ type volumesPage struct {
 	ToMove      *movePlan  // nil unless the form is open
 	// ToRestore and ToDelete are the snapshot whose confirmation form is open.
 	ToRestore, ToDelete *fsm.VolumeSnapshot
-	ConditionalDelete   bool // see api.Snapshots
+	RestoreVolume       string // the volume that the restore form preselects; "" for all
+	ConditionalDelete   bool   // see api.Snapshots
 }
 
 func volumesURL(v *request) string { return projectURL(v) + "/volumes" }
@@ -70,7 +71,7 @@ func projectVolumes(v *request) (view, error) {
 	slices.Reverse(snapshots.Items)
 	p := &volumesPage{Project: v.project(), Volumes: volumes.Items, Stale: volumes.Stale, Snapshots: snapshots.Items, Restore: snapshots.Restore,
 		Move: volumes.Move, Failover: project.Failover, MaxLoss: live.Spec.Failover.MaxLoss, UploadError: snapshots.UploadError,
-		Every: snapshots.Every, ByDefault: snapshots.Default, ConditionalDelete: snapshots.ConditionalDelete}
+		Every: snapshots.Every, ByDefault: snapshots.Default, ConditionalDelete: snapshots.ConditionalDelete, RestoreVolume: v.URL.Query().Get("volume")}
 	if q := v.URL.Query(); q.Get("move") != "" {
 		p.ToMove = v.planMove(q.Get("move"), q.Get("from"))
 	}

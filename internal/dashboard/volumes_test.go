@@ -57,3 +57,19 @@ func TestAProjectIsDeletedOnlyAsPlanned(t *testing.T) {
 	res, body := c.submit(t, operator, page, action, url.Values{"name": {"db"}})
 	wantRedirect(t, "the deletion", res, body, "/")
 }
+
+func TestAMissingVolumeOffersItsSnapshot(t *testing.T) {
+	c := newServicesCluster(t)
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "files", Path: "/files"}}
+	c.DeployImage(t, "db", "n1", spec)
+	c.Must(t, fsm.SnapshotCreate{Project: "db"})
+	c.finishSnapshot(t, "db", "n2")
+	c.Must(t, fsm.VolumesReport{Project: "db", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data", Generation: c.State().Project("db").VolumeGeneration("data", "n1")}}})
+	c.wantPage(t, "/projects/db", `"/projects/db/volumes?restore=1&amp;volume=data#selected"`, "another snapshot")
+	c.wantPage(t, "/projects/db/volumes?restore=1&volume=data", "<option selected>data<", "<option selected>files<")
+
+	c.StartRecovery(t, "db", "data")
+	c.Must(t, fsm.RestoreReport{Project: "db", ID: c.State().Project("db").Restore.ID, Phase: fsm.RestoreVerifying, Error: "a pack is damaged"})
+	c.wantPage(t, "/projects/db", `"/projects/db/volumes#snapshots"`, "?restore=1")
+}
