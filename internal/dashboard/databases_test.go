@@ -50,3 +50,31 @@ func TestAddDatabaseFromTheProjectPage(t *testing.T) {
 		t.Error("the database's health reason is not shown as text")
 	}
 }
+
+func TestADatabaseIsAddedOnARestoredVolume(t *testing.T) {
+	c := newCluster(t)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.SecretKey{Key: "key-1"}, fsm.ProjectCreate{Name: "shop"})
+	me := c.signIn(t)
+	add := func(form url.Values) (id, text string) {
+		res, body := c.submit(t, me, "/projects/shop", "/projects/shop/databases", form)
+		return strings.TrimPrefix(res.Header.Get("Location"), "/deployments/"), textOf(body)
+	}
+	redis := url.Values{"engine": {"redis"}}
+	id, _ := add(redis)
+	c.Run(t, id, "n1", nil)
+	c.Must(t, fsm.ProjectDelete{Name: "shop"}, fsm.ProjectCreate{Name: "shop"})
+	_, text := add(redis)
+	wantText(t, "the warning", text, "add it with “Reuse existing volume”")
+
+	c.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{c.State().Trash()[0].ID}})
+	_, text = add(redis)
+	wantText(t, "the refusal", text, "on that data with “Reuse existing volume”")
+	_, text = add(url.Values{"engine": {"postgres"}, "name": {"redis"}})
+	wantText(t, "the refusal of another engine", text, "select its engine and “Reuse existing volume”")
+
+	c.wantPage(t, "/projects/shop", `name="reuse_volume"`, "--reuse-volume")
+	redis.Set("reuse_volume", "true")
+	if id, text = add(redis); id == "" {
+		t.Errorf("the database was not added: %s", text)
+	}
+}
