@@ -148,7 +148,7 @@ func TestVariables(t *testing.T) {
 		t.Errorf("it has %q, %v of %v", value, err, p.Env)
 	}
 	_, body = c.get(t, "/projects/shop")
-	for _, has := range []string{"STRIPE_KEY", "<bdi>admin</bdi>", "Takes effect with the next deployment", "Redeploy #1", "kontiki env apply shop"} {
+	for _, has := range []string{"STRIPE_KEY", "<bdi>admin</bdi>", "Takes effect with the next deployment", "Redeploy #1", "kontiki env apply shop", "Removed values cannot be recovered"} {
 		if !strings.Contains(body, has) {
 			t.Errorf("the page lacks %q:\n%s", has, body)
 		}
