@@ -5,7 +5,36 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/fsm"
 )
+
+// trashList is the data of the trash page.
+type trashList struct{ api.Trash }
+
+// trashChoices lists the entries that can be restored together with another one.
+type trashChoices struct {
+	Items        []trashChoice
+	HasVariables bool
+}
+
+type trashChoice struct {
+	api.TrashEntry
+	Selected bool
+}
+
+// Others returns the other restorable entries of e's project. If e was a current volume when the project was deleted, the rest
+// of those volumes are selected. They are distinct, because a project has one record for each volume and node.
+func (t trashList) Others(e api.TrashEntry) (out trashChoices) {
+	for _, o := range t.Items {
+		if o.Project != e.Project || o.Purging || o.Missing || o.Name == e.Name && o.Node == e.Node {
+			continue
+		}
+		sameDeletion := e.Reason == fsm.TrashedWithProject && o.Reason == e.Reason && o.CreateIndex == e.CreateIndex
+		out.Items = append(out.Items, trashChoice{o, sameDeletion})
+		out.HasVariables = out.HasVariables || len(o.Variables) > 0
+	}
+	return out
+}
 
 // trashActions registers the trash page and its forms.
 func (s *server) trashActions() {
@@ -20,14 +49,14 @@ func trashPage(v *request) (view, error) {
 		return view{}, err
 	}
 	slices.Reverse(trash.Items)
-	return view{name: "trash", title: "Trash", data: trash, refresh: 10 * time.Second}, nil
+	return view{name: "trash", title: "Trash", data: trashList{trash}, refresh: 10 * time.Second}, nil
 }
 
 func restoreTrashEntry(v *request) (string, error) {
 	if err := v.checkConfirmed("restoring from the trash"); err != nil {
 		return "", err
 	}
-	in := api.TrashRestore{IDs: []string{v.PathValue("entry")}, KeepVariables: v.PostForm.Has("keep_variables")}
+	in := api.TrashRestore{IDs: append([]string{v.PathValue("entry")}, v.PostForm["also"]...), KeepVariables: v.PostForm.Has("keep_variables")}
 	return volumesURL(v), errOf(v.api.RestoreTrash(v.Context(), v.project(), in))
 }
 

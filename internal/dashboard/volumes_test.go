@@ -73,3 +73,27 @@ func TestAMissingVolumeOffersItsSnapshot(t *testing.T) {
 	c.Must(t, fsm.RestoreReport{Project: "db", ID: c.State().Project("db").Restore.ID, Phase: fsm.RestoreVerifying, Error: "a pack is damaged"})
 	c.wantPage(t, "/projects/db", `"/projects/db/volumes#snapshots"`, "?restore=1")
 }
+
+func TestTheVolumesOfOneDeletionAreRestoredTogether(t *testing.T) {
+	c := newServicesCluster(t)
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "files", Path: "/files"}}
+	for _, project := range []string{"db", "db", "wiki"} {
+		c.DeployImage(t, project, "n1", spec)
+		c.Must(t, fsm.ProjectDelete{Name: project})
+	}
+	trash := c.State().Trash()
+	oldFiles, data, files := trash[1].ID, trash[2].ID, trash[3].ID
+	action := "/projects/db/trash/" + data + "/restore"
+	_, body := c.get(t, "/trash")
+	_, form, _ := strings.Cut(body, action)
+	form, _, _ = strings.Cut(form, "</form>")
+	wantText(t, "the form", form, `name="also" value="`+files+`" checked>`, `name="also" value="`+oldFiles+`">`)
+	wantNoText(t, "the form", form, trash[0].ID, trash[5].ID)
+
+	res, body := c.submit(t, c.signIn(t), "/trash", action, url.Values{"confirm": {"db"}, "also": {files}})
+	wantRedirect(t, "restore", res, body, "/projects/db/volumes")
+	if volumes := c.State().Project("db").Volumes; len(volumes) != 2 {
+		t.Errorf("the restored volumes are %+v", volumes)
+	}
+}
