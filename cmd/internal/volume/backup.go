@@ -117,7 +117,7 @@ func (v *volumeRestoreCmd) replaceFromBackup(ctx context.Context, project string
 		return cli.ConfigError(err)
 	}
 	replicas := len(records) > 1 && !slices.ContainsFunc(records, func(x api.Volume) bool { return len(x.Standbys) > 0 })
-	if v.from == "" && data.Node != node && replicas {
+	if v.from == "" && node != "" && data.Node != node && replicas {
 		return cli.Usage("to restore that replica's data, add --from "+data.Node, "the service has several replicas, and the backup contains volume %q only from node %s", name, data.Node)
 	}
 	v.app.Say("~ replace the data of volume %s with that of %s", name, b.origin(data, name))
@@ -132,11 +132,18 @@ func (v *volumeRestoreCmd) replaceFromBackup(ctx context.Context, project string
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Stop the services of %s that use %s, and replace the data?", project, name)); err != nil {
 		return err
 	}
-	archive, w := io.Pipe()
-	defer archive.Close()
-	go func() { w.CloseWithError(b.extract(ctx, w, data, name)) }()
+	upload := func(writer fsm.VolumeWriter) (api.Snapshots, error) {
+		archive, w := io.Pipe()
+		defer archive.Close()
+		go func() { w.CloseWithError(b.extract(ctx, w, data, name)) }()
+		return c.ImportVolume(ctx, project, name, api.ImportVolume{To: v.to, StripComponents: new(0), WrittenBy: writer}, archive)
+	}
 	v.app.Notice("Uploading the volume's data")
-	started, err := c.ImportVolume(ctx, project, name, api.ImportVolume{To: v.to, StripComponents: new(0), WrittenBy: b.writers[name]}, archive)
+	started, err := upload(b.writers[name])
+	if errs.CodeOf(err) == errs.UnknownField {
+		v.app.Notice("Warning: this version of the cluster cannot check that the database's image can open the data")
+		started, err = upload(fsm.VolumeWriter{})
+	}
 	if err != nil {
 		return importError(err, project)
 	}

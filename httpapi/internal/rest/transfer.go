@@ -38,12 +38,12 @@ func ArchiveMedia(header string) (string, error) {
 
 // UploadBody reads an upload that may take any time in total, but must not stall, exceed the limit or outlast its token.
 type UploadBody struct {
-	call     *Call
-	from     io.Reader
-	n, limit int64
-	over     func() error
-	idle     time.Duration
-	extended time.Time
+	call                 *Call
+	from                 io.Reader
+	n, limit             int64
+	over                 func() error
+	idle                 time.Duration
+	extended, authorized time.Time // when the deadlines were last extended, and the token checked
 	// ended is set at EOF. From then on net/http reads the connection itself, and a read deadline would cancel the
 	// request.
 	ended bool
@@ -61,13 +61,16 @@ func (b *UploadBody) Read(p []byte) (int, error) {
 	if now := time.Now(); now.Sub(b.extended) > time.Second {
 		b.extended = now
 		b.call.extend(now.Add(b.idle), now.Add(b.idle+uploadResponseTimeout))
-		if b.Err = b.call.checkRevoked(); b.Err != nil {
-			return 0, b.Err
-		}
 	}
 	n, err := b.from.Read(p)
 	b.n += int64(n)
 	b.ended = errors.Is(err, io.EOF)
+	if b.ended || time.Since(b.authorized) > time.Second { // after the read, which may have waited for hours
+		b.authorized = time.Now()
+		if b.Err = b.call.checkRevoked(); b.Err != nil {
+			return 0, b.Err
+		}
+	}
 	switch {
 	case b.n > b.limit:
 		b.Err = b.over()

@@ -7,6 +7,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"kontiki/errs"
+	"kontiki/internal/base/iofunc"
 )
 
 // deadlineRecorder records a connection's deadlines.
@@ -27,4 +30,16 @@ func TestVolumeDataMayStallWhileABackupIsSearched(t *testing.T) {
 			t.Errorf("reading may take %s, and writing %s: %v", time.Until(w.read), time.Until(w.write), err)
 		}
 	})
+}
+
+func TestTheLastReadChecksTheToken(t *testing.T) {
+	valid := true
+	data := iofunc.Reader(func([]byte) (int, error) {
+		valid = false
+		return 1, io.EOF
+	})
+	c := &Call{Backend: &Backend{StillAuthorized: func(*Call) bool { return valid }}, Writer: &deadlineRecorder{}, Request: httptest.NewRequest("POST", "/", data)}
+	if _, err := io.ReadAll(c.DataBody()); errs.CodeOf(err) != errs.Unauthorized {
+		t.Errorf("a token that was revoked during the last read: %v", err)
+	}
 }
