@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/internal/database/archiver"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -54,6 +55,13 @@ func TestABulkWriteThatOutrunsBothStandbysReplacesNeither(t *testing.T) {
 	p.awaitSQL(limit, "512MB")
 	a.signal(syscall.SIGCONT, "walreceiver")
 	p.awaitSQL(limit, "256MB") // one standby that is behind does not raise it
+	base, err := connect(t.Context(), p.Addr.String(), "postgres", password, "")
+	must(t, err)
+	must(t, base.Exec(t.Context(), "select pg_copy_physical_replication_slot(slot_name, '"+archiver.OverlayPrefix+"a', true) from "+
+		"(select slot_name from pg_replication_slots order by restart_lsn limit 1) oldest").Close())
+	p.awaitSQL(limit, "512MB") // a base backup does
+	must(t, base.Close(t.Context()))
+	p.awaitSQL(limit, "256MB")
 	b.signal(syscall.SIGCONT, "walreceiver")
 	if c.finish(); c.group().Named > 3 {
 		t.Errorf("a member was replaced: %s", c.describe())

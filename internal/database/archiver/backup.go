@@ -32,7 +32,7 @@ type backup struct {
 // serveBackup starts a base backup, responds with the name of its overlay, and holds the backup until the node disconnects. A node
 // that dies therefore leaves nothing that retains WAL.
 func (a *Archiver) serveBackup(w http.ResponseWriter, r *http.Request) {
-	name, b := overlayPrefix+strings.ToLower(rand.Text()), new(backup)
+	name, b := OverlayPrefix+strings.ToLower(rand.Text()), new(backup)
 	defer func() {
 		a.mu.Lock()
 		delete(a.backups, name)
@@ -188,7 +188,7 @@ func readSteady(path string) ([]byte, error) {
 
 // removeOverlays removes what a killed supervisor has left, or a copy of another member contains.
 func (a *Archiver) removeOverlays() error {
-	dirs, err := filepath.Glob(filepath.Join(a.DataDir, overlayPrefix+"*"))
+	dirs, err := filepath.Glob(filepath.Join(a.DataDir, OverlayPrefix+"*"))
 	for _, dir := range dirs {
 		err = errors.Join(err, os.RemoveAll(dir))
 	}

@@ -133,13 +133,14 @@ func (c Client) Flush(ctx context.Context) (m Mark, err error) {
 	return m, err
 }
 
-const overlayPrefix = "kontiki_backup_"
+// OverlayPrefix begins the name of a base backup's overlay, and that of its temporary replication slot.
+const OverlayPrefix = "kontiki_backup_"
 
-var overlayName = regexp.MustCompile(`^` + overlayPrefix + `[a-z0-9]{1,32}$`)
+var overlayName = regexp.MustCompile(`^` + OverlayPrefix + `[a-z0-9]{1,32}$`)
 
 // Excluded lists what a base backup omits from the data directory, in the syntax of snapshot.Online. The overlay has the label, the
 // control file and the WAL.
-var Excluded = []string{"/" + overlayPrefix + "*", "/backup_label", "/global/pg_control", "/pg_wal/*",
+var Excluded = []string{"/" + OverlayPrefix + "*", "/backup_label", "/global/pg_control", "/pg_wal/*",
 	"/postmaster.pid", "/postmaster.opts", "/standby.signal", "/recovery.signal", "/pg_replslot/*",
 	"/pg_dynshmem/*", "/pg_notify/*", "/pg_serial/*", "/pg_snapshots/*", "/pg_stat_tmp/*", "/pg_subtrans/*", "pgsql_tmp*", "pg_internal.init*"}
 

@@ -23,7 +23,7 @@ func TestOnlyTheStartOfABaseBackupTimesOut(t *testing.T) {
 		var request context.Context
 		b, err := Client{Do: func(ctx context.Context, _, _ string, _ io.Reader) (*http.Response, error) {
 			request = ctx
-			return &http.Response{Body: io.NopCloser(strings.NewReader(`"` + overlayPrefix + `1"`))}, nil
+			return &http.Response{Body: io.NopCloser(strings.NewReader(`"` + OverlayPrefix + `1"`))}, nil
 		}}.StartBackup(t.Context())
 		if err != nil {
 			t.Fatal(err)

@@ -43,7 +43,7 @@ func (m *member) adopt(ctx context.Context) error {
 	if err := m.save(func(st *state) { st.Promoted = timeline }); err != nil {
 		return err
 	}
-	if err := m.configure(config{clients: true}); err != nil {
+	if err := m.configure(config{clients: true, backlog: m.server.baseBacklog}); err != nil {
 		return err
 	}
 	m.r.Ready = true
@@ -130,12 +130,12 @@ func (m *member) lead(ctx context.Context) error {
 	if err := fault.Point("postgres.promote.after"); err != nil {
 		return err
 	}
-	c := config{standbys: true}
+	c := config{standbys: true, backlog: server.baseBacklog}
 	if m.Synchronous {
 		c.standbyNames = m.standbyNames()
 	}
 	if server.replicated != 0 {
-		c.backlog = max(int64(m.r.Position.LSN)-int64(server.replicated), 0)
+		c.backlog = max(int64(m.r.Position.LSN)-int64(server.replicated), c.backlog)
 	}
 	m.r.Barrier = server.barrier.Load()
 	// Until its barrier is on a standby, a new primary may have commits that the next one will not.

@@ -20,6 +20,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/database/archiver"
 	"kontiki/internal/database/failover"
 )
 
@@ -42,10 +43,11 @@ type server struct {
 	fenced       fsm.WALPosition
 	inconsistent bool // see failover.Report
 
-	confirming atomic.Bool   // a barrier is being committed
-	barrier    atomic.Uint64 // its LSN, once a standby has it
-	slotsAt    time.Time
-	replicated uint64 // the highest LSN that a synchronous standby has flushed, or 0
+	confirming  atomic.Bool   // a barrier is being committed
+	barrier     atomic.Uint64 // its LSN, once a standby has it
+	slotsAt     time.Time
+	replicated  uint64 // the highest LSN that a synchronous standby has flushed, or 0
+	baseBacklog int64  // bytes of WAL that a running base backup needs
 
 	lockedOutAt time.Time // since when the database postgres has been missing or has refused connections, or zero
 
@@ -281,7 +283,8 @@ func (s *supervisor) observePrimary(ctx context.Context, replicationPassword str
 	v, err := s.query(ctx, `select pg_current_wal_flush_lsn(), pg_walfile_name(pg_current_wal_flush_lsn()), current_setting('synchronous_standby_names'),
 		(select system_identifier from pg_control_system()),
 		(select rolcanlogin and datallowconn from pg_roles, pg_database where rolname = session_user and datname = current_database()),
-		(select max(flush_lsn) from pg_stat_replication where sync_priority > 0), (`+roleDigestQuery+`) where not pg_is_in_recovery()`)
+		(select max(flush_lsn) from pg_stat_replication where sync_priority > 0), (`+roleDigestQuery+`),
+		(select min(restart_lsn) from pg_replication_slots where temporary and starts_with(slot_name, '`+archiver.OverlayPrefix+`')) where not pg_is_in_recovery()`)
 	failure, failed := errors.AsType[*pgconn.PgError](err)
 	if failed && (failure.Code == "3D000" || failure.Code == "55000") { // the database is missing, or refuses connections
 		return "", cmp.Or(s.restoreDatabase(ctx, failure.Code == "3D000"), err)
@@ -312,6 +315,9 @@ func (s *supervisor) observePrimary(ctx context.Context, replicationPassword str
 		}
 	}
 	s.server.replicated = max(s.server.replicated, parseLSN(v[5]))
+	if s.server.baseBacklog = 0; v[7] != "" {
+		s.server.baseBacklog = max(int64(parseLSN(v[0]))-int64(parseLSN(v[7])), 0)
+	}
 	var systemID int64 // SQL has no unsigned type
 	_, err = fmt.Sscan(v[3], &systemID)
 	r.Role, r.SystemID, r.Position = failover.Primary, uint64(systemID), fsm.WALPosition{Timeline: timelineOf(v[1]), LSN: parseLSN(v[0])}
@@ -367,7 +373,7 @@ func (s *supervisor) runAlone(ctx context.Context) error {
 			r.Role, problem = failover.Primary, nil // the application has taken every connection, which a restart would not fix
 		}
 		if problem == nil {
-			problem = errors.Join(s.undoAlterSystem(), s.configure(config{clients: true}))
+			problem = errors.Join(s.undoAlterSystem(), s.configure(config{clients: true, backlog: s.server.baseBacklog}))
 		}
 		if _, refused := errors.AsType[refusal](problem); refused {
 			return problem

@@ -123,11 +123,11 @@ type config struct {
 	primary      string // primary_conninfo
 	slot         string
 	standbyNames string
-	backlog      int64 // bytes of WAL that no standby has
+	backlog      int64 // bytes of WAL that no standby has, or that a base backup needs
 }
 
 // slotLimit returns how many bytes of WAL a slot may retain. While the disk has room, the limit counts from the most advanced
-// standby, so that a bulk write cannot invalidate the slots of both.
+// standby, so that a bulk write cannot invalidate the slots of both, or from the start of a base backup, which may take hours.
 func (s *supervisor) slotLimit(backlog int64) int64 {
 	free, total, _ := disk.Space(s.data) // 0 selects the lower bound
 	limit := min(max(total/10, 256<<20), 32<<30)
