@@ -44,6 +44,17 @@ func (m *Snapshotter) ReadVolumes(ctx context.Context, project string, w io.Writ
 	return names, err
 }
 
+// backupPause returns the limit of a backup's pause. A schedule's default limit does not apply, because a project whose snapshots
+// exceed it would then have no backups either.
+func backupPause(s *fsm.State, project string) time.Duration {
+	if p := s.Project(project); p != nil && s.ActiveOf(p) != nil {
+		if policy := s.ActiveOf(p).Spec.Snapshots; policy.MaxPause > 0 && policy.Hook == nil {
+			return policy.MaxPause.Std()
+		}
+	}
+	return backupMaxPause
+}
+
 // backupVolumes returns the project's volumes on this node that have its data. A volume that was lost or replaced is omitted,
 // so that the backup reports it as missing and still contains the others.
 func (m *Snapshotter) backupVolumes(ctx context.Context, project string) (names []string, err error) {
@@ -82,16 +93,10 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, before *fsm.State, pr
 
 	var key snapshot.Key
 	rand.Read(key[:])
-	previous, maxPause := m.previous(project), backupMaxPause
+	previous, maxPause := m.previous(project), backupPause(m.Replica.State(), project)
 	if previous != "" {
 		if key, err = m.Key(ctx, project); err != nil {
 			return false, err
-		}
-	}
-	s := m.Replica.State()
-	if p := s.Project(project); p != nil {
-		if policy := s.SnapshotPolicy(p); policy.Enabled() && policy.Hook == nil && !p.SnapshotsByDefault(s.ActiveOf(p).Spec) {
-			maxPause = policy.MaxPause.Std()
 		}
 	}
 	var result snapshot.Result

@@ -195,3 +195,15 @@ func TestBackupDoesNotReuseADamagedPackAgain(t *testing.T) {
 	}
 	must(t, backup())
 }
+
+func TestOnlyAnExplicitMaxPauseLimitsABackup(t *testing.T) {
+	_, log := newHolder(t, "n3")
+	for maxPause, want := range map[fsm.Millis]time.Duration{0: backupMaxPause, 2000: 2 * time.Second} {
+		spec := fsm.DefaultSpec()
+		spec.Container.Volumes, spec.Snapshots = []fsm.Volume{{Name: "data", Path: "/data"}}, fsm.SnapshotPolicy{Every: 60_000, MaxPause: maxPause}
+		log.DeployImage(t, "blog", "n1", spec)
+		if got := backupPause(log.State(), "blog"); got != want {
+			t.Errorf("with max_pause %s, the limit is %s", maxPause.Std(), got)
+		}
+	}
+}
