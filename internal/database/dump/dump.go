@@ -16,6 +16,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
 )
@@ -90,6 +91,16 @@ type contents struct {
 // finishTimeout limits the steps that continue after an import is canceled.
 const finishTimeout = 30 * time.Minute
 
+// outlast returns a context that ends finishTimeout after ctx does.
+func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		_ = backoff.For(later, finishTimeout) // either way, the time is up
+		cancel()
+	})
+	return later, func() { stop(); cancel() }
+}
+
 // Import replaces the database with a dump. Unless replace is set, it returns errs.Conflict for the field "replace" if the
 // database has data. It calls open, which returns the dump, only after that check, and calls protect right before it replaces data.
 func (s Server) Import(ctx context.Context, replace bool, open func() (io.Reader, error), protect func(context.Context) error) (out api.DatabaseImport, err error) {
@@ -156,7 +167,7 @@ func (s Server) Import(ctx context.Context, replace bool, open func() (io.Reader
 	if err = cmp.Or(err, ctx.Err(), fault.Point("database.import.switch.before")); err != nil {
 		return out, unchanged(err)
 	}
-	finish, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
+	finish, cancel := outlast(ctx)
 	defer cancel()
 	if err := im.activate(finish); err != nil {
 		return out, err
@@ -174,7 +185,7 @@ func (s Server) checkProtect(ctx context.Context) error {
 
 // cleanUp removes the loaded data after a failure, or the replaced data after a success.
 func (s Server) cleanUp(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
+	ctx, cancel := outlast(ctx)
 	defer cancel()
 	if err := s.run(ctx, step{name: "clean", what: "remove the import's temporary data"}); err != nil {
 		s.warn("%v", err)
