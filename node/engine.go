@@ -221,7 +221,12 @@ func (n *Node) pruneEngine(ctx context.Context) {
 
 // buildMemory implements engine.Config.BuildMemory.
 func (n *Node) buildMemory() int64 {
+	return cmp.Or(n.fsm.State().Settings().BuildMemory, max(engine.MinBuildMemory, machineMemory()/2))
+}
+
+// machineMemory returns the machine's memory in bytes, or 0 if it is unknown.
+func machineMemory() int64 {
 	var info unix.Sysinfo_t
-	_ = unix.Sysinfo(&info) // the minimum applies without it
-	return cmp.Or(n.fsm.State().Settings().BuildMemory, max(engine.MinBuildMemory, int64(info.Totalram)*int64(info.Unit)/2))
+	_ = unix.Sysinfo(&info) // it then stays zero
+	return int64(info.Totalram) * int64(info.Unit)
 }

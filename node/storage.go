@@ -40,6 +40,7 @@ func (n *Node) openStorage() error {
 	if n.snapshots.Store, err = snapshot.Open(n.cfg.path(snapshotsDir)); err != nil {
 		return err
 	}
+	n.snapshots.Store.ImportMemory = machineMemory() / 8
 	n.staging.OnDiskFull, n.snapshots.Store.OnDiskFull = n.copyStopped, n.copyStopped
 	if n.local, err = static.Open(n.cfg.DataDir, syncer); err != nil {
 		return fmt.Errorf("failed to open the directory of static sites: %w", err)

@@ -22,7 +22,7 @@ import (
 
 // The limits of an import. They bound the memory and the time that a small compressed archive can cost.
 const (
-	maxImportMemory = 512 << 20 // estimated bytes for the entries and blocks of all imports in progress
+	minImportMemory = 512 << 20 // the lowest limit; see Store.ImportMemory
 	maxImportSize   = 4 << 40   // including holes
 	maxLinkTarget   = 4095
 	maxComponent    = 255
@@ -52,6 +52,7 @@ type importer struct {
 	memory  int64
 	counted int64 // the part of memory that has been added to total
 	total   *atomic.Int64
+	limit   int64 // of total
 	size    int64
 	buf     []byte
 }
@@ -75,7 +76,7 @@ func (s *Store) Import(ctx context.Context, key Key, name string, strip *int, ar
 	in := &zeroCounter{r: stream}
 	im := &importer{Builder: s.NewBuilder(key, ""), volume: name, entries: map[string]importEntry{}, devices: map[string]bool{}, buf: make([]byte, blockSize)}
 	im.encoder = newEncoder(key.derive("block", nil), func(f *frame) error { return im.storeFrame(ctx, f) })
-	im.total, im.acls, im.owners = &s.importMemory, map[int]pendingACLs{}, ownerIDs{}
+	im.total, im.limit, im.acls, im.owners = &s.importMemory, max(s.ImportMemory, minImportMemory), map[int]pendingACLs{}, ownerIDs{}
 	defer func() { im.total.Add(-im.counted) }()
 	if strip != nil {
 		im.strip = *strip
@@ -223,9 +224,10 @@ func (im *importer) checkMemory() error {
 	total := im.total.Add(im.memory - im.counted)
 	im.counted = im.memory
 	switch {
-	case im.memory > maxImportMemory:
-		return errs.New(errs.TooLarge, "the archive has too many files or too much data").WithHint("an import holds about 100 GiB, or a million files; extract a larger archive in the container, with kontiki exec -i and tar")
-	case total > maxImportMemory:
+	case im.memory > im.limit:
+		return errs.New(errs.TooLarge, "the archive has too many files or too much data").
+			WithHint("an import holds about %d GiB on this node; upload to a node with more memory, or extract the archive in a container, with kontiki exec -i and tar", im.limit/blockCost*blockSize>>30)
+	case total > im.limit:
 		return errs.New(errs.Conflict, "this node does not have enough memory for another volume import").WithHint("try again when the other imports have finished")
 	}
 	return nil

@@ -196,11 +196,15 @@ func TestExportWritesLargeOwnersInTheHeaderBlock(t *testing.T) {
 func TestImportsShareOneMemoryLimit(t *testing.T) {
 	f := newFixture(t)
 	archive := archiveOf(t, tar.Header{Name: "file", Size: 1})
-	f.importMemory.Store(maxImportMemory)
+	f.importMemory.Store(minImportMemory)
 	if _, err := f.importArchive(archive); errs.CodeOf(err) != errs.Conflict {
 		t.Errorf("while other imports use all memory: %v", err)
 	}
-	f.importMemory.Add(-maxImportMemory)
+	f.ImportMemory = 2 * minImportMemory
+	if _, err := f.importArchive(archive); err != nil {
+		t.Errorf("on a node with more memory: %v", err)
+	}
+	f.importMemory.Add(-minImportMemory)
 	if _, err := f.importArchive(archive); err != nil || f.importMemory.Load() != 0 {
 		t.Errorf("%d bytes were not released: %v", f.importMemory.Load(), err)
 	}

@@ -88,7 +88,7 @@ func TestImportRefusesNamesThatCannotBeRestored(t *testing.T) {
 			t.Errorf("a name of %d bytes: got %v", len(name), err)
 		}
 	}
-	f.importMemory.Store(maxImportMemory - 1<<20) // the parents of one deep name must not bypass the limit
+	f.importMemory.Store(minImportMemory - 1<<20) // the parents of one deep name must not bypass the limit
 	if _, err := f.importArchive(archiveOf(t, tar.Header{Name: strings.Repeat("x/", maxString/4) + "x"})); errs.CodeOf(err) != errs.Conflict {
 		t.Errorf("got %v", err)
 	}

@@ -26,6 +26,8 @@ type Store struct {
 	Space func() (free, total int64, err error)
 	// OnDiskFull, if set, is called when a file is refused because it would use the reserve.
 	OnDiskFull func()
+	// ImportMemory limits the estimated bytes for the entries and blocks of all imports in progress. It is at least minImportMemory.
+	ImportMemory int64
 
 	importMemory atomic.Int64 // estimated bytes that the imports in progress use
 	// verified maps digests to their last verification. It is not stored, so a node verifies all files when it starts.
