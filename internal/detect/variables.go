@@ -77,9 +77,14 @@ func (p *project) noteVariables(sources []sourceFile) {
 // noteDefaultSecrets names the variables for secrets that fall back to a literal, with which the application starts and is insecure.
 func (p *project) noteDefaultSecrets(sources []sourceFile) {
 	const fallback = `(?:(?:getenv|environ\.get|ENV\.fetch|\bconfig|\benv(?:\.str)?)\(["']|ENV\[["']|process\.env\.)([A-Z0-9_]*SECRET[A-Z0-9_]*)(?:["'],(?: *default=)?|["'][)\]] (?:or|\|\||\?[?:])| (?:\|\||\?\?))\s*["'][^"'\n]`
+	// Go has no operator for a default, so the code uses a helper function, cmp.Or or a condition.
+	const goFallback = `(?:[gG]et[eE]nv\w*|\benv)\("([A-Z0-9_]*SECRET[A-Z0-9_]*)"(?:, |\)(?:\nif |; )[\w.]+ == "" \{\n(?:s?log\..*\n)?[\w.]+ = )"[^"\n]`
 	var names []string
 	for _, s := range sources {
 		found := findAll(fallback, s.text)
+		if extension(s.name) == ".go" {
+			found = slices.Concat(findAll(goFallback, s.text), findAll(`\bOr\(os\.Getenv\("([A-Z0-9_]*SECRET[A-Z0-9_]*)"\), "[^"\n]`, s.text))
+		}
 		if find(`^(spring\.security\.user\.password *= *[^$\s])`, s.text) != "" {
 			found = append(found, "SPRING_SECURITY_USER_PASSWORD")
 		}

@@ -80,3 +80,16 @@ func TestPlaceholdersAndHelpTextsGetNoNote(t *testing.T) {
 		"help":     {rust, []string{"without a default: TOKEN;"}},
 	})
 }
+
+func TestGoSecretsWithADefaultAreNamed(t *testing.T) {
+	const lookup = "key := os.Getenv(\"A_SECRET\")\nif key == \"\" {\n"
+	named, silent := []string{"can read: A_SECRET;"}, []string{"!can read"}
+	checkCases(t, map[string]productionCase{
+		"condition": {goWith(lookup + `key = "unsafe"`), named},
+		"helper":    {goWith(`getEnv("A_SECRET", "unsafe")`), named},
+		"cmp.Or":    {goWith(`cmp.Or(os.Getenv("A_SECRET"), "unsafe")`), named},
+		"required":  {goWith(lookup + `log.Fatal("no key")`), silent},
+		"random":    {goWith(lookup + `key = rand.Text()`), silent},
+		"argument":  {goWith(`sign(os.Getenv("A_SECRET"), "HS256")`), silent},
+	})
+}
