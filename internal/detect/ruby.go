@@ -120,11 +120,23 @@ func (p *project) checkJekyllSettings(uses func(string) bool) {
 	}
 }
 
-// checkRailsSetup warns if a Rails application lacks config/database.yml or a production web server.
+// checkRailsSetup warns if a Rails application lacks a settings file, sendmail or a production web server.
 func (p *project) checkRailsSetup(gemfile string) {
-	if example := cmp.Or(p.glob("config/database*example*", "config/database*sample*", "config/database*dist*")...); example != "" && !p.has("config/database.yml") {
-		p.warn("config/database.yml is not in the source. Unless DATABASE_URL is enough for the application, create it from %s, read its secrets from variables, "+
-			"and check that .gitignore does not exclude it", example)
+	requireFile := func(name, condition string) {
+		if example := cmp.Or(p.glob(name+"*example*", name+"*sample*", name+"*dist*")...); example != "" && !p.has(name+".yml") && !p.has(name+".yml.enc") {
+			p.warn("%s.yml is not in the source. %s, create it from %s, read its secrets from variables, and check that .gitignore does not exclude it", name, condition, example)
+		}
+	}
+	requireFile("config/database", "Unless DATABASE_URL is enough for the application")
+	// Rails takes secret_key_base from a variable.
+	if slices.ContainsFunc(p.readSources(p.glob("config/*.rb", "config/environments/production.rb", "config/initializers/*.rb")), func(s sourceFile) bool {
+		return strings.Contains(strings.ReplaceAll(s.text, "secrets.secret_key_base", ""), "Rails.application.secrets")
+	}) {
+		requireFile("config/secrets", "To give Rails.application.secrets its values")
+	}
+	if find(`^[^#\n]*\b(delivery_method) *= *:sendmail[ \t]*(?:#.*)?$`, p.read("config/environments/production.rb")) != "" && p.settings.Image+p.settings.RuntimeImage == "" &&
+		find(`(sendmail|smtp|postfix|exim|nullmailer|\bdma\b)`, strings.Join(p.settings.Packages, " ")+" "+p.read("Aptfile")) == "" {
+		p.warn("config/environments/production.rb delivers email with sendmail, which the image lacks, so no email is sent. Set delivery_method to :smtp, and read smtp_settings from variables")
 	}
 	const server = `^\s*gem\s+["'](puma|thin|unicorn|falcon|webrick|passenger|iodine)["']`
 	if gem := find(server, gemfile); gem != "" && find(server, productionGems(gemfile)) == "" && p.needsStart() {

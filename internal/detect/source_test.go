@@ -593,3 +593,17 @@ func TestOldNpmInstallsWithoutCI(t *testing.T) {
 	}
 	checkCases(t, cases)
 }
+
+func TestRailsSecretsAndSendmailAreChecked(t *testing.T) {
+	const missing = "config/secrets.yml is not in the source"
+	example := railsFiles + files("config/secrets.yml.example", "")
+	used := example + files("config/initializers/maps.rb", "KEY = Rails.application.secrets.maps")
+	sendmail := railsFiles + files("config/environments/production.rb", "config.action_mailer.delivery_method = :sendmail")
+	checkCases(t, map[string]productionCase{
+		"only an example": {used, []string{missing, "from config/secrets.yml.example"}},
+		"after the fix":   {used + files("config/secrets.yml", ""), []string{"!" + missing}},
+		"only the key":    {example + files("config/initializers/a.rb", "Rails.application.secrets.secret_key_base"), []string{"!" + missing}},
+		"sendmail":        {sendmail, []string{"sendmail, which the image lacks"}},
+		"installed":       {sendmail + files("Aptfile", "msmtp-mta"), []string{"!the image lacks"}},
+	})
+}
