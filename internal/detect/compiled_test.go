@@ -112,3 +112,18 @@ func TestDataSourceInSpringProfilesIsNoted(t *testing.T) {
 		"only for tests":    {springWith("") + files("src/main/resources/application-test.properties", url), []string{silent}},
 	})
 }
+
+func TestRustVariablesWithADataFileGetAWarning(t *testing.T) {
+	crate := func(code string) string {
+		return files("Cargo.toml", "[package]\nname = 'shop'", "src/main.rs", code, "src/names.rs", `pub const ORDERS: &str = "SHOP_ORDERS";`)
+	}
+	const lookup, write = "env::var_os(names::ORDERS)\n.unwrap_or_else(|| \"orders.csv\".into());\n", "fs::write(path, all);"
+	silent := []string{"!no volume"}
+	checkCases(t, map[string]productionCase{
+		"constant":      {crate(lookup + write), []string{"in orders.csv (src/main.rs)", `["data:/data"]`, "SHOP_ORDERS=/data/orders.csv", "!VOLUME"}},
+		"literal":       {crate(`env::var("STATE").unwrap_or("state.json".into());` + write), []string{"STATE=/data/state.json"}},
+		"only read":     {crate(lookup), silent},
+		"in the source": {crate(lookup+write) + files("orders.csv", ""), silent},
+		"settings":      {crate(`env::var("CONFIG").unwrap_or("shop.json".into());` + write), silent},
+	})
+}

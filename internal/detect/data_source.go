@@ -112,6 +112,7 @@ func (p *project) searchSources() {
 		if p.reportDataFiles(sources); len(p.warnings) == warned {
 			p.reportHiddenData(sources)
 		}
+		p.reportRustDataFiles(sources)
 	}
 	p.findSystemData(sources) // last, because a known store ends the searches above
 	if len(p.existing("migrations", "db/migrations", "db/migrate", "prisma", "alembic", "drizzle")) > 0 && !slices.ContainsFunc(sources, func(s sourceFile) bool {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"kontiki/errs"
 )
 
 // optionDefault is a constant, or the default of a command-line option.
@@ -64,6 +66,33 @@ func (p *project) rustDefaults(sources []sourceFile) (all []optionDefault) {
 		}
 	}
 	return all
+}
+
+// reportRustDataFiles warns about the variables whose default is a data file that the source lacks, if the code writes files.
+func (p *project) reportRustDataFiles(sources []sourceFile) {
+	const lookup = `\bvar(?:_os)?\((?:\w+::)*(?:"(\w+)"|(\w+))\)[^;"]{0,80}?\.unwrap_or[^;",]{0,60}` + dataFile
+	sources = slices.DeleteFunc(slices.Clone(sources), func(s sourceFile) bool { return extension(s.name) != ".rs" })
+	if !slices.ContainsFunc(sources, func(s sourceFile) bool {
+		return s.hasAny("OpenOptions", "File::create", "File::options", "fs::write", "Writer::from_path")
+	}) {
+		return
+	}
+	var found, assignments []string
+	for _, s := range sources {
+		for _, m := range regexp.MustCompile(lookup).FindAllStringSubmatch(s.text, 10) {
+			variable, file := m[1], m[3]
+			for _, other := range append([]sourceFile{s}, sources...) {
+				if variable == "" {
+					variable = find(`\b(?:const|static) `+m[2]+`: [^=\n]+=\s*"(\w+)";`, other.text)
+				}
+			}
+			if _, set := p.spec.Env[variable]; !set && variable != "" && !p.has(file) && !p.mayBeKept(file, "") && !strings.Contains(p.start, variable+"=") &&
+				find(`(?i)(conf|settings|secret|credential|key|cache|te?mp|(?:\b|_)logs?(?:\b|_))`, variable+" "+file) == "" {
+				found, assignments = append(found, file+" ("+s.name+")"), append(assignments, variable+"=/data/"+path.Base(file))
+			}
+		}
+	}
+	p.reportUnkept("data", found, "If you have not done so, add", ", by setting "+errs.ClipTo(strings.Join(slices.Compact(assignments), " and "), 300)+" with kontiki env set")
 }
 
 // reportRustListener warns about a default address or port that requests do not reach.
