@@ -88,7 +88,7 @@ func suggestPaths(names []string) string {
 		if strings.Count(name, "/") > 2 || name[0] == '.' || Excludes(name) || isAuxiliary(strings.TrimPrefix(name, "build/")) {
 			continue
 		}
-		if base := path.Base(name); base == "Containerfile" || slices.Contains(strings.Split(base, "."), "Dockerfile") && path.Ext(base) != ".dockerignore" {
+		if base := path.Base(name); isDockerfile(name) {
 			dockerfiles = append(dockerfiles, name)
 		} else if dir != "." && Recognizes(func(marker string) bool { return marker == base && !strings.HasPrefix(base, "config.") }) {
 			if parent := path.Dir(dir); base == "index.php" && path.Base(dir) == "public" && parent != "." {
@@ -105,6 +105,11 @@ func suggestPaths(names []string) string {
 		hint += ". To use a Dockerfile, set build.context to its folder or build.dockerfile to its path: " + errs.ClipTo(strings.Join(dockerfiles, ", "), 200)
 	}
 	return hint
+}
+
+func isDockerfile(name string) bool {
+	base := path.Base(name)
+	return base == "Containerfile" || slices.Contains(strings.Split(base, "."), "Dockerfile") && path.Ext(base) != ".dockerignore"
 }
 
 // errNoStart is wrapped by the error for a project without a server, such as one whose manifest lists only tools.

@@ -27,9 +27,7 @@ func (p *project) reportOmissions(s stack, undecided project) {
 				strings.Join(append(slices.Clone(p.build), script.command), " && "))
 		}
 	}
-	if p.has("Containerfile") && !p.settings.Auto {
-		p.because("Containerfile is not used; to build it instead, set build.dockerfile in kontiki.yaml to it")
-	}
+	p.noteDockerfiles()
 	if _, err := fs.Stat(p.tree, "Procfile"); err == nil && p.dir != "." && p.output == "" && !p.has("Procfile") {
 		p.warn("the Procfile in the root is ignored, because it is outside build.context. Put this application's Procfile in %s", p.dir)
 	}
@@ -49,6 +47,29 @@ func (p *project) reportOmissions(s stack, undecided project) {
 			p.warn("the %s process in the Procfile runs a development server (%s). Remove that line, or change the command", w.Name, server)
 		}
 	}
+}
+
+// noteDockerfiles names the Dockerfiles that a setting could select instead of the generated one.
+func (p *project) noteDockerfiles() {
+	if p.settings.Auto {
+		return
+	}
+	var names []string
+	for _, name := range p.nearestFiles() {
+		if isDockerfile(name) && strings.Count(name, "/") <= 2 && !isForDevelopment(name) {
+			names = append(names, path.Join(p.dir, name))
+		}
+	}
+	if len(names) == 1 {
+		p.because("%s is not used; to build it instead, set build.dockerfile in kontiki.yaml to it", errs.Clip(names[0]))
+	} else if names != nil {
+		p.because("these Dockerfiles are not used: %s; to build one instead, set build.dockerfile in kontiki.yaml to it", errs.ClipTo(strings.Join(names, ", "), 200))
+	}
+}
+
+// isForDevelopment reports whether the path of a Dockerfile or compose file shows that it is not meant for production.
+func isForDevelopment(name string) bool {
+	return isAuxiliary(name) || find(`(?i)(?:^|[/_.-])(dev|develop(?:ment)?|devcontainer|debug|test(?:ing)?|local|ci)(?:$|[/_.-])`, name) != ""
 }
 
 // reportMissingWeb explains a Procfile without a web process. The detected server is not started, because the project may be private.
@@ -83,23 +104,34 @@ func FrontEnds(tree fs.FS) []string {
 }
 
 // findFrontEnd records the build of a front end in its own folder as skipped, unless the project's build refers to that folder
-// or the source has its output.
+// or the source has its output. The folder must have a usual name, or a bundler's configuration.
 func (p *project) findFrontEnd() {
 	if p.output != "" {
 		return
 	}
 	known := strings.Join(slices.Concat(p.manifests, p.build, findAll(`"(?:[\w-]*(?:build|install|production)[\w:-]*|prepare)"\s*:\s*"((?:[^"\\]|\\.)*)"`, p.read("package.json"))), " ")
-	for _, dir := range frontEndFolders {
+	dirs := slices.Clone(frontEndFolders)
+	for _, file := range p.glob("*/package.json") {
+		if dir := path.Dir(file); !slices.Contains(dirs, dir) && plainWord.MatchString(dir) && !isAuxiliary(file) &&
+			p.glob(dir+"/webpack.*js", dir+"/webpack.*ts", dir+"/vite.config.*", dir+"/rollup.config.*", dir+"/rspack.config.*", dir+"/esbuild.*") != nil {
+			dirs = append(dirs, dir)
+		}
+	}
+	for _, dir := range dirs {
 		file := dir + "/package.json"
-		if find(`("build")\s*:`, p.read(file)) == "" || find(`\b(`+dir+`)\b`, known) != "" || p.first(dir+"/build/index.html", dir+"/dist/index.html") != "" {
+		if find(`("build")\s*:`, p.read(file)) == "" || find(`\b(`+regexp.QuoteMeta(dir)+`)\b`, known) != "" || p.first(dir+"/build/index.html", dir+"/dist/index.html") != "" {
 			continue
 		}
+		usual, hasNode := slices.Contains(frontEndFolders, dir), strings.HasPrefix(p.buildImage, "node:") || slices.Contains(p.buildSetup, nodePath)
 		command := "(cd " + dir + " && npm install --include=dev && npm run build)"
+		if !usual && !hasNode && !strings.HasPrefix(p.runtimeImage, "node:") {
+			command += ". Also add nodejs and npm to build.packages"
+		}
 		p.skipped = append(p.skipped, skippedScript{"the build script in " + file, command + ". If the application does not serve that front end, deploy it as another project, with build.context set to " + path.Join(p.dir, dir)})
-		if find(`\b(npm|npx)\b`, p.settings.Command) == "" {
+		if !usual || find(`\b(npm|npx)\b`, p.settings.Command) == "" { // for other folders, existing projects install Node.js themselves
 			continue
 		}
-		if !strings.HasPrefix(p.buildImage, "node:") && !slices.Contains(p.buildSetup, nodePath) {
+		if !hasNode {
 			p.addNode()
 		}
 		p.allowWebpack4(decode[packageJSON](p, file))

@@ -205,3 +205,16 @@ func TestMigrationInACalledScriptIsNoted(t *testing.T) {
 		"not called": {with("npm run loop"), []string{"!" + note}},
 	})
 }
+
+func TestUnusedBuildsInSubfoldersAreNamed(t *testing.T) {
+	bundle := func(dir, config string) string {
+		return flaskWith("") + files(dir+"/package.json", `{"scripts": {"build": "webpack"}}`, dir+"/"+config, "")
+	}
+	checkCases(t, map[string]productionCase{
+		"bundler":       {bundle("browser", "webpack.config.js"), []string{"browser/package.json does not run", "nodejs and npm to build.packages"}},
+		"after the fix": {bundle("browser", "vite.config.ts") + files("kontiki.yaml", "build: {command: cd browser && npm run build, packages: [nodejs, npm]}"), []string{"!does not run", "!node:"}},
+		"no bundler":    {bundle("browser", "tsconfig.json"), []string{"!does not run"}},
+		"documentation": {bundle("docs", "vite.config.ts"), []string{"!does not run"}},
+		"Dockerfile":    {flaskWith("") + files("ops/web/Dockerfile", "", "ops/Dockerfile.dev", "", "a/b/c/Dockerfile", ""), []string{"ops/web/Dockerfile is not used", "build.dockerfile"}},
+	})
+}
