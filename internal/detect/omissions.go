@@ -258,7 +258,7 @@ func (p *project) reportIgnoredSpringSettings() {
 // reportIgnoredModule warns about a Python module that the code always imports, Git ignores and the source lacks. An indented import
 // is usually optional.
 func (p *project) reportIgnoredModule(sources []sourceFile) {
-	ignored := findAll(`^(?:\*\*?/|/)?([\w/*]*\w\*?\.py)[ \t]*$`, p.read(".gitignore"))
+	ignored := p.ignoredModules()
 	for _, s := range sources {
 		if ignored == nil || extension(s.name) != ".py" {
 			continue
@@ -279,17 +279,28 @@ func (p *project) reportIgnoredModule(sources []sourceFile) {
 				continue
 			}
 			for _, name := range places {
-				if p.hasDir(path.Dir(name)) && !p.has(path.Dir(name)+".py") && slices.ContainsFunc(ignored[:min(len(ignored), 20)], func(pattern string) bool {
-					whole, _ := path.Match(pattern, name+".py")
-					base, _ := path.Match(pattern, path.Base(name)+".py")
-					return whole || base
-				}) {
+				if p.lacksIgnoredModule(name, ignored) {
 					p.warn("%s imports %s.py, which Git ignores and the source lacks, so the import fails. Create the file, read its secrets from variables, and remove it from .gitignore", s.name, name)
 					return
 				}
 			}
 		}
 	}
+}
+
+// ignoredModules returns the first patterns for Python files in .gitignore.
+func (p *project) ignoredModules() []string {
+	ignored := findAll(`^(?:\*\*?/|/)?([\w/*]*\w\*?\.py)[ \t]*$`, p.read(".gitignore"))
+	return ignored[:min(len(ignored), 20)]
+}
+
+// lacksIgnoredModule reports whether the source lacks a module that a pattern matches. name is its path without the extension.
+func (p *project) lacksIgnoredModule(name string, ignored []string) bool {
+	return p.hasDir(path.Dir(name)) && !p.has(path.Dir(name)+".py") && !p.has(name+".py") && !p.hasDir(name) && slices.ContainsFunc(ignored, func(pattern string) bool {
+		whole, _ := path.Match(pattern, name+".py")
+		base, _ := path.Match(pattern, path.Base(name)+".py")
+		return whole || base
+	})
 }
 
 // writes reports whether the code writes a file whose path ends with a pattern.

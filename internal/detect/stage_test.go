@@ -341,3 +341,17 @@ func TestDatabaseOutsideTheVolumeIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestIgnoredDjangoSettingsOfADockerfileAreReported(t *testing.T) {
+	tree := treeOf(djangoFiles + files(".gitignore", "site.py", "shop/settings.py", "", "shop/wsgi.py", `setdefault("DJANGO_SETTINGS_MODULE", "shop.site")`))
+	for lines, want := range map[string]bool{
+		"":                                     true,
+		"ENV DJANGO_SETTINGS_MODULE=shop.site": true,
+		"ENV DJANGO_SETTINGS_MODULE=shop.settings": false,
+		"RUN cp shop/site.example shop/site.py":    false,
+	} {
+		if got := SourceWarnings("FROM python\nCOPY . .\nCMD gunicorn shop.wsgi\n"+lines, tree, specWithPort()); strings.Contains(strings.Join(got, ""), "names shop/site.py") != want {
+			t.Errorf("%q: got %q", lines, got)
+		}
+	}
+}
