@@ -199,7 +199,7 @@ func TestADockerfileReplacesServicesOnlyOnRequest(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
-	expect(inspect(&api.Spec{}), `compose=false ["compose.yaml is not used; to deploy its services and volumes, pass -f compose.yaml`)
+	expect(inspect(&api.Spec{}), `compose=false ["compose.yaml is not used; to deploy its services, pass -f compose.yaml`)
 	process := fsmtest.Service("web", "0")
 	process.Spec.Build.Auto = true
 	log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), process)

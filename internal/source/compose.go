@@ -50,7 +50,7 @@ func UnusedCompose(files []string) string {
 	if len(files) > 1 { // naming a file turns off the default override file
 		value = "[" + strings.Join(files, ", ") + "]"
 	}
-	return fmt.Sprintf("%s is not used; to deploy its services and volumes, pass -f %s or add \"compose: %s\" to %s", files[0], strings.Join(files, " -f "), value, ProjectFile)
+	return fmt.Sprintf("%s is not used; to deploy its services, pass -f %s or add \"compose: %s\" to %s", files[0], strings.Join(files, " -f "), value, ProjectFile)
 }
 
 // BuildPaths locates a service's build in the tree.
