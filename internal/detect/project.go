@@ -45,6 +45,7 @@ type project struct {
 	lacksNpmCI       bool     // the npm of that version is older than 5.7
 	portUnknown      bool     // nothing in the settings, the start command or the main file selects the port
 	skipped          []skippedScript
+	inCompose        bool // the volumes are set in a compose file
 }
 
 // needsStart reports whether the detector must still find a start command.

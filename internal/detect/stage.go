@@ -2,7 +2,6 @@ package detect
 
 import (
 	"cmp"
-	"fmt"
 	"io/fs"
 	"maps"
 	"path"
@@ -31,6 +30,7 @@ type Stage struct {
 	env, volumes []string
 	ports        []string
 	copies       []copyStep
+	variables    map[string]string // the project's own; a message must not show their values
 }
 
 // copyStep is a COPY or ADD instruction.
@@ -48,6 +48,25 @@ func (s Stage) abs(name string) string {
 		return path.Join(apacheRoot, name)
 	}
 	return path.Join("/", s.workdir, name)
+}
+
+// with returns the stage as it runs with a project's variables, without the defaults that they change.
+func (s Stage) with(variables map[string]string) Stage {
+	s.variables, s.env = variables, slices.DeleteFunc(slices.Clone(s.env), func(assignment string) bool {
+		name, value, _ := strings.Cut(assignment, "=")
+		override, set := variables[name]
+		return set && override != value
+	})
+	return s
+}
+
+// settings returns the variables and the command as one text.
+func (s Stage) settings() string {
+	all := append(slices.Clone(s.env), s.Entrypoint, s.Command)
+	for name, value := range s.variables {
+		all = append(all, name+"="+value)
+	}
+	return strings.Join(all, " ")
 }
 
 // splitArguments returns the words of an instruction in the shell or the JSON form.
@@ -104,7 +123,7 @@ func ParseStage(dockerfile, target string) Stage {
 	return current
 }
 
-// Warnings describes what a single container of the stage would lack. It returns nothing if the base image may provide that.
+// Warnings describes the port that a single container of the stage would lack. It returns nothing if the base image may provide that.
 func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 	c := spec.Container
 	if !bareImage.MatchString(s.base) {
@@ -113,10 +132,6 @@ func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 	if len(s.ports) == 1 && find(`^(8?443)(?:/tcp)?$`, s.ports[0]) != "" && c.Port == 0 && len(spec.Network.Ports) == 0 {
 		warnings = append(warnings, "the Dockerfile exposes only port "+s.ports[0]+", and Kontiki terminates TLS and sends plain HTTP to it. "+
 			"Turn off TLS in the application, and set port in kontiki.yaml to its HTTP port")
-	}
-	if file := s.unkeptDatabase(spec); file != "" {
-		warnings = append(warnings, fmt.Sprintf("no volume keeps %s, which the Dockerfile names, so changes to it are lost when the container is replaced. "+
-			"If its directory holds no code, add volumes: [\"data:%s\"] to kontiki.yaml", file, path.Dir(file)))
 	}
 	return warnings
 }
@@ -142,8 +157,8 @@ func (s Stage) unkeptDatabase(spec fsm.Spec) string {
 }
 
 // SourceWarnings compares a Dockerfile with the tree that it builds. It reports files that the build lacks, data that no volume keeps,
-// and the settings for other platforms that are not applied.
-func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
+// and the settings for other platforms that are not applied. env has the variables whose values are known.
+func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string]string) []string {
 	p := project{tree: &limitedTree{tree: tree}, dir: cmp.Or(spec.Build.Context, "."), spec: spec}
 	stage := ParseStage(dockerfile, spec.Build.Target)
 	if stage.lacksSource(dockerfile) && spec.Build.Output == "" {
@@ -181,16 +196,7 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 	}
 	p.reportAppJSON()
 	p.reportPlatforms(stage.volumes, `run the process %s, "%s", as a service of a compose file`)
-	if spec.Container.ImageVolumes != fsm.ImageVolumesFresh && len(mountedPaths(spec)) == 0 && !strings.Contains(strings.Join(stage.volumes, ""), "$") {
-		if bareImage.MatchString(stage.base) {
-			p.reportDataVariable(stage)
-			p.reportUnkeptFiles(stage)
-		}
-		p.reportComposeVolumes(stage)
-		p.reportLaravelImage(stage, nil, nil) // the values in spec.Env are encrypted
-	} else if spec.Container.ImageVolumes != fsm.ImageVolumesFresh && len(stage.volumes) == 0 && bareImage.MatchString(stage.base) {
-		p.reportDatabaseBesideMounts(dockerfile, stage)
-	}
+	p.reportImageData(dockerfile, stage.with(env))
 	p.reportVolumeOwner(dockerfile, stage)
 	if stage.Entrypoint+stage.Command != "" || stage.isApache() || bareImage.MatchString(stage.base) && spec.Build.Output == "" {
 		p.checkSettings(dockerfile, stage, nil)
@@ -202,10 +208,16 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec) []string {
 }
 
 // ServiceWarnings is like SourceWarnings for a service of a compose file, which has the variables env and keeps data at mounts.
-func ServiceWarnings(dockerfile string, tree fs.FS, build fsm.Build, env map[string]string, mounts []string) []string {
-	p := project{tree: &limitedTree{tree: tree}, dir: build.Context}
+func ServiceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string]string, mounts []string) []string {
+	p := project{tree: &limitedTree{tree: tree}, dir: spec.Build.Context, spec: spec, inCompose: true}
+	p.spec.Env = map[string]fsm.Sealed{}
+	for name := range env {
+		p.spec.Env[name] = fsm.Sealed{}
+	}
+	stage := ParseStage(dockerfile, spec.Build.Target)
 	p.reportArchivedPackages(dockerfile)
-	p.reportLaravelImage(ParseStage(dockerfile, build.Target), env, mounts)
+	p.reportLaravelImage(stage, env, mounts)
+	p.reportImageData(dockerfile, stage.with(env))
 	return p.warnings
 }
 
@@ -294,7 +306,7 @@ func (p *project) reportVolumeOwner(dockerfile string, stage Stage) {
 	if !bareImage.MatchString(stage.base) || user == "" || find(`^(root|0)(?::|$)`, user) != "" {
 		return
 	}
-	dirs := findAll(`\["\w+:(/[^"]+)"\]`, strings.Join(p.warnings, "\n"))
+	dirs := p.suggestedVolumes()
 	for _, v := range p.spec.Container.NamedVolumes() {
 		if !v.ReadOnly {
 			dirs = append(dirs, v.Path)
@@ -321,66 +333,4 @@ func (p *project) reportNoCommand() {
 		}
 	}
 	p.warn("the Dockerfile has no CMD or ENTRYPOINT, so the container exits immediately. %sset \"command\" in kontiki.yaml, or %s", fix, useAuto)
-}
-
-// relativeDatabase matches a variable and the relative path of an SQLite file. The application decides what the path is relative to.
-const relativeDatabase = `(?m)^(\w+)='?(?:file:|(?:jdbc:)?sqlite[\w+]*:(?:///)?)?([\w.][\w./-]*\.(?:db|sqlite3?))(?:['?]|$)`
-
-// isBelowData reports whether a store is relative to a setting that the stage points to a volume, or to one that a warning asks for.
-// The setting and its variable must have the same name, as config.dataDir and DATA_DIR do.
-func (p *project) isBelowData(stage Stage, s store) bool {
-	volumes := slices.Concat(stage.volumes, findAll(`\["\w+:(/[^"]+)"\]`, strings.Join(p.warnings, "\n")))
-	return s.base != "" && slices.ContainsFunc(stage.env, func(assignment string) bool {
-		name, dir, _ := strings.Cut(assignment, "=")
-		return strings.EqualFold(strings.ReplaceAll(name, "_", ""), strings.ReplaceAll(s.base, "_", "")) &&
-			slices.ContainsFunc(volumes, func(volume string) bool { return within(dir, volume) })
-	})
-}
-
-// reportDatabaseBesideMounts warns about an SQLite file in the code, if nothing refers to the project's mounts.
-func (p *project) reportDatabaseBesideMounts(dockerfile string, stage Stage) {
-	commands := strings.Join(slices.Concat(stage.env, []string{stage.Entrypoint, stage.Command, p.scriptsOf(stage)}), " ")
-	if !plainWord.MatchString(stage.workdir) || len(p.spec.Container.Command) > 0 || find(`(?i)(\.db\b|sqlite|postgres|mysql|\bcd |\bln -)`, commands) != "" || strings.Contains(dockerfile, "ln -") {
-		return
-	}
-	if sources := p.readSources(p.nearestFiles()); !p.mayUseMount(sources, stage.workdir, commands) {
-		p.reportSQLite(sources)
-	}
-}
-
-// reportUnkeptFiles warns about the data that the code stores outside the volumes of a stage.
-func (p *project) reportUnkeptFiles(stage Stage) {
-	if strings.Contains(stage.base, "node") {
-		p.runtimeImage = "node:"
-	}
-	search, sources := *p, p.readSources(p.nearestFiles())
-	remote := slices.ContainsFunc(findAll(`(?i)(\w*(?:storage|store)\w*)[= ](?:s3|redis|memcached|mongo|postgres|mysql)`, strings.Join(stage.env, " ")),
-		func(name string) bool { return find(`(?i)(session|cache|queue)`, name) == "" })
-	if search.findUploads(sources); len(stage.volumes) == 0 && !remote { // the image's settings may move the data to a volume or a server
-		search.findIgnoredData(sources)
-		search.findWrittenDirectories(sources)
-		if find(`(?i)(\s--?\w|data|stor|upload|\bdb)`, strings.Join(append(stage.env, stage.Entrypoint, stage.Command), " ")) == "" { // else the image may override them
-			search.findDefaultData(search.rustDefaults(sources))
-		}
-	}
-	for _, s := range search.stores {
-		// The application's directory in the image is uncertain, so a volume counts if it has the name of any part of the path.
-		if s.unless != "" || p.isBelowData(stage, s) || slices.ContainsFunc(stage.volumes, func(volume string) bool { return slices.Contains(strings.Split(s.dir, "/"), path.Base(volume)) }) ||
-			s.what != uploadData && path.Dir(stage.unkeptDatabase(p.spec)) == "/"+relative(appDir, s.dir) { // Stage.Warnings reports it
-			continue
-		}
-		dir, fix := relative(appDir, s.dir), "Add its path in the container to volumes in kontiki.yaml"
-		if (plainWord.MatchString(stage.workdir) || stage.base == "scratch" && stage.workdir == "") && !s.hasCode && !path.IsAbs(dir) {
-			fix += fmt.Sprintf(", as in [\"%s:%s\"]", volumeName(dir), stage.abs(dir))
-		}
-		p.warn("no volume keeps %s (%s), so %s are lost when the container is replaced. %s", dir, s.setting, s.what, fix)
-		return
-	}
-	if len(stage.volumes) == 0 && find(`(?i)(\.db\b|sqlite|postgres|mysql)`, strings.Join(append(stage.env, stage.Entrypoint, stage.Command), " ")) == "" { // else the image selects the database
-		p.reportSQLite(sources)
-	} else if m := regexp.MustCompile(relativeDatabase).FindStringSubmatch(strings.Join(stage.env, "\n")); m != nil && len(stage.volumes) == 0 && stage.unkeptDatabase(p.spec) == "" {
-		if _, set := p.spec.Env[m[1]]; !set {
-			p.reportUnkept("SQLite data", []string{m[2] + " (" + m[1] + " in the Dockerfile)"}, "Unless production uses another database, add", "")
-		}
-	}
 }

@@ -6,7 +6,6 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"kontiki/errs"
@@ -177,6 +176,13 @@ func isBuilt(service string) bool {
 	return find(`^[^#\n]*\b(build|context): *["']?\./?["']?(?:[\s,}]|$)`, service) != ""
 }
 
+// buildsDockerfile reports whether a service of a compose file builds the project's Dockerfile.
+func (p *project) buildsDockerfile(file, service string) bool {
+	context := find(`^[^#\n]*\b(?:build|context): *["']?([\w./-]+)`, service)
+	dockerfile := cmp.Or(find(`^[^#\n]*\bdockerfile: *["']?([\w./-]+)`, service), "Dockerfile")
+	return context != "" && path.Join(p.dir, path.Dir(file), context, dockerfile) == cmp.Or(p.spec.Build.Dockerfile, path.Join(p.dir, "Dockerfile"))
+}
+
 // builtServices returns the text of the services in a compose file that are built from the file's own folder.
 func builtServices(compose string) string {
 	return strings.Join(slices.DeleteFunc(composeServices(compose), func(service string) bool { return !isBuilt(service) }), "\n")
@@ -192,8 +198,7 @@ func (p *project) reportNoPort(stage Stage) {
 	if ports == nil {
 		file = cmp.Or(p.glob(composeFiles...)...)
 		for _, service := range composeServices(p.read(file)) {
-			dockerfile := cmp.Or(find(`^[^#\n]*\bdockerfile: *["']?([\w./-]+)`, service), "Dockerfile")
-			if isBuilt(service) && path.Join(p.dir, dockerfile) == cmp.Or(p.spec.Build.Dockerfile, path.Join(p.dir, "Dockerfile")) ||
+			if p.buildsDockerfile(file, service) ||
 				!strings.Contains(service, "build:") && len(stage.workdir) > 1 && strings.Contains(service, ":"+stage.workdir+"/") {
 				list := find(`^ +ports:(.*(?:\n *[-#].*)*)`, service)
 				ports = append(ports, findAll(`(?:- |[\[ ]["']|\[|\S:|target: )(\d{2,5})(?:/tcp)?["']? *(?:[,\]#]|$)`, regexp.MustCompile(`#.*`).ReplaceAllString(list, ""))...)
@@ -205,65 +210,4 @@ func (p *project) reportNoPort(stage Stage) {
 		fix = "set port: " + ports[0] + " in kontiki.yaml, or pass --port " + ports[0] + " (the port in " + file + ")"
 	}
 	p.warn("the Dockerfile exposes no port, so the project gets no URL. If it serves HTTP, %s", fix)
-}
-
-// reportDataVariable warns about a variable or command-line option of the image that points to /data, if nothing is copied or mounted there.
-func (p *project) reportDataVariable(stage Stage) {
-	name := find(`^(\w+)=/data(?:/[\w/-]*)?$`, strings.Join(stage.env, "\n"))
-	if name == "" && len(p.spec.Container.Command) == 0 {
-		name = find(`\s(--?\w[\w.-]*)[= ]/data(?:/[\w/-]*)?(?:\s|$)`, stage.Entrypoint+" "+stage.Command)
-	}
-	if name != "" && find(`(?i)(cache|te?mp|log)`, name) == "" && len(stage.volumes) == 0 && stage.unkeptDatabase(p.spec) == "" &&
-		!slices.ContainsFunc(stage.copies, func(step copyStep) bool { return within(step.to, "/data") }) {
-		p.warn("no volume keeps /data (%s in the Dockerfile), so its files are lost when the container is replaced. Add volumes: [\"data:/data\"] to kontiki.yaml", errs.Clip(name))
-	}
-}
-
-// reportComposeVolumes warns about the application's directories that only the unused compose file keeps. A service that is not
-// built from the source counts if the source has the directory, because it may run a published image of the application.
-func (p *project) reportComposeVolumes(stage Stage) {
-	compose, root := cmp.Or(p.glob(composeFiles...)...), stage.abs(".")
-	text, known := p.read(compose), strings.Join(p.warnings, "\n")
-	built := builtServices(text)
-	var volumes []string
-	mounts := findAll(`^[ \t]*- ["']?([\w.][\w./-]*:/[\w./-]+)(?::rw)?["']?[ \t]*(?:#.*)?$`, text)
-	for _, mount := range mounts[:min(len(mounts), 50)] {
-		from, target, _ := strings.Cut(mount, ":")
-		target = path.Clean(target)
-		dir, inside := strings.CutPrefix(target, root+"/")
-		if !inside || path.Ext(target) != "" || find(generatedDirs, path.Base(dir)) != "" || p.holdsCode(dir) || from[0] == '.' && p.stat(from) != nil ||
-			!strings.Contains(built, mount) && !p.hasDir(dir) || strings.Contains(known, dir) ||
-			slices.ContainsFunc(stage.volumes, func(volume string) bool { return within(target, volume) }) {
-			continue
-		}
-		name := volumeName(dir)
-		if strings.Contains(strings.Join(volumes, ""), `"`+name+":") {
-			name += strconv.Itoa(len(volumes) + 1)
-		}
-		volumes, known = append(volumes, strconv.Quote(name+":"+target)), known+" "+dir
-	}
-	if volumes != nil {
-		p.warn("%s keeps data in volumes that the Dockerfile does not declare, so that data is lost when the container is replaced. Add volumes: [%s] to kontiki.yaml, or pass -f %[1]s",
-			compose, strings.Join(volumes[:min(len(volumes), 8)], ", "))
-	}
-}
-
-// MovedData returns the sorted names of the variables that the stage points into one of volumes, and env to a path outside all of
-// mounts. Both list paths in the container.
-func (s Stage) MovedData(env map[string]string, volumes, mounts []string) []string {
-	inside := func(name string, dirs []string) bool {
-		return slices.ContainsFunc(slices.Concat(dirs, s.volumes), func(dir string) bool { return within(name, dir) })
-	}
-	defaults := map[string]string{}
-	for _, assignment := range s.env {
-		name, value, _ := strings.Cut(assignment, "=")
-		defaults[name] = strings.TrimPrefix(strings.Trim(value, "'"), "file:")
-	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(env)), func(name string) bool {
-		if !inside(defaults[name], volumes) || find(`(?i)(cache|te?mp|log|conf)`, name) != "" {
-			return true
-		}
-		moved := find(`^(?:file:)?(\.{0,2}/[\w./-]+|[\w./-]+\.(?:db|sqlite3?))$`, env[name])
-		return moved == "" || s.workdir == "" && !path.IsAbs(moved) || inside(s.abs(moved), mounts)
-	})
 }

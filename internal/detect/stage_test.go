@@ -23,14 +23,14 @@ func TestDockerfileWarnings(t *testing.T) {
 		"FROM alpine\nEXPOSE 80\nVOLUME $DATA\n" + database:                   "",
 		"FROM python\nEXPOSE 80\nENV A=b \\\n URL=sqlite:////srv/a/b.sqlite3": "no volume keeps /srv/a/b.sqlite3,",
 	} {
-		got := strings.Join(append(ParseStage(dockerfile, "").Warnings(fsm.DefaultSpec()), SourceWarnings(dockerfile+"\nCMD shop", fstest.MapFS{}, fsm.DefaultSpec())...), "\n")
+		got := strings.Join(append(ParseStage(dockerfile, "").Warnings(fsm.DefaultSpec()), SourceWarnings(dockerfile+"\nENTRYPOINT shop", fstest.MapFS{}, fsm.DefaultSpec(), nil)...), "\n")
 		if !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%q: got %q, want %q", dockerfile, got, want)
 		}
 	}
 	spec := fsm.DefaultSpec()
 	spec.Container.Port, spec.Container.Volumes = 4001, []fsm.Volume{{Name: "data", Path: "/data"}}
-	if got := ParseStage("FROM alpine\n"+database, "").Warnings(spec); got != nil {
+	if got := SourceWarnings("FROM alpine\n"+database, fstest.MapFS{}, spec, nil); got != nil {
 		t.Errorf("after the fixes: %q", got)
 	}
 }
@@ -54,7 +54,7 @@ func TestDockerfileIsComparedWithItsSource(t *testing.T) {
 		"FROM node:24\nVOLUME /srv/shop/data":                 "no volume keeps public/uploads (",
 		"FROM node:24\nVOLUME /srv/shop/public/uploads/":      "",
 	} {
-		got := strings.Join(SourceWarnings(dockerfile+start, tree, specWithPort()), "\n")
+		got := strings.Join(SourceWarnings(dockerfile+start, tree, specWithPort(), nil), "\n")
 		if !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%q: got %q, want %q", dockerfile, got, want)
 		}
@@ -78,7 +78,7 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 	mode := files("app.js", "const mode = process.env.APP_ENV ?? 'dev'")
 	secret := files("app.js", "sign(process.env.JWT_SECRET || 'unsafe')")
 	for name, c := range map[string]struct{ dockerfile, tree, want string }{
-		"ignored directory":       {image, data, `as in ["files:/srv/shop/.data"]`},
+		"ignored directory":       {image, data, `Add volumes: ["files:/srv/shop/.data"]`},
 		"directory and VOLUME":    {image + "VOLUME /data", data, ""},
 		"database":                {image, database, "SQLite data in shop.db"},
 		"Django's engine":         {image, files("settings.py", "'django.db.backends.sqlite3'\n'db.sqlite3'"), "SQLite data in db.sqlite3 (settings.py), so"},
@@ -137,7 +137,7 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"default secret in PHP":   {apache, files("a.php", "$a = $_ENV['A_SECRET'] ?? 'a';\n$b = getenv('B_SECRET') ?: 'b';\n$c = $_ENV['C_SECRET'] ?? '';"), "can read: A_SECRET, B_SECRET;"},
 		"mounted settings":        {image, mounts, "lacks /srv/shop/site.json, which only compose.yaml mounts"},
 		"copied settings":         {image + "COPY . .", mounts, ""},
-		"moved data":              {moved, files(".gitignore", "data/", "app.js", "const dataDir = 'data'"), ""},
+		"moved data":              {moved, files(".gitignore", "data/", "app.js", "const dataDir = 'data'"), "no volume keeps /data/shop.db"},
 		"volumes of Compose":      {image, service("build: .", "a:/srv/shop/a/photos", "./b:/srv/shop/b/photos"), `["photos:/srv/shop/a/photos", "photos2:/srv/shop/b/photos"]`},
 		"published image":         {apache, service("image: shop", "a:/var/www/html/storage") + files("storage/.gitkeep", "", ".htaccess", "deny"), `["storage:/var/www/html/storage"]`},
 		"another image":           {image, service("image: other", "a:/srv/shop/photos", "b:/var/lib/mysql"), ""},
@@ -148,7 +148,7 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"variable and VOLUME":     {image + "ENV PREFIX=/data\nVOLUME /data", "", ""},
 		"copied data":             {image + "ENV MAPS=/data/maps\nCOPY --from=a /maps /data/maps", "", ""},
 		"cache variable":          {image + "ENV CACHE_DIR=/data\nENV A=/database", "", ""},
-		"default of an option":    {"FROM scratch\nCMD /shop", option, `as in ["store:/store"]`},
+		"default of an option":    {"FROM scratch\nCMD /shop", option, `Add volumes: ["store:/store"]`},
 		"overridden option":       {"FROM scratch\nCMD /shop --store s3://a", option, ""},
 		"option's variable":       {"FROM scratch\nENV STORE=memory\nCMD /shop", option, ""},
 		"option and VOLUME":       {"FROM scratch\nVOLUME /data\nCMD /shop", option, ""},
@@ -172,7 +172,7 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"fixed secret":            {image, files("app.js", "use(session({secret: 'unsafe'}))"), "read the secret key in app.js"},
 		"inherited command":       {"FROM nginx", data, ""},
 	} {
-		got := strings.Join(SourceWarnings(c.dockerfile, parseCase(c.tree, func(text string) []byte { return []byte(text) }), specWithPort()), "\n")
+		got := strings.Join(SourceWarnings(c.dockerfile, parseCase(c.tree, func(text string) []byte { return []byte(text) }), specWithPort(), nil), "\n")
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
@@ -190,17 +190,17 @@ func TestUnwritableVolumeIsReported(t *testing.T) {
 		"RUN mkdir $DIR\nUSER 1000":                                 false,
 		"WORKDIR /srv\nCOPY --chown=1000 . .\nUSER 1000":            false,
 	} {
-		got := SourceWarnings("FROM alpine\nCMD shop\n"+lines, fstest.MapFS{"state/.keep": {}}, spec)
+		got := SourceWarnings("FROM alpine\nCMD shop\n"+lines, fstest.MapFS{"state/.keep": {}}, spec, nil)
 		if (got != nil) != want {
 			t.Errorf("%q: got %q", lines, got)
 		}
 	}
 	spec.Container.Volumes[0].ReadOnly = true
-	if got := SourceWarnings("FROM alpine\nCMD shop\nUSER 1000", fstest.MapFS{}, spec); got != nil {
+	if got := SourceWarnings("FROM alpine\nCMD shop\nUSER 1000", fstest.MapFS{}, spec, nil); got != nil {
 		t.Errorf("read-only: %q", got)
 	}
 	spec.Container.Volumes[0].ReadOnly, spec.Container.Runtime.User = false, "root"
-	if got := SourceWarnings("FROM alpine\nCMD shop\nUSER 1000", fstest.MapFS{}, spec); got != nil {
+	if got := SourceWarnings("FROM alpine\nCMD shop\nUSER 1000", fstest.MapFS{}, spec, nil); got != nil {
 		t.Errorf("after the fix: %q", got)
 	}
 }
@@ -208,12 +208,12 @@ func TestUnwritableVolumeIsReported(t *testing.T) {
 func TestSettingsDecideDockerfileWarnings(t *testing.T) {
 	spec := specWithPort()
 	spec.Env = map[string]fsm.Sealed{"RACK_ENV": {}}
-	if got := SourceWarnings("FROM ruby\nCMD rails s", fstest.MapFS{}, spec); got != nil {
+	if got := SourceWarnings("FROM ruby\nCMD rails s", fstest.MapFS{}, spec, nil); got != nil {
 		t.Errorf("with RACK_ENV: %q", got)
 	}
-	spec.Container.Command = []string{"node", "app.js"} // Stage.Warnings now ignores the database
+	spec.Container.Command = []string{"node", "app.js"} // the check of the Dockerfile now ignores the database
 	tree := fstest.MapFS{".gitignore": {Data: []byte("data/")}, "app.js": {Data: []byte("const dataDir = 'data'")}}
-	if got := SourceWarnings("FROM node\nENV DB=/data/shop.db", tree, spec); len(got) != 1 || !strings.Contains(got[0], "no volume keeps data") {
+	if got := SourceWarnings("FROM node\nENV DB=/data/shop.db", tree, spec, nil); len(got) != 1 || !strings.Contains(got[0], "no volume keeps data") {
 		t.Errorf("with a command: %q", got)
 	}
 }
@@ -244,7 +244,7 @@ func TestDjangoSettingsOfADockerfileAreChecked(t *testing.T) {
 		"ENV DJANGO_SETTINGS_MODULE=shop.live\nENV DJANGO_SETTINGS_MODULE=shop.settings": true,
 		"RUN cp shop/live.py shop/settings.py":                                           false,
 	} {
-		if got := SourceWarnings("FROM python\nCOPY . .\n"+lines, tree, specWithPort()); strings.Contains(strings.Join(got, ""), "status 400") != want {
+		if got := SourceWarnings("FROM python\nCOPY . .\n"+lines, tree, specWithPort(), nil); strings.Contains(strings.Join(got, ""), "status 400") != want {
 			t.Errorf("%q: got %q", lines, got)
 		}
 	}
@@ -261,7 +261,7 @@ func TestImageWithoutTheApplicationIsReported(t *testing.T) {
 		"FROM node\nRUN npm install -g shop\nCMD shop": false,
 		"FROM example/shop":                            false,
 	} {
-		got := SourceWarnings(dockerfile, tree, specWithPort())
+		got := SourceWarnings(dockerfile, tree, specWithPort(), nil)
 		if text := strings.Join(got, ""); strings.Contains(text, "lacks the application") != lacks || lacks && (len(got) != 1 || !strings.Contains(text, "-f compose.yaml")) {
 			t.Errorf("%q: got %q", dockerfile, got)
 		}
@@ -291,7 +291,7 @@ func TestMissingPortIsTakenFromOtherFiles(t *testing.T) {
 		compose("build: .\nports: ['80:4000', '81:4001']"):                        unknown,
 		compose("build: {context: ., dockerfile: Dockerfile.proxy}\nports: [80]"): unknown,
 	} {
-		if got := SourceWarnings("FROM alpine\nWORKDIR /srv/shop\nCMD shop", treeOf(tree), fsm.DefaultSpec()); len(got) == 0 || !strings.Contains(got[0], want) {
+		if got := SourceWarnings("FROM alpine\nWORKDIR /srv/shop\nCMD shop", treeOf(tree), fsm.DefaultSpec(), nil); len(got) == 0 || !strings.Contains(got[0], want) {
 			t.Errorf("%s: got %q, want %q", tree, got, want)
 		}
 	}
@@ -305,7 +305,7 @@ func TestUploadsBelowADataVariableGetNoWarning(t *testing.T) {
 		"ENV STATE_DIR=/srv\nVOLUME /data":        true,
 		"ENV OTHER_DIR=/data\nVOLUME /data":       true,
 	} {
-		if got := SourceWarnings("FROM node\nCMD node app.js\n"+lines, tree, specWithPort()); strings.Contains(strings.Join(got, ""), "keeps uploads") != want {
+		if got := SourceWarnings("FROM node\nCMD node app.js\n"+lines, tree, specWithPort(), nil); strings.Contains(strings.Join(got, ""), "keeps uploads") != want {
 			t.Errorf("%q: got %q", lines, got)
 		}
 	}
@@ -315,7 +315,7 @@ func TestStagesThatOnlyTheComposeFileRunsAreReported(t *testing.T) {
 	const dockerfile = "FROM a AS dev\nFROM a AS app\nFROM b AS proxy"
 	for second, want := range map[string]bool{"app": true, "proxy": false, "dev": false, "absent": false, "app\n    profiles: [tools]": false} {
 		tree := treeOf(files("compose.yaml", "services :\n  one:\n    build:\n      context: .\n      target: proxy\n  two:\n    build:\n      context: .\n      target: "+second))
-		if got := SourceWarnings(dockerfile, tree, specWithPort()); strings.Contains(strings.Join(got, ""), "several stages of the Dockerfile (app, proxy)") != want || !want && got != nil {
+		if got := SourceWarnings(dockerfile, tree, specWithPort(), nil); strings.Contains(strings.Join(got, ""), "several stages of the Dockerfile (app, proxy)") != want || !want && got != nil {
 			t.Errorf("%q: got %q", second, got)
 		}
 	}
@@ -335,7 +335,7 @@ func TestDatabaseOutsideTheVolumeIsReported(t *testing.T) {
 	} {
 		spec := specWithPort()
 		spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: c.volume}}
-		got := SourceWarnings("FROM node\nWORKDIR /srv\nCOPY . .\nCMD node app.js\n"+c.more, treeOf(expressWith("require('../data/words')\nopen('"+c.file+"')")), spec)
+		got := SourceWarnings("FROM node\nWORKDIR /srv\nCOPY . .\nCMD node app.js\n"+c.more, treeOf(expressWith("require('../data/words')\nopen('"+c.file+"')")), spec, nil)
 		if strings.Contains(strings.Join(got, ""), "no volume keeps the SQLite data") != c.lost {
 			t.Errorf("%+v: got %q", c, got)
 		}
@@ -350,7 +350,7 @@ func TestIgnoredDjangoSettingsOfADockerfileAreReported(t *testing.T) {
 		"ENV DJANGO_SETTINGS_MODULE=shop.settings": false,
 		"RUN cp shop/site.example shop/site.py":    false,
 	} {
-		if got := SourceWarnings("FROM python\nCOPY . .\nCMD gunicorn shop.wsgi\n"+lines, tree, specWithPort()); strings.Contains(strings.Join(got, ""), "names shop/site.py") != want {
+		if got := SourceWarnings("FROM python\nCOPY . .\nCMD gunicorn shop.wsgi\n"+lines, tree, specWithPort(), nil); strings.Contains(strings.Join(got, ""), "names shop/site.py") != want {
 			t.Errorf("%q: got %q", lines, got)
 		}
 	}

@@ -50,7 +50,7 @@ func (c *Content) ScanFolder(project string, spec *api.Spec) error {
 		err = c.checkSite(folder, complete)
 	}
 	c.warnOfProcfile(folder, complete)
-	c.warnOfDockerfile(folder, complete)
+	c.warnOfDockerfile(folder, complete, spec.Env)
 	if unused := source.UnusedCompose(files); unused != "" && !slices.Contains(c.Warnings, unused) {
 		c.Warnings = append(c.Warnings, unused)
 	}

@@ -153,11 +153,11 @@ func (c *Content) warnOfProcfile(folder *source.Folder, spec fsm.Spec) {
 }
 
 // warnOfDockerfile points out what the first deployment of a Dockerfile would lack.
-func (c *Content) warnOfDockerfile(folder *source.Folder, spec fsm.Spec) {
+func (c *Content) warnOfDockerfile(folder *source.Folder, spec fsm.Spec, env map[string]string) {
 	if c.dockerfile != "" && !c.Inherits && c.Live.Kind == "" {
 		text, _ := fs.ReadFile(folder, c.dockerfile) // checkDockerfile reports an error
 		c.Warnings = append(c.Warnings, detect.ParseStage(string(text), spec.Build.Target).Warnings(spec)...)
-		c.Warnings = append(c.Warnings, detect.SourceWarnings(string(text), folder, spec)...)
+		c.Warnings = append(c.Warnings, detect.SourceWarnings(string(text), folder, spec, env)...)
 	}
 }
 

@@ -96,8 +96,10 @@ func (s *service) warnOfImage() {
 			kept = append(kept, v.Target)
 		}
 	}
+	moved, unreported := detect.ParseStage(dockerfile, s.spec.Build.Target).MovedData(s.out.Env, volumes, mounts), maps.Clone(s.out.Env)
+	maps.DeleteFunc(unreported, func(name, _ string) bool { return slices.Contains(moved, name) })
 	if !s.out.OneShot && (!s.compose.Worker || s.in.Command == nil) { // other services usually repeat the application's image
-		for _, warning := range detect.ServiceWarnings(dockerfile, s.tree, s.spec.Build, s.out.Env, kept) {
+		for _, warning := range detect.ServiceWarnings(dockerfile, s.tree, *s.spec, unreported, kept) {
 			s.warn(s.at("build"), "%s", warning)
 		}
 	}
@@ -110,7 +112,7 @@ func (s *service) warnOfImage() {
 			s.warn(s.at("build"), "%s", warning)
 		}
 	}
-	for _, name := range detect.ParseStage(dockerfile, s.spec.Build.Target).MovedData(s.out.Env, volumes, mounts) {
+	for _, name := range moved {
 		s.warn(s.at("environment"), "%s overrides the Dockerfile's path in a volume with one that no volume keeps, so that data is lost when the container is replaced. "+
 			"Remove the variable, or set it to a path in a volume. If the project is live, first save the files with kontiki exec", name)
 	}

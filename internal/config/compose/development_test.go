@@ -279,3 +279,19 @@ func TestDevelopmentModeFromABuildArgumentIsReported(t *testing.T) {
 		equal(t, c.instructions+c.more, strings.Contains(strings.Join(app.Warnings, "\n"), "Set a production value for APP_ENV"), c.want)
 	}
 }
+
+func TestDataOfABuiltServiceIsChecked(t *testing.T) {
+	for service, want := range map[string]string{
+		"":                          `Add volumes: ["data:/data"] to the service and volumes: {data: {}} to the top level`,
+		"volumes: ['state:/other']": "no volume keeps /data (STATE in the Dockerfile)",
+		"volumes: ['state:/data']":  "",
+		"volumes: ['./a:/data']":    "",
+		"environment: [STATE=s3]":   "",
+		"volumes: ['state:/data'], environment: [DB=/srv/a.db]": "the variable DB names",
+	} {
+		app := mustLoad(t, files{"compose.yaml": "volumes: {state: {}}\nservices: {web: {build: ., ports: ['80:80'], " + service + "}}", "Dockerfile": "FROM alpine\nENV STATE=/data\nCMD shop"}, Options{})
+		got := strings.Join(app.Warnings, "\n")
+		contains(t, got, want)
+		equal(t, service, strings.Contains(got, "no volume keeps"), want != "")
+	}
+}

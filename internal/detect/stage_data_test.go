@@ -1,0 +1,57 @@
+package detect
+
+import (
+	"path"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+)
+
+func TestEachPathOfAnImageIsChecked(t *testing.T) {
+	const image, other = "FROM node\nWORKDIR /srv\nCMD node app.js\n", "FROM example/base\nWORKDIR /srv\n"
+	service := func(file, from string, mounts ...string) string {
+		return files(file, "services:\n  web:\n    "+from+"\n    volumes:\n    - "+strings.Join(mounts, "\n    - "))
+	}
+	uploads := files("app.js", "multer({dest: 'uploads/'})")
+	both := uploads + service("compose.yaml", "build: .", "a:/srv/uploads", "b:/srv/state")
+	photos := service("compose.yaml", "build: .", "./src:/srv", "./photos:/photos", "./cache:/cache", "gems:/usr/local/bundle", "/etc/localtime:/zone")
+	for name, c := range map[string]struct{ dockerfile, tree, mounts, database, want string }{
+		"one fix":              {image, both, "", "", `["uploads:/srv/uploads", "state:/srv/state"]`},
+		"one of two":           {image, both, "/srv/state", "", `["uploads:/srv/uploads"]`},
+		"both":                 {image, both, "/srv/state /srv/uploads", "", ""},
+		"without compose file": {image, uploads, "/srv/state", "", `["uploads:/srv/uploads"]`},
+		"database in a volume": {image, service("compose.yaml", "build: .", "a:/srv/state") + files("app.js", "sqlite3.Database('state/a.db')"), "", "", `["state:/srv/state"]`},
+		"part of a path":       {image, both + files("db.js", "sqlite3.Database(`${state}` + 'a.db')\nconst name = 'b.db'"), "", "", `"state:/srv/state"]`},
+		"name in use":          {image + "ENV STATE=/data", "", "/srv/data", "", `["data2:/data"]`},
+		"outside WORKDIR":      {image, photos, "", "", `["photos:/photos"]`},
+		"folder with files":    {image, photos + files("photos/a.png", ""), "", "", ""},
+		"placeholder":          {image, photos + files("photos/.gitkeep", ""), "", "", `["photos:/photos"]`},
+		"unknown base":         {other, photos, "", "", ""},
+		"another Dockerfile":   {image, service("compose.yaml", "build: {context: ., dockerfile: Dockerfile.db}", "a:/var/lib/mysql"), "", "", ""},
+		"subfolder":            {image, service("deploy/compose.yaml", "build: ..", "a:/state"), "", "", "pass -f deploy/compose.yaml"},
+		"for development":      {image, service("docker/compose.dev.yaml", "build: ..", "a:/state"), "", "", ""},
+		"published image":      {other + "RUN mkdir /srv/state", service("docker/compose.prod.yaml", "image: shop", "a:/srv/state"), "", "", `["state:/srv/state"]`},
+		"moved by a variable":  {image, service("compose.yaml", "build: .", "a:/srv/state"), "/data", "/data/private.db", ""},
+		"variable":             {other, "", "/data", "/srv/private.sqlite", "the variable DB names"},
+		"variable with a URL":  {image, "", "", "sqlite:///private.db", "the variable DB names"},
+		"variable in a volume": {image, "", "/data", "sqlite:////data/private.db", ""},
+		"overridden default":   {image + "ENV DB=/state/a.db", "", "", "postgres://private.db", ""},
+	} {
+		spec := specWithPort()
+		for dir := range strings.FieldsSeq(c.mounts) {
+			spec.Container.Volumes = append(spec.Container.Volumes, fsm.Volume{Name: path.Base(dir), Path: dir})
+		}
+		warnings := SourceWarnings(c.dockerfile, treeOf(c.tree), spec, map[string]string{"DB": c.database})
+		if got := strings.Join(warnings, "\n"); !strings.Contains(got, c.want) || len(warnings) != min(len(c.want), 1) || strings.Contains(got, "private") {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestComposeVolumeDoesNotHideAnotherDatabase(t *testing.T) {
+	tree := treeOf(files("compose.yaml", "services:\n  web:\n    build: .\n    volumes:\n    - a:/srv/photos", "app.js", "sqlite3.Database('shop.db')"))
+	if got := SourceWarnings("FROM node\nWORKDIR /srv\nCMD node app.js", tree, specWithPort(), nil); len(got) != 2 || !strings.Contains(got[1], "SQLite data in shop.db") {
+		t.Errorf("got %q", got)
+	}
+}
