@@ -98,8 +98,9 @@ func (s *supervisor) fixedSettings(l launch) map[string]string {
 		return fixed
 	}
 	maps.Copy(fixed, map[string]string{"fsync": "on", "full_page_writes": "on", "wal_log_hints": "on",
-		"restart_after_crash": "off", // a restarted primary would expose commits that were not replicated
-		"hot_standby":         strconv.FormatBool(!l.cold), "restore_command": "", "recovery_min_apply_delay": "0", "recovery_target_timeline": "latest",
+		"update_process_title": "on",  // it shows the progress of a replay before the server accepts connections
+		"restart_after_crash":  "off", // a restarted primary would expose commits that were not replicated
+		"hot_standby":          strconv.FormatBool(!l.cold), "restore_command": "", "recovery_min_apply_delay": "0", "recovery_target_timeline": "latest",
 		"wal_retrieve_retry_interval": "500ms", "max_wal_senders": strconv.Itoa(s.limit("max_wal_senders"))})
 	if v["synchronous_commit"] != "remote_apply" {
 		fixed["synchronous_commit"] = "on"

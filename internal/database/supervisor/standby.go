@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"kontiki/fsm"
@@ -262,10 +263,21 @@ func (m *member) copyPrimary(ctx context.Context) error {
 	}
 	logger.Printf("copying the primary into member %s", m.Member)
 	m.announce(failover.Copying)
-	_, err := m.children.run(ctx, m.program("pg_basebackup"), "--pgdata", m.data, "--dbname", m.conninfo(p.address)+libpqOptions, "--no-password",
+	var full atomic.Bool
+	stopBeforeFull := func(p *process) { // the copy includes the WAL that is written meanwhile, which checkRoom cannot know
+		for !p.await(busyInterval) {
+			if free, _, err := disk.Space(m.data); err == nil && free < almostFull/2 {
+				full.Store(true)
+				p.kill()
+			}
+		}
+	}
+	_, err := m.children.runWatched(ctx, stopBeforeFull, m.program("pg_basebackup"), "--pgdata", m.data, "--dbname", m.conninfo(p.address)+libpqOptions, "--no-password",
 		"--checkpoint", "fast", "--slot", slotPrefix+m.Member, "--no-manifest")
 	if err == nil {
 		err = fault.Point("postgres.copy.after")
+	} else if full.Load() {
+		err = errors.New("the disk has no room for the primary's data and the WAL that is written during the copy: delete stale volumes or other data")
 	}
 	if err != nil {
 		if ctx.Err() == nil {
