@@ -9,8 +9,8 @@ import (
 	"kontiki/fsm"
 )
 
-// listsWAL is the extra time for a request that lists the WAL in S3, which can have tens of thousands of files.
-const listsWAL = 2 * time.Minute
+// listsWAL is the extra time for a request that lists the WAL in S3, which can have a million files.
+const listsWAL = 15 * time.Minute
 
 // DatabaseStatus describes a database, including the times to which it can be recovered.
 func (c *Client) DatabaseStatus(ctx context.Context, project, service string) (api.DatabaseStatus, error) {

@@ -20,5 +20,5 @@ func (c *Client) SwitchOver(ctx context.Context, project, service string, in api
 
 // PromoteDatabase starts to promote the last member of a database whose other members are permanently lost.
 func (c *Client) PromoteDatabase(ctx context.Context, project, service string, in api.Promote) (api.Replication, error) {
-	return send[api.Replication](ctx, c, http.MethodPost, databasePath(project, service)+"/promote", in)
+	return receive[api.Replication](ctx, c, call{method: http.MethodPost, path: databasePath(project, service) + "/promote", header: keyHeader(ctx), json: in, longer: listsWAL})
 }

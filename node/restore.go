@@ -41,8 +41,8 @@ type RestoreOptions struct {
 	Missing func([]LostVolumes)
 }
 
-// restoreTimeout is the timeout for committing the first log entries of a restored cluster.
-const restoreTimeout = 10 * time.Minute
+// restoreTimeout is the timeout for committing the first log entries of a restored cluster, which includes listing its snapshots and WAL in S3.
+const restoreTimeout = 6 * time.Hour
 
 // Restore creates a single-node cluster from a backup in an empty data directory. It does not start the node. It
 // verifies the whole file before it writes anything. The cluster keeps its ID, CA, tokens and secrets; its former nodes

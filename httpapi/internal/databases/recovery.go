@@ -29,6 +29,7 @@ func (s *Handlers) GetDatabaseStatus(c *rest.Call, state *fsm.State, p *fsm.Proj
 		out.Database.Health = out.Replication.Confirm(out.Database.Health)
 	}
 	if db.Mode() != "" && s.Archive != nil {
+		c.ClearDeadlines() // listing a large archive takes minutes
 		out.Recovery = new(s.Archive.Status(c.Request.Context(), state, p, db))
 	}
 	for _, v := range state.VolumeSnapshots(p.Name) {
@@ -61,6 +62,7 @@ func (s *Handlers) RecoverDatabase(c *rest.Call, in api.RecoverDatabase) error {
 	if s.Archive == nil {
 		return rest.NotConfigured("point-in-time recovery")
 	}
+	c.ClearDeadlines() // listing a large archive takes minutes
 	point, base, err := s.Archive.Choose(c.Request.Context(), state, p, db, in.At)
 	b := fsm.DatabaseRecover{Project: p.Name, Target: point, Volume: base.Volume}
 	if b.Target.Clone = into != nil; err == nil && into != nil {

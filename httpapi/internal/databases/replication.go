@@ -119,6 +119,7 @@ func (s *Handlers) PromoteDatabase(c *rest.Call, in api.Promote) error {
 		if err != nil {
 			return nil, err
 		}
+		c.ClearDeadlines() // listing a large archive takes minutes
 		return b, s.Archive.CheckPromotion(c.Request.Context(), state, p, db, b.Member, position)
 	})
 }

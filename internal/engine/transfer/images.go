@@ -56,9 +56,6 @@ const (
 	headerPlatform   = "Kontiki-Image-Platform"   // one value per available platform
 	headerProvenance = "Kontiki-Image-Provenance" // engine.Provenance as JSON
 	headerTimeout    = 10 * time.Second
-	// firstByteTimeout is the timeout for the first byte of the image, which arrives only after the sender's engine has
-	// exported all of it. It is longer than the export's own timeout.
-	firstByteTimeout = 3 * time.Minute
 	idleTimeout      = time.Minute // idle timeout after the first byte
 )
 
@@ -174,7 +171,7 @@ func (t *Images) fetch(ctx context.Context, node *fsm.Node, reference string) (e
 		}
 		return engine.Image{}, nil, err
 	}
-	timer.Reset(firstByteTimeout)
+	timer.Reset(firstByteTimeout(t.State(), reference))
 	img := fsm.ImageRef{ID: resp.Header.Get(headerImage), Identity: resp.Header.Get(headerIdentity), Platforms: resp.Header.Values(headerPlatform)}
 	archive := &idleBody{ReadCloser: resp.Body, cancel: cancel, timer: timer}
 	// A node that runs an earlier Kontiki version sends no provenance. In that case, only the cluster state can show
@@ -187,6 +184,19 @@ func (t *Images) fetch(ctx context.Context, node *fsm.Node, reference string) (e
 		}
 	}
 	return engine.Image{ImageRef: img, Provenance: provenance}, archive, nil
+}
+
+// firstByteTimeout returns the timeout for the first byte of an image, which arrives only after the sender's engine has exported
+// all of it. It is longer than the export's own timeout.
+func firstByteTimeout(s *fsm.State, reference string) time.Duration {
+	const slowDisk = 20 << 20 // bytes per second
+	var size int64
+	for d := range s.Deployments("") {
+		if a := d.Artifact; a != nil && a.Image != nil && (a.Image.ID == reference || a.Image.Reference == reference) {
+			size = max(size, a.Bytes)
+		}
+	}
+	return 3*time.Minute + time.Duration(size/slowDisk)*time.Second
 }
 
 // idleBody is a response body with an idle timeout.

@@ -135,3 +135,14 @@ func TestNodesThatRunAnImageAreAskedFirst(t *testing.T) {
 		t.Errorf("n2 asks %v, want %v", got, want)
 	}
 }
+
+func TestALargeImageHasMoreTimeForItsExport(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+	s := log.State()
+	a := s.ActiveOf(s.Project("shop")).Artifact
+	a.Bytes = 10 << 30
+	if large, other := firstByteTimeout(s, a.Image.ID), firstByteTimeout(s, "other"); large < 11*time.Minute || other != 3*time.Minute {
+		t.Errorf("10 GiB may take %s, and an unknown image %s", large, other)
+	}
+}
