@@ -43,6 +43,7 @@ func TestLostConnectionReportsThatTheDeploymentContinues(t *testing.T) {
 func TestFailedDeploymentShowsContainerLogs(t *testing.T) {
 	end := fsm.Deployment{ID: fsm.NewID(), Project: "shop", Number: 1, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{}}}
 	end.Status, end.Failure = fsm.StatusFailed, &fsm.Failure{Phase: fsm.PhaseHealthCheck, Node: "n1", Code: errs.Unhealthy, Message: "it does not answer", LogTail: []string{"| told already", "check 3 failed"}}
+	end.PhaseMetadata = map[string]string{"warning": "DSN is not set"}
 	node := &fakeNode{t: t, end: end}
 	node.lines = append(strings.Fields("a b c d e f g h i panic:here"), "told already")
 	server := httptest.NewServer(node)
@@ -51,6 +52,9 @@ func TestFailedDeploymentShowsContainerLogs(t *testing.T) {
 	want := "    | check 3 failed\n  last container log lines:\n    | n1  a\n"
 	if code != cli.ExitDeployment || !strings.Contains(problems, want) || !strings.Contains(problems, "    | n1  panic:here\n") || strings.Count(problems, "| n1") != 10 || strings.Count(problems, "told already") != 1 {
 		t.Errorf("exit code %d:\n%s", code, problems)
+	}
+	if !strings.Contains(problems, "warning: DSN is not set") {
+		t.Errorf("the deployment's warning is missing:\n%s", problems)
 	}
 	server.Close()
 	c, err := client.New(client.Config{Addresses: []string{server.URL}, Patience: 1})

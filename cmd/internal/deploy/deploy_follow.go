@@ -98,6 +98,7 @@ func showProgress(ctx context.Context, a *cli.App, c *client.Client, created fsm
 }
 
 func failed(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deployment) error {
+	sayWarnings(a, end) // one may name the cause, such as a variable that is not set
 	if a.JSON {
 		if err := a.PrintJSON(map[string]any{"deployment": end}); err != nil {
 			return err
@@ -113,6 +114,14 @@ func failed(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploymen
 		a.Say("%s\n  next: kontiki status %s", r, end.Project)
 	}
 	return &cli.ExitError{Code: cli.ExitDeployment, Err: deploymentError(end, stillServing(ctx, c, end.Project, end.ID))}
+}
+
+func sayWarnings(a *cli.App, d fsm.Deployment) {
+	for _, key := range []string{"warning", fsm.MetadataSnapshotWarning, fsm.MetadataDatabaseWarning} {
+		if warning := d.PhaseMetadata[key]; warning != "" {
+			a.Say("warning: %s", warning)
+		}
+	}
 }
 
 // warnOfConversion warns if a deployment that has failed or was cancelled has opened a database with a newer image.
@@ -147,11 +156,7 @@ func succeeded(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploy
 	if snapshot := end.PhaseMetadata[fsm.MetadataSnapshot]; snapshot != "" {
 		a.Say("%s", snapshot)
 	}
-	for _, key := range []string{"warning", fsm.MetadataSnapshotWarning, fsm.MetadataDatabaseWarning} {
-		if warning := end.PhaseMetadata[key]; warning != "" {
-			a.Say("warning: %s", warning)
-		}
-	}
+	sayWarnings(a, end)
 	what := fmt.Sprintf("#%d", end.Number)
 	if end.Status == fsm.StatusPreview {
 		what = "preview " + what
