@@ -235,8 +235,14 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 	}
 	offer := "kontiki db add " + p.Name + " " + string(db.Engine) + " --name " + name + " --variable " + variable
 	switch {
+	case b.ReuseVolume && (hasService(db.Service) || mounted(volume)):
+		return errs.New(errs.Exists, "cannot reuse volume %s: project %q already has a service named %s, or one that mounts it", volume, p.Name, db.Service).WithField("name").
+			WithHint("see which service uses the volume: kontiki volume list %s", p.Name)
 	case hasService(db.Service):
 		return errs.New(errs.Exists, "project %q already has a service named %s", p.Name, db.Service).WithField("name").WithHint("use another name: %s", offer)
+	case hasVariable(db.Variable) && b.ReuseVolume: // another name would start an empty database
+		return errs.New(errs.Exists, "project %q already has the variable %s", p.Name, db.Variable).WithField("variable").
+			WithHint("remove it with kontiki env unset, or add --variable %s", variable)
 	case hasVariable(db.Variable):
 		return errs.New(errs.Exists, "project %q already has the variable %s", p.Name, db.Variable).WithField("variable").
 			WithHint("remove it with kontiki env unset, or use another name: %s", offer)

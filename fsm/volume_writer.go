@@ -20,6 +20,9 @@ type VolumeWriter struct {
 	Image string `json:"image,omitempty"`
 	// Declared is set for a database of the project's source, as opposed to one added by kontiki db add.
 	Declared bool `json:"declared,omitempty"`
+	// Variable and Replicated are the options of a database that was added by kontiki db add.
+	Variable   string `json:"variable,omitempty"`
+	Replicated bool   `json:"replicated,omitempty"`
 	// Major and Distribution describe PostgreSQL's image, as far as they are known; see ImageRef.
 	Major        string `json:"major,omitempty"`
 	Distribution string `json:"distribution,omitempty"`
@@ -28,7 +31,7 @@ type VolumeWriter struct {
 }
 
 func (w VolumeWriter) check() error {
-	text := w.Image + w.Major + w.Distribution
+	text := w.Image + w.Variable + w.Major + w.Distribution
 	if w != (VolumeWriter{}) && (dataDirectories[w.Engine] == "" || len(text) > maxPath || !Printable(text)) {
 		return invalid("written_by", "invalid database engine or image").WithHint("use the engine postgres, mariadb or redis, and an image reference")
 	}
@@ -75,7 +78,7 @@ func (t *tx) recordWriter(p *Project, d *Deployment, v Volume) {
 	if !t.has(feature.Databases) || d.DatabaseEngine() == "" || v.ReadOnly {
 		return
 	}
-	w := VolumeWriter{Engine: d.DatabaseEngine(), Declared: d.Attached == ""}
+	w := VolumeWriter{Engine: d.DatabaseEngine(), Declared: d.Attached == "", Variable: d.Variable(), Replicated: d.Attached != "" && d.Replicated()}
 	if image := d.Source.Image; image != nil {
 		w.Image = image.Reference
 	}

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -203,13 +204,31 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	if current.Stopped() && len(restored) == 0 { // start would not use restored variables
 		next = "kontiki start " + project
 	}
+	var steps []string
 	for _, e := range entries {
-		if name, ok := strings.CutSuffix(e.Name, "-data"); ok {
-			next += fmt.Sprintf("\n  if %s is from kontiki db add, first run: kontiki db add %s <engine> --name %s --reuse-volume (with its --variable, if it had one)", e.Name, project, name)
+		mounted := slices.ContainsFunc(volumes.Items, func(v api.Volume) bool { return v.Name == e.Name && v.Needed })
+		if add := addDatabaseCommand(e); add != "" && !mounted && !slices.Contains(steps, add) {
+			steps = append(steps, add)
 		}
 	}
-	t.app.Say("Restored %s into project %s.\n  next: %s", cli.Count(len(ids), "volume", "volumes"), project, next)
+	t.app.Say("Restored %s into project %s.\n  next: %s", cli.Count(len(ids), "volume", "volumes"), project, strings.Join(append(steps, next), "\n  then: "))
 	return nil
+}
+
+// addDatabaseCommand returns the command that starts an added database on its restored volume, or "" for other volumes.
+func addDatabaseCommand(e api.TrashEntry) string {
+	name, ok := strings.CutSuffix(e.Name, "-data")
+	w := e.WrittenBy
+	switch command := "kontiki db add " + e.Project + " " + cmp.Or(string(w.Engine), "<engine>") + " --name " + name + " --reuse-volume"; {
+	case !ok || w.Declared:
+		return ""
+	case w.Engine == "":
+		return "if " + e.Name + " is from kontiki db add, run " + command + " --image <image>"
+	case w.Replicated:
+		return command + " --replicated"
+	default:
+		return command
+	}
 }
 
 func (t *trashCmd) purge(ctx context.Context, c *client.Client, args []string) error {
@@ -218,7 +237,10 @@ func (t *trashCmd) purge(ctx context.Context, c *client.Client, args []string) e
 		return err
 	}
 	for _, e := range entries {
-		t.app.Notice("- permanently delete %s of project %s on %s (%s)", cli.Visible(e.Name), e.Project, e.Node, trashSize(e))
+		t.app.Notice("- permanently delete %s of project %s on %s (%s): %s", cli.Visible(e.Name), e.Project, e.Node, trashSize(e), cli.Visible(e.Reason))
+	}
+	if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return len(e.Variables) > 0 }) {
+		t.app.Notice("! a deleted project's variables, including generated passwords, are deleted with its last entry")
 	}
 	if err := t.app.Confirm(t.yes, "Permanently delete this data?"); err != nil {
 		return err

@@ -82,6 +82,7 @@ func (o Options) Reusing(p *fsm.Project) (Options, error) {
 		return o, errs.New(errs.Invalid, "the image that wrote volume %s is unknown", volume).WithField("image").WithHint("specify that image with --image")
 	case w.Engine == o.Engine && !w.Declared:
 		o.Image, o.Path = cmp.Or(o.Image, w.Image), p.Volumes[i].Path
+		o.Variable = cmp.Or(o.Variable, w.Variable)
 	}
 	return o, nil
 }

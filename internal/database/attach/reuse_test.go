@@ -98,3 +98,17 @@ func TestReturnToTheOldVersionAfterAnUpgrade(t *testing.T) {
 	s.requireRefused(s.reuse(attach.Options{}), errs.Exists, "written by postgres:16-bookworm")
 	s.apply(b, b.ID)
 }
+
+func TestReuseKeepsTheVariable(t *testing.T) {
+	s := newShop(t)
+	s.add(attach.Options{Engine: fsm.EnginePostgres, Service: "crm", Variable: "CRM_DSN"})
+	s.Must(t, fsm.ProjectDelete{Name: "shop"})
+	s.Must(t, s.restoreOldest())
+	o, err := attach.Options{Engine: fsm.EnginePostgres, Service: "crm"}.Reusing(s.State().Project("shop"))
+	if err != nil || o.Variable != "CRM_DSN" {
+		t.Fatalf("the variable is %q: %v", o.Variable, err)
+	}
+	b := s.reuse(o)
+	s.apply(b, b.ID)
+	s.requireRefused(s.reuse(o), errs.Exists, "cannot reuse volume crm-data") // without offering an empty database
+}
