@@ -240,7 +240,7 @@ const failoverTime = "2006-01-02 15:04:05 UTC"
 func (f *Failover) Summary(project string) (message, hint string) {
 	message = fmt.Sprintf("project %s failed over from node %s to node %s with snapshot %d, which was %s old; %s", project, f.From, f.To,
 		f.Snapshot, Millis(max(f.CreatedAt-f.SnapshotAt, 0)).Std().Round(time.Second), f.Outcome(f.SnapshotAt.Std().UTC().Format(failoverTime)))
-	return message, fmt.Sprintf("the data from before the failover is still on node %s; see kontiki volume list %s", f.From, project)
+	return message, fmt.Sprintf("the data from before the failover is still on node %s; see kontiki volume list %s or, if the node was removed, docker volume ls on its machine", f.From, project)
 }
 
 // alertFailover raises the alert for a complete failover. It replaces that of the previous failover, so that each one is

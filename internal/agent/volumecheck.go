@@ -151,7 +151,7 @@ func (a *Agent) restoreVolumes(ctx context.Context, d *fsm.Deployment) error {
 	for _, v := range d.Spec.Container.Volumes {
 		if p = s.Project(d.Project); p != nil && s.RestoresTo(p, a.cfg.Node, v.Name) {
 			return errs.New(errs.Conflict, "volume %q of project %q cannot be restored on node %s, which already has a different volume with that name", v.Name, d.Project, a.cfg.Node).
-				WithHint("remove the old Docker volume from that node, or drain the node: kontiki node drain %s", a.cfg.Node)
+				WithHint("save the files of that Docker volume, which may be newer than the backup, and then remove it; or drain the node: kontiki node drain %s", a.cfg.Node)
 		}
 	}
 	return a.requireVolumes(ctx, d) // check again, because another node may have claimed the backup data first

@@ -25,7 +25,11 @@ func freeSpaceHint(s *fsm.State, node string) string {
 	var trash, stale, snapshots []reclaimable
 	for _, e := range s.Trash() {
 		if e.Node == node && !e.Purging {
-			trash = append(trash, reclaimable{"deleted volume " + e.Project + "/" + e.Name, e.Size, "kontiki volume trash purge " + e.ID})
+			what := "deleted volume " + e.Project + "/" + e.Name
+			if e.FromContainer() {
+				what = "data saved from a container of " + e.Project + ", which may exist nowhere else"
+			}
+			trash = append(trash, reclaimable{what, e.Size, "kontiki volume trash purge " + e.ID})
 		}
 	}
 	for p := range s.Projects("") {

@@ -23,7 +23,7 @@ func (o View) stateAlerts() []api.Alert {
 	if check.Split {
 		out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "states_split",
 			Message: fmt.Sprintf("node states have diverged at log index %d and cannot be repaired automatically, because no majority of voters has the same state", check.Index),
-			Hint: "compare `kontiki projects` and `kontiki deployments` on each node (use --server) to find the node with the correct state. Remove the other nodes " +
+			Hint: "compare `kontiki projects` and `kontiki deployments` on each node (use --server) to find the node with the correct state. Move or back up the volumes of the other nodes, remove them " +
 				"with kontiki peers remove <node>, then rejoin their machines with new IDs"})
 	}
 	for _, node := range slices.Sorted(maps.Keys(check.Differ)) {
@@ -41,7 +41,7 @@ func (o View) stateAlerts() []api.Alert {
 }
 
 func stateHint(done, node string, level fsm.Level) string {
-	remove := "remove the node, so that its machine can rejoin with a new node ID: kontiki peers remove " + node
+	remove := "move or back up its volumes and remove the node, so that its machine can rejoin with a new node ID: kontiki peers remove " + node
 	switch {
 	case done == api.StateReplacing:
 		return "no action needed. The node is resyncing from the other nodes and does not vote until it finishes; its previous state is saved in raft/aside/ in its data directory"

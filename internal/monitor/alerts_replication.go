@@ -67,6 +67,9 @@ func (o View) replicationAlerts() (out []api.Alert) {
 			add(api.SeverityCritical, api.AlertDatabaseUnavailable, restore, "has no primary: %s", cmp.Or(unready, r.Reason, string(r.Phase)))
 		case !r.Writable:
 			add(api.SeverityCritical, api.AlertDatabaseUnavailable, restore, "does not accept writes: %s", unready)
+		case slices.ContainsFunc(g.Members, func(m fsm.DatabaseMember) bool { return o.State.Node(m.Node) == nil }):
+			add(api.SeverityWarning, api.AlertDatabaseUnprotected, "unless the member is being replaced, add a node with Docker, or resume scheduling on a drained one; check with: "+members,
+				"does not tolerate the loss of another node: the node of one of its members was removed")
 		case len(r.Members) < fsm.DatabaseGroupSize:
 			add(api.SeverityWarning, api.AlertDatabaseUnprotected, "add a node with Docker, or resume scheduling on a drained one",
 				"would not survive the loss of a node: it has %d of %d members", len(r.Members), fsm.DatabaseGroupSize)

@@ -10,6 +10,14 @@ import (
 	"kontiki/fsm"
 )
 
+// failoverCommand returns the command that restores a removed node's volume together with the project's others there, or "".
+func failoverCommand(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord) string {
+	if plan := s.PlanFailover(p, r.Node, "", 0); s.Node(r.Node) != nil || plan.Refused != nil || !slices.Contains(plan.Volumes, r.Name) {
+		return ""
+	}
+	return "kontiki node failover " + r.Node + " " + p.Name
+}
+
 // volumeAlerts returns an alert for each project whose live deployment needs a volume that is missing. During a
 // restore, the alert lasts until the restored data is in place.
 func (o View) volumeAlerts() (out []api.Alert) {
@@ -40,7 +48,7 @@ func (o View) volumeAlerts() (out []api.Alert) {
 				reason, restoring = "a restore is in progress", restoring+1
 			}
 			missing = append(missing, fmt.Sprintf("volume %s is missing on node %s (%s)", r.Name, r.Node, reason))
-			commands = append(commands, cmp.Or(o.State.RollForwardCommand(p, r), "a command from kontiki volume list "+p.Name))
+			commands = append(commands, cmp.Or(o.State.RollForwardCommand(p, r), failoverCommand(o.State, p, r), "a command from kontiki volume list "+p.Name))
 			discard = fmt.Sprintf("kontiki volume accept-empty %s --volume %s --node %s", p.Name, r.Name, r.Node)
 		}
 		if len(missing) > 1 {

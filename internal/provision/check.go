@@ -22,7 +22,8 @@ const (
 	maxLocalSkew = time.Minute     // to the machine that runs the command
 )
 
-const reuseHint = "to reuse a machine, run apt purge kontiki there, and then the commands that it prints"
+const reuseHint = "to reuse a machine, move or save its data and remove its node from its cluster. Then run apt purge kontiki there, and delete /var/lib/kontiki, " +
+	"which has its snapshots; its Docker volumes can stay"
 
 func refusal(hint, format string, args ...any) error {
 	return errs.New(errs.Conflict, format, args...).WithHint("%s", hint)

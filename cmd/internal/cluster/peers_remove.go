@@ -61,7 +61,7 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 	if len(has.Kept) > 0 && has.State != fsm.NodeLost && !p.discard {
 		return fsm.RefuseKept(id, has.Kept)
 	}
-	p.app.Say("- remove node %s; its ID can never be used again\n  ! projects with volumes on this node stay stopped until you restore the volumes or choose to start with empty volumes%s", id, removalPlan(has))
+	p.app.Say("- remove node %s; its ID can never be used again\n  ! projects with volumes on this node stay stopped until you fail over, restore the volumes or choose to start with empty volumes%s", id, removalPlan(has))
 	for _, line := range plantext.NodeRemoval(has, moves) {
 		p.app.Say("  %s %s", line.Mark, line.Text)
 	}
@@ -100,7 +100,11 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 	} else {
 		p.app.Say("node %s is leaving: it will be removed once other nodes have its replicas and data", id)
 	}
-	p.app.Say("%s  next: kontiki peers", describeLeftovers(has))
+	next := "kontiki peers"
+	if len(has.Current) > 0 {
+		next = "its volumes do not fail over automatically; to start their services from snapshots, run: kontiki node failover " + id
+	}
+	p.app.Say("%s  next: %s", describeLeftovers(has), next)
 	return nil
 }
 

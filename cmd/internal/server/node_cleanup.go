@@ -89,7 +89,7 @@ func (x *cleanupCmd) run(ctx context.Context) (err error) {
 func (x *cleanupCmd) show(found *teardown.Cleanup) (containers, volumes int) {
 	for _, r := range found.Found {
 		for _, c := range r.Containers {
-			x.app.Say("- container %s of project %s", c.Name, c.Project)
+			x.app.Say("- container %s of project %s, with any data outside its volumes", c.Name, c.Project)
 		}
 		for _, v := range r.Volumes {
 			if x.volumes {

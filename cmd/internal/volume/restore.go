@@ -86,7 +86,7 @@ func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []strin
 		return v.fromStale(ctx, project, file)
 	}
 	if v.snapshot == 0 && (v.into != "" || v.preview != 0) {
-		return cli.Usage("add --snapshot", "--into and --preview require --snapshot")
+		return cli.Usage("add --snapshot. For a backup file, use kontiki volume export --backup and kontiki volume import", "--into and --preview require --snapshot")
 	}
 	if v.cancel {
 		if v.snapshot != 0 || v.manual || len(file) > 0 {

@@ -252,7 +252,10 @@ func confirmSnapshotDelete(ctx context.Context, a *cli.App, c *client.Client, pr
 	for _, x := range s.Shrunk {
 		a.Notice("warning: volume %s lost data after this snapshot, which may be the only copy of that data", x.Volume)
 	}
-	return index, a.Confirm(false, fmt.Sprintf("Permanently delete snapshot %d of %s (%s, created %s)?", number, project, strings.Join(s.Volumes, ", "), cli.Age(s.CreatedAt)))
+	if len(s.Bases) > 0 {
+		a.Notice("warning: this can shorten the database's recoverable range, because the WAL that only this snapshot needs is deleted too")
+	}
+	return index, a.Confirm(false, fmt.Sprintf("Permanently delete all copies of snapshot %d of %s (%s, created %s)?", number, project, strings.Join(s.Volumes, ", "), cli.Age(s.CreatedAt)))
 }
 
 // DescribeSnapshot summarizes how well a volume is protected against the loss of its node.
