@@ -53,7 +53,8 @@ func TestUpdateRefusesAnImageThatCannotOpenTheData(t *testing.T) {
 		for image, allowed := range images {
 			b := fsm.DatabaseUpdate{ID: fsm.NewID(), Project: "shop", Image: &fsm.Image{Reference: "docker.io/library/" + image}}
 			if !allowed {
-				s.requireRefused(b, errs.Conflict, "kontiki db add shop "+string(engine))
+				project := map[fsm.DatabaseEngine]string{fsm.EngineRedis: "shop", fsm.EngineMariaDB: "<other-project>"}[engine] // the only service cannot be removed
+				s.requireRefused(b, errs.Conflict, "kontiki db add "+project+" "+string(engine))
 			} else if _, err := b.Derive(s.State()); err != nil {
 				t.Errorf("%s: %v", image, err)
 			}
