@@ -1,6 +1,9 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // ServiceStatus describes one child of a parent in API responses.
 type ServiceStatus struct {
@@ -50,10 +53,15 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 			status.Primary = g.PrimaryNode()
 		}
 		c.Services = append(c.Services, status)
-		for _, key := range []string{MetadataSnapshot, MetadataSnapshotWarning, MetadataDatabaseWarning, MetadataConversion} {
-			if text := w.PhaseMetadata[key]; text != "" && w.Number == d.Number {
-				c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{key: text})
+		for _, key := range []string{MetadataSnapshot, MetadataSnapshotWarning, MetadataDatabaseWarning, MetadataVolumeWarning, MetadataConversion} {
+			text, earlier := w.PhaseMetadata[key], c.PhaseMetadata[key]
+			if text == "" || w.Number != d.Number || strings.Contains(earlier, text) {
+				continue
 			}
+			if earlier != "" && key != MetadataSnapshot {
+				text = earlier + "; service " + w.Service + ": " + text
+			}
+			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{key: text})
 		}
 		if w.Service != main {
 			continue

@@ -6,17 +6,15 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 
-	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
 	"kontiki/internal/secret/credential"
 )
 
-// maxWarning is the size limit in bytes for reported warnings. A metadata value holds at most 1,024 bytes.
-const maxWarning = 1000
+// maxWarning is the size limit in bytes for reported warnings. A metadata value holds at most 1,024 bytes, and errs.Line cuts at 900.
+const maxWarning = 900
 
 // ensureBuilt inspects the source tree, without trusting any earlier validation, and builds a site or an image from it.
 func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
@@ -49,9 +47,7 @@ func (st *step) buildSource(ctx context.Context, archive Blob) (fsm.StepReport, 
 	if err != nil {
 		return fsm.StepReport{}, fmt.Errorf("failed to inspect the source: %w", err)
 	}
-	for _, w := range found.Warnings {
-		st.log.line("info", "warning: "+w)
-	}
+	st.log.warnOfSource(found.Warnings)
 	skip := st.a.cfg.Replica.State().Unaffected(st.d, found.WatchDigest)
 	if (skip || found.Kind == fsm.ArtifactImage || found.Declare != nil || found.Generated != nil) && st.early() {
 		return fsm.StepReport{}, errDeferred
@@ -81,14 +77,13 @@ func (st *step) buildSource(ctx context.Context, archive Blob) (fsm.StepReport, 
 	if spec.Build, err = st.expandedBuild(ctx, st.d, spec.Build); err != nil {
 		return fsm.StepReport{}, err
 	}
-	var warnings []string
 	switch {
 	case found.Declare != nil:
-		warnings, err = st.declareServices(ctx, found.Declare, &report)
+		err = st.declareServices(ctx, found.Declare, &report)
 	case found.Kind == fsm.ArtifactImage:
 		err = st.buildImage(ctx, archive, spec, found.Env, found.Generated, &report)
 	case found.Generated != nil:
-		warnings, err = st.buildGeneratedSite(ctx, archive, spec.Build, found, &report)
+		err = st.buildGeneratedSite(ctx, archive, spec.Build, found, &report)
 	default:
 		err = st.buildSite(ctx, archive, found, spec.Build.Output, &report)
 	}
@@ -100,10 +95,6 @@ func (st *step) buildSource(ctx context.Context, archive Blob) (fsm.StepReport, 
 	}
 	if found.WatchDigest != "" {
 		report.Metadata[fsm.MetadataWatch] = found.WatchDigest
-	}
-	// Report the warnings too, for clients that follow the deployment without reading its log.
-	if found.Warnings = append(found.Warnings, warnings...); len(found.Warnings) > 0 {
-		report.Metadata["warning"] = errs.ClipTo(strings.Join(found.Warnings, "; "), maxWarning)
 	}
 	return report, nil
 }

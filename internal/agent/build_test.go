@@ -146,10 +146,16 @@ func TestWarningsGoWithTheDeployment(t *testing.T) {
 		s.disk.set(func() { s.disk.found.Warnings = []string{"one", strings.Repeat("ü", 2000)} })
 		s.create(1, "shop", ofGit(), fsm.DefaultSpec())
 		d := s.want(1, fsm.StatusActive)
-		if said := d.PhaseMetadata["warning"]; !strings.HasPrefix(said, "one; ü") || d.PhaseMetadata["files"] == "" {
+		if said := d.Warnings(); len(said) != 2 || said[0] != "one" || !strings.HasPrefix(said[1], "ü") || d.PhaseMetadata["files"] == "" {
 			t.Errorf("the deployment has %v", d.PhaseMetadata)
 		}
 		s.wantLog(1, fsm.PhaseBuilding, "warning: one")
+
+		s.disk.failing("Sites.Manifest", 100, errs.New(errs.Invalid, "the build failed"))
+		s.create(2, "shop", ofGit(), fsm.DefaultSpec())
+		if s.failed(2, errs.Invalid); len(s.get(2).Warnings()) != 2 {
+			t.Errorf("the failed deployment has %v", s.get(2).PhaseMetadata)
+		}
 	})
 }
 

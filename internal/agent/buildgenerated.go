@@ -33,11 +33,11 @@ type GeneratedSite struct {
 // as the deployment is retained, because a project's build cache is removed with its last image.
 const siteImageKey = "site_image"
 
-// buildGeneratedSite builds a site in an image, and stores its files as the artifact's content. It returns warnings.
-func (st *step) buildGeneratedSite(ctx context.Context, archive Blob, build fsm.Build, found Inspection, report *fsm.StepReport) ([]string, error) {
+// buildGeneratedSite builds a site in an image, and stores its files as the artifact's content.
+func (st *step) buildGeneratedSite(ctx context.Context, archive Blob, build fsm.Build, found Inspection, report *fsm.StepReport) error {
 	ref, err := st.build(ctx, archive, build, found.Env, found.Generated)
 	if err != nil {
-		return nil, fmt.Errorf("failed to build the site: %w", err)
+		return fmt.Errorf("failed to build the site: %w", err)
 	}
 	r, w := io.Pipe()
 	done := make(chan struct{})
@@ -49,24 +49,22 @@ func (st *step) buildGeneratedSite(ctx context.Context, archive Blob, build fsm.
 	held, err := st.a.cfg.Blobs.Put(ctx, r)
 	_ = r.Close() // never fails for a pipe
 	if <-done; err != nil {
-		return nil, fmt.Errorf("failed to store the built site: %w", err)
+		return fmt.Errorf("failed to store the built site: %w", err)
 	}
 	content, err := st.a.cfg.Blobs.Open(held.Digest)
 	if err != nil {
-		return nil, fmt.Errorf("failed to open the built site: %w", err)
+		return fmt.Errorf("failed to open the built site: %w", err)
 	}
 	defer content.Close()
 	site, err := found.Generated.Site.Inspect(ctx, content)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	for _, warning := range site.Warnings {
-		st.log.line("info", "warning: "+warning)
-	}
+	st.log.warnOfSource(site.Warnings)
 	if err := st.buildSite(ctx, content, site, "", report); err != nil {
-		return nil, err
+		return err
 	}
 	report.Artifact.Content, report.Artifact.Format = held.Digest, "tar"
 	report.Held, report.Metadata[siteImageKey] = append(report.Held, held), ref.ID
-	return site.Warnings, nil
+	return nil
 }

@@ -31,27 +31,25 @@ type Declaration struct {
 // generatedPrefix is the name prefix of the variables that Declare may generate.
 const generatedPrefix = "SERVICE_"
 
-// declareServices adds the services of a Compose application to the report, and returns any warnings. Once the report
-// is committed, the deployment becomes a parent with one child deployment per service replica.
-func (st *step) declareServices(ctx context.Context, declare Declare, report *fsm.StepReport) ([]string, error) {
+// declareServices adds the services of a Compose application to the report. Once the report is committed,
+// the deployment becomes a parent with one child deployment per service replica.
+func (st *step) declareServices(ctx context.Context, declare Declare, report *fsm.StepReport) error {
 	variables, err := st.composeVariables(ctx, report.Spec)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := fault.Point("agent.declare.before"); err != nil {
-		return nil, err
+		return err
 	}
 	app, err := declare(ctx, variables, st.a.cfg.Apps.Secrets, st.a.cfg.Blobs.Put)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	app.Warnings = append(app.Warnings, otherImages(st.a.cfg.Replica.State(), st.d, app.Services)...)
 	for _, note := range app.Notes {
 		st.log.line("info", "note: "+note)
 	}
-	for _, warning := range app.Warnings {
-		st.log.line("info", "warning: "+warning)
-	}
+	st.log.warnOfSource(app.Warnings)
 	if len(app.Generated) > 0 {
 		st.log.line("info", "generated values for these variables: "+strings.Join(slices.Sorted(maps.Keys(app.Generated)), ", "))
 	}
@@ -61,7 +59,7 @@ func (st *step) declareServices(ctx context.Context, declare Declare, report *fs
 	report.Services, report.Generated, report.SealedSource, report.Held = app.Services, app.Generated, app.SealedSource, app.Held
 	report.VariableUse = app.VariableUse
 	report.Metadata = map[string]string{"kind": "compose", "services": fmt.Sprint(len(app.Services))}
-	return app.Warnings, fault.Point("agent.declare.after")
+	return fault.Point("agent.declare.after")
 }
 
 // composeVariables decrypts the variables for interpolation. file is the spec from the project file, or nil.

@@ -30,12 +30,19 @@ func (st *step) declare(ctx context.Context, art *fsm.Artifact, spec fsm.Spec) e
 	}
 	art.Image.Declares = fsm.Declared(volumes)
 	for _, said := range describeVolumes(&d) {
-		st.log.line("info", said)
+		if strings.HasSuffix(said, dataIsLost) && !d.Preview && !d.OneShot && d.Spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
+			st.log.warn(fsm.MetadataVolumeWarning, said)
+		} else {
+			st.log.line("info", said)
+		}
 	}
 	return nil
 }
 
-const redisData = "/data"
+const (
+	redisData  = "/data"
+	dataIsLost = "data written there is lost when the container is replaced"
+)
 
 // impliesRedisData reports whether redisData counts as a VOLUME, which the images of Redis 8 and Valkey no longer declare. A live
 // service that has no volume there does not get one, because that would tie it to its node.
@@ -66,7 +73,7 @@ func describeVolumes(d *fsm.Deployment) []string {
 	case len(kept) == 0 && (d.KeepsImageData() || len(lost) == 0):
 		return nil // the project configures these volumes itself
 	case len(kept) == 0:
-		return []string{fmt.Sprintf("the image declares volumes at %s: data written there is lost when the container is replaced", strings.Join(lost, ", "))}
+		return []string{fmt.Sprintf("the image declares volumes at %s: %s", strings.Join(lost, ", "), dataIsLost)}
 	}
 	stays := fmt.Sprintf("the image declares volumes at %s: their data is kept across deployments", strings.Join(kept, ", "))
 	if !d.Spec.Container.Overlap {

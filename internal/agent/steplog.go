@@ -27,7 +27,8 @@ type stepLog struct {
 	key     fsm.StepKey
 	percent atomic.Int32 // progress of the phase
 	// metadata becomes part of the deployment's. Only the step's own goroutine uses it.
-	metadata map[string]string
+	metadata   map[string]string
+	warningKey int // index of the key that warnOfSource is filling
 
 	mu      sync.Mutex
 	w       io.WriteCloser // nil if the step has no log
@@ -152,4 +153,21 @@ func (l *stepLog) keep(key, text string) {
 func (l *stepLog) warn(key, text string) {
 	l.keep(key, text)
 	l.line("info", "warning: "+l.metadata[key])
+}
+
+// warnOfSource logs warnings about the source, and keeps as many as fit.
+func (l *stepLog) warnOfSource(warnings []string) {
+	keys := fsm.MetadataSourceWarnings()
+	for _, text := range warnings {
+		l.line("info", "warning: "+text)
+		text = errs.Line(l.masked(text))
+		if l.metadata[keys[l.warningKey]] != "" && len(l.metadata[keys[l.warningKey]])+len("; "+text) > maxWarning && l.warningKey < len(keys)-1 {
+			l.warningKey++
+		}
+		if key := keys[l.warningKey]; l.warningKey == len(keys)-1 {
+			l.keep(key, "the deployment's log has more warnings: kontiki logs "+l.key.Deployment)
+		} else {
+			l.keep(key, strings.TrimPrefix(l.metadata[key]+"; "+text, "; "))
+		}
+	}
 }

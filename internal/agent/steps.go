@@ -64,10 +64,20 @@ func (a *Agent) runStep(ctx context.Context, st *step) {
 		}
 		// The report was rejected, so report a failure below. Otherwise the step would stay pending forever.
 	}
+	st.reportWarnings(ctx)
 	failure := st.failure(err) // built before the last log line, which repeats the error
 	st.log.line("error", "failed: "+err.Error())
 	if err := st.report(ctx, fsm.StepReport{Failure: failure}); err != nil && !stale(err) && ctx.Err() == nil {
 		logger.Error("cannot report that a deployment step failed", "error", err)
+	}
+}
+
+// reportWarnings records the warnings of a step that has failed, because one may name the cause.
+func (st *step) reportWarnings(ctx context.Context) {
+	r := fsm.StepReport{Metadata: maps.Clone(st.log.metadata)}
+	if delete(r.Metadata, fsm.MetadataSnapshot); len(r.Metadata) > 0 { // the failure's hint names the snapshot
+		st.sign(&r)
+		_ = st.a.propose(ctx, fsm.StepProgress{StepKey: st.key, Metadata: r.Metadata}) // the log has them too
 	}
 }
 
@@ -142,6 +152,11 @@ func (st *step) run(ctx context.Context, work func(context.Context) (fsm.StepRep
 	st.log.line("info", "started "+string(st.key.Phase))
 	began := time.Now()
 	report, err = work(ctx)
+	if err == nil && !report.Skip && len(st.log.metadata) > 0 { // for clients that follow the deployment without reading its log
+		kept := maps.Clone(st.log.metadata)
+		maps.Copy(kept, report.Metadata)
+		report.Metadata = kept
+	}
 	if err == nil {
 		st.log.line("info", fmt.Sprintf("done in %s", time.Since(began).Round(time.Millisecond)))
 	}
@@ -187,7 +202,7 @@ func (st *step) ensure(ctx context.Context) (fsm.StepReport, error) {
 	if err != nil {
 		return fsm.StepReport{}, err
 	}
-	report := fsm.StepReport{Instance: &inst, Held: held, Metadata: maps.Clone(st.log.metadata)}
+	report := fsm.StepReport{Instance: &inst, Held: held}
 	if st.d.OneShot {
 		return report, nil
 	}

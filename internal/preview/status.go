@@ -63,6 +63,9 @@ func statusOf(s *fsm.State, p *fsm.Project, c fsm.CommitStatus) report {
 		if reason, _ := s.WithServices(d).NotRunning(); reason != "" {
 			return is("success", forge.Success, fmt.Sprintf("Deployment #%d finished, but nothing is running", d.Number))
 		}
+		if len(s.WithServices(d).Warnings()) > 0 { // a commit status may be public, so it does not quote them
+			return is("success", forge.Success, fmt.Sprintf("Deployed #%d with warnings", d.Number))
+		}
 		return is("success", forge.Success, fmt.Sprintf("Deployed #%d", d.Number))
 	}
 	pull, open := p.Previews.PullRequest(c.PullRequest)

@@ -117,10 +117,8 @@ func failed(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploymen
 }
 
 func sayWarnings(a *cli.App, d fsm.Deployment) {
-	for _, key := range []string{"warning", fsm.MetadataSnapshotWarning, fsm.MetadataDatabaseWarning} {
-		if warning := d.PhaseMetadata[key]; warning != "" {
-			a.Say("warning: %s", warning)
-		}
+	for _, warning := range d.Warnings() {
+		a.Warn(warning)
 	}
 }
 

@@ -124,6 +124,9 @@ func (s *statusCmd) deployment(ctx context.Context, c *client.Client, id string)
 			return err
 		}
 	}
+	for _, warning := range d.Warnings() {
+		s.app.Warn(warning)
+	}
 	if d.Failure != nil {
 		fmt.Fprintln(s.app.Out)
 		deploy.WriteFailure(s.app.Out, d.ID, d.Failure, deploy.ContainerTail(ctx, c, d))

@@ -1,0 +1,28 @@
+package fsm
+
+import (
+	"slices"
+	"strconv"
+)
+
+// MetadataVolumeWarning is the key in Deployment.PhaseMetadata for a warning about data that the deployment does not keep or mount.
+const MetadataVolumeWarning = "volume_warning"
+
+// MetadataSourceWarnings returns the keys in Deployment.PhaseMetadata for the warnings about the source. Each has as many as fit.
+func MetadataSourceWarnings() []string {
+	keys := []string{"warning"}
+	for i := 2; i <= 6; i++ {
+		keys = append(keys, "warning_"+strconv.Itoa(i))
+	}
+	return keys
+}
+
+// Warnings returns the warnings that the deployment's steps have reported. For those of its services, use State.WithServices first.
+func (d *Deployment) Warnings() (out []string) {
+	for _, key := range slices.Concat(MetadataSourceWarnings(), []string{MetadataVolumeWarning, MetadataSnapshotWarning, MetadataDatabaseWarning}) {
+		if text := d.PhaseMetadata[key]; text != "" {
+			out = append(out, text)
+		}
+	}
+	return out
+}
