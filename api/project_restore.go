@@ -57,7 +57,11 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 			out = append(out, "volume "+r.Name+": "+warning)
 		}
 	}
-	switch v := s.LatestSnapshotAnywhere(p.Name, r.Name, r.Node); {
+	v := s.LatestSnapshotAnywhere(p.Name, r.Name, r.Node)
+	if v != nil && !s.VolumeInUse(p.Name, r.Name) && v.WrittenBy[r.Name].AddCommand(p.Name, r.Name) != "" {
+		out = append(out, "volume "+r.Name+": no restored deployment uses its database. Once the volume is restored, start it with "+v.WrittenBy[r.Name].AddCommand(p.Name, r.Name))
+	}
+	switch {
 	case v == nil:
 	case !source.Backup && v.Number == source.Snapshot && len(s.PlanReplays(v, []string{r.Name})) > 0:
 		out = append(out, "volume "+r.Name+": its database is rolled forward to the last archived commit or the first gap, so it can be newer than the other volumes; "+

@@ -251,8 +251,7 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 	case hasVolume(volume) && s.reuseConflict(p, db) != "":
 		err := errs.New(errs.Exists, "project %q already has a volume named %s, which this database cannot use: %s", p.Name, volume, s.reuseConflict(p, db)).WithField("name")
 		if w := p.VolumeWriters[volume]; w.Engine != "" && !w.Declared {
-			return err.WithHint("to start the image that wrote the data, run: kontiki db add %s %s --name %s --variable %s --reuse-volume; or use another name: %s",
-				p.Name, w.Engine, db.Service, db.Variable, offer)
+			return err.WithHint("to start the image that wrote the data, run: %s; or use another name: %s", w.AddCommand(p.Name, volume), offer)
 		}
 		return err.WithHint("open the data with the image and service that wrote it, and move it with kontiki db dump and kontiki db import; or use another name: %s", offer)
 	case hasVolume(volume) && !b.ReuseVolume:
@@ -261,6 +260,10 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 	case !hasVolume(volume) && b.ReuseVolume:
 		return errs.New(errs.NotFound, "project %q has no volume %s to reuse", p.Name, volume).WithField("reuse_volume").
 			WithHint("select its database with --name, or restore it from the trash first; see kontiki volume trash list %s", p.Name)
+	}
+	if other := s.unstartedDatabase(p, func(variable string) bool { return variable == db.Variable }); other != "" && !b.ReuseVolume {
+		return errs.New(errs.Exists, "%s belongs to the restored database in volume %s, and the new one would be empty", db.Variable, other).WithField("variable").
+			WithHint("start the restored one: `%s`. To add an empty one, choose another --variable, or remove that volume with kontiki volume delete", p.VolumeWriters[other].AddCommand(p.Name, other))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -244,6 +245,13 @@ func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
 	}
 	if err := s.CheckVolumeChange(d); err != nil {
 		return err
+	}
+	var unmounted []string
+	for _, r := range s.UnmountedVolumes(d) {
+		unmounted = append(unmounted, strings.TrimSuffix(r.Name+" at "+r.Path, " at "))
+	}
+	if len(unmounted) > 0 {
+		log.warn(fsm.MetadataVolumeWarning, "the deployment does not mount these volumes of the project, so it starts without their data: "+strings.Join(unmounted, ", ")+". Declare them and deploy again")
 	}
 	if active := s.Predecessor(d); active != nil && s.DataChange(active, d) != "" {
 		log.line("info", fmt.Sprintf("%s: the data from deployment #%d still exists, but is not mounted in this deployment", s.DataChange(active, d), active.Number))

@@ -40,7 +40,7 @@ Deployments, restarts and rollbacks leave the database running. A preview gets i
 	}
 	f := c.Flags()
 	f.StringVar(&in.Name, "name", "", "service and host `name` of the database (default db, or redis for Redis)")
-	f.StringVar(&in.Variable, "variable", "", "`name` of the variable for the URL (default DATABASE_URL, or REDIS_URL for Redis)")
+	f.StringVar(&in.Variable, "variable", "", "`name` of the variable for the URL (default DATABASE_URL, REDIS_URL for Redis, or that of a reused volume)")
 	addImageFlags(c, &in.Image, &in.Credential)
 	f.BoolVar(&in.Replicated, "replicated", false, "run PostgreSQL on three nodes, so that it survives the loss of one")
 	f.BoolVar(&in.ReuseVolume, "reuse-volume", false, "start on the project's existing volume <name>-data, such as one restored from the trash")

@@ -84,7 +84,9 @@ func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, p
 		return err
 	}
 	for _, e := range trash.Items {
-		if !e.Purging && !e.Missing && !strings.HasPrefix(e.Reason, fsm.TrashedStale) && slices.ContainsFunc(project.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name }) {
+		// A volume that was deleted with the project may be newer than the backup.
+		relevant := e.Reason == fsm.TrashedWithProject || slices.ContainsFunc(project.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name })
+		if !e.Purging && !e.Missing && !strings.HasPrefix(e.Reason, fsm.TrashedStale) && relevant {
 			p.app.Notice("warning: the restore skips the data of volume %s in the trash, which may be newer (node %s, deleted %s, expires %s)\n"+
 				"  to use that data, wait for the restore to finish, then run: kontiki stop %[5]s && kontiki volume trash restore %[6]s && kontiki start %[5]s",
 				e.Name, e.Node, e.DeletedAt.Std().UTC().Format(time.RFC3339), e.ExpiresAt.Std().UTC().Format(time.RFC3339), project.Name, e.ID)

@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -169,7 +168,7 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	}
 	current, err := c.Project(ctx, project)
 	if errs.CodeOf(err) == errs.NotFound {
-		t.app.Notice("- create project %s", project)
+		t.app.Notice("- create project %s, without its access rules, domains, webhook, snapshot schedule and failover; configure them when you deploy", project)
 	} else if err != nil {
 		return err
 	}
@@ -207,28 +206,12 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	var steps []string
 	for _, e := range entries {
 		mounted := slices.ContainsFunc(volumes.Items, func(v api.Volume) bool { return v.Name == e.Name && v.Needed })
-		if add := addDatabaseCommand(e); add != "" && !mounted && !slices.Contains(steps, add) {
+		if add := e.WrittenBy.AddCommand(project, e.Name); add != "" && !mounted && !slices.Contains(steps, add) {
 			steps = append(steps, add)
 		}
 	}
 	t.app.Say("Restored %s into project %s.\n  next: %s", cli.Count(len(ids), "volume", "volumes"), project, strings.Join(append(steps, next), "\n  then: "))
 	return nil
-}
-
-// addDatabaseCommand returns the command that starts an added database on its restored volume, or "" for other volumes.
-func addDatabaseCommand(e api.TrashEntry) string {
-	name, ok := strings.CutSuffix(e.Name, "-data")
-	w := e.WrittenBy
-	switch command := "kontiki db add " + e.Project + " " + cmp.Or(string(w.Engine), "<engine>") + " --name " + name + " --reuse-volume"; {
-	case !ok || w.Declared:
-		return ""
-	case w.Engine == "":
-		return "if " + e.Name + " is from kontiki db add, run " + command + " --image <image>"
-	case w.Replicated:
-		return command + " --replicated"
-	default:
-		return command
-	}
 }
 
 func (t *trashCmd) purge(ctx context.Context, c *client.Client, args []string) error {

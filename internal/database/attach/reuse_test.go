@@ -99,11 +99,15 @@ func TestReturnToTheOldVersionAfterAnUpgrade(t *testing.T) {
 	s.apply(b, b.ID)
 }
 
-func TestReuseKeepsTheVariable(t *testing.T) {
+func TestARestoredDatabaseKeepsItsVariable(t *testing.T) {
 	s := newShop(t)
 	s.add(attach.Options{Engine: fsm.EnginePostgres, Service: "crm", Variable: "CRM_DSN"})
 	s.Must(t, fsm.ProjectDelete{Name: "shop"})
 	s.Must(t, s.restoreOldest())
+	const command = "kontiki db add shop postgres --name crm --reuse-volume"
+	deploy := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "app:1"}}}
+	s.requireRefused(deploy, errs.Conflict, command)
+	s.requireRefused(s.addCommand(attach.Options{Engine: fsm.EnginePostgres, Variable: "CRM_DSN"}), errs.Exists, command)
 	o, err := attach.Options{Engine: fsm.EnginePostgres, Service: "crm"}.Reusing(s.State().Project("shop"))
 	if err != nil || o.Variable != "CRM_DSN" {
 		t.Fatalf("the variable is %q: %v", o.Variable, err)
@@ -111,4 +115,22 @@ func TestReuseKeepsTheVariable(t *testing.T) {
 	b := s.reuse(o)
 	s.apply(b, b.ID)
 	s.requireRefused(s.reuse(o), errs.Exists, "cannot reuse volume crm-data") // without offering an empty database
+	s.Must(t, deploy)
+}
+
+func TestAFirstDeploymentReportsTheRestoredVolumesThatItOmits(t *testing.T) {
+	for volume, want := range map[string]int{"uploads": 0, "files": 1} {
+		s := newShop(t)
+		spec := fsm.DefaultSpec()
+		spec.Container.Volumes = []fsm.Volume{{Name: "uploads", Path: "/uploads"}}
+		s.DeployImage(t, "shop", "n1", spec)
+		s.Must(t, fsm.ProjectDelete{Name: "shop"})
+		s.Must(t, s.restoreOldest())
+		spec.Container.Volumes = []fsm.Volume{{Name: volume, Path: "/uploads"}}
+		b := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "app:1"}}}
+		s.Must(t, b)
+		if got := s.State().UnmountedVolumes(s.State().Deployment(b.ID)); len(got) != want {
+			t.Errorf("with volume %s, it omits %+v", volume, got)
+		}
+	}
 }
