@@ -1,10 +1,12 @@
 package detect
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kontiki/errs"
@@ -174,7 +176,7 @@ func (p *Plan) CheckSharedData() error {
 		dir, c := p.liveVolume(s), p.spec.Container
 		if dir != "" && c.ImageVolumes != fsm.ImageVolumesFresh && !slices.ContainsFunc(c.NamedVolumes(), func(v fsm.Volume) bool { return v.Path == dir }) {
 			return errs.New(errs.Conflict, "the deployment would start without the existing data: the processes of a Procfile cannot share the image's volume at %s", dir).WithField("volumes").
-				WithHint("add volumes: [\"%s:%s\"] to kontiki.yaml, and move the data with kontiki volume export and kontiki volume import%s", volumeName(dir), dir, p.repeatRelease(". Then "))
+				WithHint("add volumes: [\"%s:%s\"] to kontiki.yaml, and move the data with kontiki volume export and kontiki volume import%s", volumeName(dir, p.spec, nil), dir, p.repeatRelease(". Then "))
 		}
 	}
 	return nil
@@ -188,12 +190,27 @@ func (p *Plan) repeatRelease(prefix string) string {
 	return prefix + fsm.RepeatRelease(p.HasServices())
 }
 
-// volumeName suggests a name for a volume at dir.
-func volumeName(dir string) string {
-	if name := path.Base(dir); find(`^([a-z]{2,20})$`, name) != "" {
-		return name
+// volumeName suggests a name for a volume at dir. It is not the name of a volume at another path in the spec, in the fix of a
+// warning, or in others, which have the form NAME or NAME:PATH.
+func volumeName(dir string, spec fsm.Spec, warnings []string, others ...string) string {
+	var volumes []string
+	for _, v := range spec.Container.NamedVolumes() {
+		volumes = append(volumes, v.Name+":"+v.Path)
 	}
-	return "files"
+	taken := map[string]bool{}
+	for _, volume := range slices.Concat(volumes, others, findAll(`"(\w+:/[^"]+)"[,\]]`, strings.Join(warnings, "\n"))) {
+		name, at, _ := strings.Cut(volume, ":")
+		if at == dir { // a path can have only one volume
+			return name
+		}
+		taken[name] = true
+	}
+	base := cmp.Or(find(`^([a-z]{2,20})$`, path.Base(dir)), "files")
+	name := base
+	for n := 2; taken[name]; n++ {
+		name = base + strconv.Itoa(n)
+	}
+	return name
 }
 
 // dataWarning says that a store has no volume, and how to add one. For a live project, the steps preserve the current files.
@@ -203,7 +220,7 @@ func (p *Plan) dataWarning(s store) string {
 	if s.unless != "" {
 		problem = "unless " + s.unless + " is set, " + problem
 	}
-	name := volumeName(s.dir)
+	name, data := volumeName(s.dir, p.spec, p.Warnings), volumeName("/data", p.spec, p.Warnings)
 	add := func(name, dir string) string {
 		return fmt.Sprintf("add volumes: [\"%s:%s\"] to kontiki.yaml", name, dir)
 	}
@@ -215,9 +232,9 @@ func (p *Plan) dataWarning(s store) string {
 	case p.spec.Replicas != 1 && p.spec.Replicas != fsm.ReplicasAuto:
 		return problem + ", and each replica has its own copy. Use a database server or object storage, or one replica with a volume"
 	case p.live == nil && s.hasCode && s.guessed:
-		return fmt.Sprintf("%s. To keep it, %s and set %s to %s. If the files are public, the application must also serve that directory", problem, add("data", "/data"), s.setting, target)
+		return fmt.Sprintf("%s. To keep it, %s and set %s to %s. If the files are public, the application must also serve that directory", problem, add(data, "/data"), s.setting, target)
 	case p.live == nil && s.hasCode:
-		return fmt.Sprintf("%s. A volume there would hide code, so %s and set %s to %s", problem, add("data", "/data"), s.setting, target)
+		return fmt.Sprintf("%s. A volume there would hide code, so %s and set %s to %s", problem, add(data, "/data"), s.setting, target)
 	case p.live == nil, p.liveVolume(s) != "":
 		return fmt.Sprintf("%s. To keep it, %s", problem, add(name, s.dir))
 	}
@@ -236,7 +253,7 @@ func (p *Plan) dataWarning(s store) string {
 		save, unpack = "tar -cC "+s.dir+" .", "tar -x --one-top-level=uploads -C /data"
 	}
 	return problem + fmt.Sprintf("(1) before you deploy, run (set -C && kontiki exec %[1]s -- %[2]s >%[7]s); (2) %[3]s and deploy; (3) run kontiki exec -i %[1]s -- %[4]s <%[7]s; (4) set %[5]s to %[6]s and deploy",
-		container, save, add("data", "/data"), unpack, s.setting, target, archive)
+		container, save, add(data, "/data"), unpack, s.setting, target, archive)
 }
 
 // archive suggests where to save a store. Each has its own file, outside the source, which the next deployment could publish.

@@ -66,8 +66,8 @@ func (p *project) findDjangoData(root string, files []string) {
 	} else if dir, unless := djangoPath(base, value); dir != "" {
 		p.addStore(store{what: uploadData, dir: dir, setting: "MEDIA_ROOT", unless: unless})
 	} else if len(mountedPaths(p.spec)) == 0 && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh && find(`^(DEFAULT_FILE_STORAGE)\b`, settings) == "" {
-		p.warn("cannot determine the directory in MEDIA_ROOT, so no volume keeps the uploaded files, and they are lost when the container is replaced. Unless production uses object storage, " +
-			"add volumes: [\"data:/data\"] to kontiki.yaml and set MEDIA_ROOT to /data/uploads. If the project is live, first save the files with kontiki exec")
+		p.warn("cannot determine the directory in MEDIA_ROOT, so no volume keeps the uploaded files, and they are lost when the container is replaced. Unless production uses object storage, "+
+			"add %s and set MEDIA_ROOT to /data/uploads. If the project is live, first save the files with kontiki exec", p.volumesFix(p.newVolume("/data")))
 	}
 }
 
@@ -149,8 +149,8 @@ func (p *project) findLaravelData() {
 		p.addStore(s)
 	} else if find(`^\s*["']default["']\s*=>.*["'](mysql|pgsql)["']`, config) != "" && len(mountedPaths(p.spec)) == 0 &&
 		find(`^DB_CONNECTION=["']?(sqlite)`, p.read(".env.example")) != "" {
-		p.warn(".env.example selects SQLite, whose file is lost when the container is replaced. Unless production uses another database, " +
-			"add volumes: [\"data:/data\"] to kontiki.yaml, and make DB_DATABASE name a file there. If the project is live, first save the file with kontiki exec")
+		p.warn(".env.example selects SQLite, whose file is lost when the container is replaced. Unless production uses another database, "+
+			"add %s, and make DB_DATABASE name a file there. If the project is live, first save the file with kontiki exec", p.volumesFix(p.newVolume("/data")))
 	}
 	remote := find(`^\s*["']default["']\s*=>.*["'](s3)["']`, p.read("config/filesystems.php")) != ""
 	if !remote && (p.mentions(`Storage::|->store(?:Publicly)?(?:As)?\(|FileUpload::`, "routes/*.php", "app/Http/Controllers/*.php", "app/Http/Controllers/*/*.php", "app/*/*.php", "app/*/*/*.php") ||

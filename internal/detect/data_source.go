@@ -397,7 +397,7 @@ func (p *project) reportHiddenData(sources []sourceFile) {
 
 // reportUnkept warns about files that no volume keeps. add and more are the beginning and the end of the fix.
 func (p *project) reportUnkept(what string, files []string, add, more string) {
-	fix := add + " " + p.volumesFix("data:/data") + " and move each path to /data"
+	fix := add + " " + p.volumesFix(p.newVolume("/data")) + " and move each path to /data"
 	if slices.Contains(mountedPaths(p.spec), "/data") {
 		fix = strings.TrimSuffix(add, "add") + "move each path to the volume at /data"
 	}

@@ -39,7 +39,7 @@ func (p *project) reportPlatforms(kept []string, addWorker string) {
 		var todo []string
 		for _, dir := range c.mounts {
 			if p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh && !slices.ContainsFunc(kept, func(to string) bool { return within(dir, to) }) {
-				todo = append(todo, fmt.Sprintf("add volumes: [\"%s:%s\"] to kontiki.yaml", volumeName(dir), dir)+" (if the project is live, first save the files there with kontiki exec)")
+				todo = append(todo, "add "+p.volumesFix(p.newVolume(dir))+" (if the project is live, first save the files there with kontiki exec)")
 			}
 		}
 		if c.release != "" && p.release == "" && len(p.spec.Container.Release) == 0 {

@@ -45,7 +45,8 @@ type project struct {
 	lacksNpmCI       bool     // the npm of that version is older than 5.7
 	portUnknown      bool     // nothing in the settings, the start command or the main file selects the port
 	skipped          []skippedScript
-	inCompose        bool // the volumes are set in a compose file
+	inCompose        bool     // the volumes are set in a compose file
+	composeNames     []string // the volume names that the compose file uses
 }
 
 // needsStart reports whether the detector must still find a start command.

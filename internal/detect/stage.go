@@ -208,8 +208,9 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string
 }
 
 // ServiceWarnings is like SourceWarnings for a service of a compose file, which has the variables env and keeps data at mounts.
-func ServiceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string]string, mounts []string) []string {
-	p := project{tree: &limitedTree{tree: tree}, dir: spec.Build.Context, spec: spec, inCompose: true}
+// A fix does not suggest a volume with one of the names in taken.
+func ServiceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string]string, mounts, taken []string) []string {
+	p := project{tree: &limitedTree{tree: tree}, dir: spec.Build.Context, spec: spec, inCompose: true, composeNames: taken}
 	p.spec.Env = map[string]fsm.Sealed{}
 	for name := range env {
 		p.spec.Env[name] = fsm.Sealed{}

@@ -6,7 +6,6 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"kontiki/errs"
@@ -31,7 +30,7 @@ func (p *project) reportImageData(dockerfile string, stage Stage) {
 	}
 	if file := stage.unkeptDatabase(p.spec); file != "" && !p.isKept(stage, file) {
 		p.warn("no volume keeps %s, which the Dockerfile names, so changes to it are lost when the container is replaced. If its directory holds no code, add %s",
-			file, p.volumesFix("data:"+path.Dir(file)))
+			file, p.volumesFix(p.newVolume(path.Dir(file))))
 	}
 	p.reportDataVariable(stage)
 	switch {
@@ -80,7 +79,7 @@ func (p *project) reportDatabaseVariables(stage Stage) {
 		if file = stage.abs(file); !unknown && !within(file, "/tmp") && !p.isKept(stage, file) {
 			fix := "Set it to a path in a volume"
 			if !p.isKept(stage, "/data") {
-				fix = "Add " + p.volumesFix("data:/data") + ", and set the variable to a path in /data"
+				fix = "Add " + p.volumesFix(p.newVolume("/data")) + ", and set the variable to a path in /data"
 			}
 			p.warn("no volume keeps the SQLite file that the variable %s names, so it is lost when the container is replaced. %s", errs.Clip(name), fix)
 		}
@@ -143,7 +142,7 @@ func (p *project) reportUnkeptFiles(stage Stage) (found bool) {
 		}
 		fix := "Add a volume at its path in the container"
 		if (plainWord.MatchString(stage.workdir) || stage.base == "scratch" && stage.workdir == "") && !s.hasCode && !path.IsAbs(dir) {
-			fix = "Add " + p.volumesFix(p.newVolume(stage.abs(dir), nil))
+			fix = "Add " + p.volumesFix(p.newVolume(stage.abs(dir)))
 		}
 		p.warn("no volume keeps %s (%s), so %s are lost when the container is replaced. %s", dir, s.setting, s.what, fix)
 		found = true
@@ -151,17 +150,9 @@ func (p *project) reportUnkeptFiles(stage Stage) (found bool) {
 	return found
 }
 
-// newVolume returns NAME:PATH for a volume at dir, with a name that the project, the warnings and others do not use.
-func (p *project) newVolume(dir string, others []string) string {
-	taken := slices.Concat(others, findAll(`"(\w+:/[^"]+)"[,\]]`, strings.Join(p.warnings, "\n")))
-	for _, v := range p.spec.Container.NamedVolumes() {
-		taken = append(taken, v.Name+":")
-	}
-	name := volumeName(dir)
-	for n := 2; slices.ContainsFunc(taken, func(volume string) bool { return strings.HasPrefix(volume, name+":") }); n++ {
-		name = volumeName(dir) + strconv.Itoa(n)
-	}
-	return name + ":" + dir
+// newVolume returns NAME:PATH for a volume at dir. others are further volumes of the same fix.
+func (p *project) newVolume(dir string, others ...string) string {
+	return volumeName(dir, p.spec, p.warnings, slices.Concat(p.composeNames, others)...) + ":" + dir
 }
 
 // reportImageDatabase warns about an SQLite file in the code or at a relative path in the Dockerfile, for a container without volumes.
@@ -192,7 +183,7 @@ func (p *project) reportDataVariable(stage Stage) {
 	inData := func(dir string) bool { return within(dir, "/data") }
 	if name != "" && find(`(?i)(cache|te?mp|log)`, name) == "" && len(stage.volumes) == 0 && !slices.ContainsFunc(p.volumesOf(stage), inData) &&
 		!slices.ContainsFunc(stage.copies, func(step copyStep) bool { return inData(step.to) }) {
-		p.warn("no volume keeps /data (%s in the Dockerfile), so its files are lost when the container is replaced. Add %s", errs.Clip(name), p.volumesFix(p.newVolume("/data", nil)))
+		p.warn("no volume keeps /data (%s in the Dockerfile), so its files are lost when the container is replaced. Add %s", errs.Clip(name), p.volumesFix(p.newVolume("/data")))
 	}
 }
 
@@ -211,7 +202,7 @@ func (p *project) reportComposeVolumes(dockerfile string, stage Stage) {
 		var volumes []string
 		for _, dir := range dirs {
 			if !p.isKept(stage, dir) && len(volumes) < 8 {
-				volumes = append(volumes, p.newVolume(dir, volumes))
+				volumes = append(volumes, p.newVolume(dir, volumes...))
 			}
 		}
 		if volumes != nil {

@@ -55,3 +55,23 @@ func TestComposeVolumeDoesNotHideAnotherDatabase(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestFixesNameAnUnusedVolume(t *testing.T) {
+	spec := specWithPort()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/other"}}
+	const image = "FROM node\nWORKDIR /srv\nCMD node app.js\n"
+	for name, warnings := range map[string][]string{
+		"Dockerfile": SourceWarnings(image+"ENV DB=/data/a.db", treeOf(""), spec, nil),
+		"variable":   SourceWarnings(image, treeOf(""), spec, map[string]string{"DB": "/srv/a.db"}),
+		"code":       SourceWarnings(image, treeOf(files("app.js", "sqlite3.Database('a.db')")), spec, nil),
+		"fly.toml":   SourceWarnings(image, treeOf(files("fly.toml", "[mounts]\ndestination = \"/data\"")), spec, nil),
+		"generated":  detectCase(t, expressWith("multer({dest: 'data/'})"), spec).Warnings,
+	} {
+		if got := strings.Join(warnings, "\n"); !strings.Contains(got, `["data2:/`) || strings.Contains(got, `"data:`) {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+	if got := volumeName("/other", spec, nil); got != "data" {
+		t.Errorf("the volume at a mounted path is named %s", got)
+	}
+}

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -113,5 +114,22 @@ func TestAdviceOnDevelopmentBuilds(t *testing.T) {
 	} {
 		wantWarning(t, files{"compose.yaml": "services: {web: {ports: ['80:80'], " + c.service + "}}", "Dockerfile": c.dockerfile, "Dockerfile.dev": "FROM a",
 			"package.json": `{"scripts": {"start": "lint && react-scripts start", "serve": "node a.js"}}`}, Options{}, c.want)
+	}
+}
+
+func TestAdviceNamesAnUnusedVolume(t *testing.T) {
+	const db = "db: {image: postgres:17, volumes: ['%s:/var/lib/postgresql/data']}"
+	for _, c := range []struct{ other, volumes string }{
+		{fmt.Sprintf(db, "data"), "data: {}"},
+		{fmt.Sprintf(db, "Data"), "Data: {}"},
+		{fmt.Sprintf(db, "pg"), "pg: {name: data}"},
+		{"", "data: {}"},
+		{"api: {build: .}", ""},
+	} {
+		for _, env := range []string{"STATE=/data", "DB=/data/shop.db"} {
+			wantWarning(t, files{"Dockerfile": "FROM node\nCMD node app.js\nENV " + env,
+				"compose.yaml": "services: {web: {build: ., ports: ['80:80']}, " + c.other + "}\nvolumes: {" + c.volumes + "}"},
+				Options{}, `["data2:/data"] to the service and volumes: {data2: {}}`)
+		}
 	}
 }

@@ -99,7 +99,7 @@ func (s *service) warnOfImage() {
 	moved, unreported := detect.ParseStage(dockerfile, s.spec.Build.Target).MovedData(s.out.Env, volumes, mounts), maps.Clone(s.out.Env)
 	maps.DeleteFunc(unreported, func(name, _ string) bool { return slices.Contains(moved, name) })
 	if !s.out.OneShot && (!s.compose.Worker || s.in.Command == nil) { // other services usually repeat the application's image
-		for _, warning := range detect.ServiceWarnings(dockerfile, s.tree, *s.spec, unreported, kept) {
+		for _, warning := range detect.ServiceWarnings(dockerfile, s.tree, *s.spec, unreported, kept, s.takenVolumeNames()) {
 			s.warn(s.at("build"), "%s", warning)
 		}
 	}
@@ -116,6 +116,20 @@ func (s *service) warnOfImage() {
 		s.warn(s.at("environment"), "%s overrides the Dockerfile's path in a volume with one that no volume keeps, so that data is lost when the container is replaced. "+
 			"Remove the variable, or set it to a path in a volume. If the project is live, first save the files with kontiki exec", name)
 	}
+}
+
+// suggestedVolume matches the name of the volume in the fix of a warning.
+var suggestedVolume = regexp.MustCompile(`volumes: \{(\w+): \{\}\}`)
+
+// takenVolumeNames returns the names of the application's volumes, and those that warnings have suggested for other services.
+func (c *converter) takenVolumeNames() (names []string) {
+	for key, v := range c.project.Volumes {
+		names = append(names, VolumeName(key), VolumeName(v.Name))
+	}
+	for _, m := range suggestedVolume.FindAllStringSubmatch(strings.Join(c.app.Warnings, "\n"), -1) {
+		names = append(names, m[1])
+	}
+	return names
 }
 
 // dependsOn reports whether the service lists another one in depends_on.
