@@ -1,6 +1,9 @@
 package detect
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestJava(t *testing.T) {
 	const spring = "<artifactId>spring-boot-maven-plugin</artifactId>"
@@ -122,6 +125,8 @@ func TestRustVariablesWithADataFileGetAWarning(t *testing.T) {
 	checkCases(t, map[string]productionCase{
 		"constant":      {crate(lookup + write), []string{"in orders.csv (src/main.rs)", `["data:/data"]`, "SHOP_ORDERS=/data/orders.csv", "!VOLUME"}},
 		"literal":       {crate(`env::var("STATE").unwrap_or("state.json".into());` + write), []string{"STATE=/data/state.json"}},
+		"own constant":  {crate(write) + files("src/store.rs", `const ORDERS: &str = "OWN";`+lookup), []string{"setting OWN=/data/orders.csv"}},
+		"no constant":   {crate(strings.Replace(lookup, "ORDERS", "OTHER", 1) + write), silent},
 		"only read":     {crate(lookup), silent},
 		"in the source": {crate(lookup+write) + files("orders.csv", ""), silent},
 		"settings":      {crate(`env::var("CONFIG").unwrap_or("shop.json".into());` + write), silent},

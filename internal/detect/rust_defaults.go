@@ -68,6 +68,19 @@ func (p *project) rustDefaults(sources []sourceFile) (all []optionDefault) {
 	return all
 }
 
+// rustStrings returns the first value of each constant that is a single word, by NAME and by FILE:NAME.
+func rustStrings(sources []sourceFile) map[string]string {
+	constant, values := regexp.MustCompile(`\b(?:const|static) (\w+): [^=\n]+=\s*"(\w+)";`), map[string]string{}
+	for _, s := range sources {
+		for _, m := range constant.FindAllStringSubmatch(s.text, maxMatches) {
+			for _, key := range []string{m[1], s.name + ":" + m[1]} {
+				values[key] = cmp.Or(values[key], m[2])
+			}
+		}
+	}
+	return values
+}
+
 // reportRustDataFiles warns about the variables whose default is a data file that the source lacks, if the code writes files.
 func (p *project) reportRustDataFiles(sources []sourceFile) {
 	const lookup = `\bvar(?:_os)?\((?:\w+::)*(?:"(\w+)"|(\w+))\)[^;"]{0,80}?\.unwrap_or[^;",]{0,60}` + dataFile
@@ -78,14 +91,10 @@ func (p *project) reportRustDataFiles(sources []sourceFile) {
 		return
 	}
 	var found, assignments []string
+	constants := rustStrings(sources)
 	for _, s := range sources {
 		for _, m := range regexp.MustCompile(lookup).FindAllStringSubmatch(s.text, 10) {
-			variable, file := m[1], m[3]
-			for _, other := range append([]sourceFile{s}, sources...) {
-				if variable == "" {
-					variable = find(`\b(?:const|static) `+m[2]+`: [^=\n]+=\s*"(\w+)";`, other.text)
-				}
-			}
+			variable, file := cmp.Or(m[1], constants[s.name+":"+m[2]], constants[m[2]]), m[3]
 			if _, set := p.spec.Env[variable]; !set && variable != "" && !p.has(file) && !p.mayBeKept(file, "") && !strings.Contains(p.start, variable+"=") &&
 				find(`(?i)(conf|settings|secret|credential|key|cache|te?mp|(?:\b|_)logs?(?:\b|_))`, variable+" "+file) == "" {
 				found, assignments = append(found, file+" ("+s.name+")"), append(assignments, variable+"=/data/"+path.Base(file))
