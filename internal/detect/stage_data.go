@@ -66,12 +66,19 @@ func (p *project) volumesFix(volumes ...string) string {
 	return list + " to kontiki.yaml"
 }
 
-// reportDatabaseVariables warns about the project's variables that name an SQLite file outside the volumes.
+// reportDatabaseVariables warns about the first few of the project's variables that name an SQLite file outside the volumes.
 func (p *project) reportDatabaseVariables(stage Stage) {
 	const value = `\A(?:file:(?://)?|(?:jdbc:)?sqlite[\w+]*:(?:///|//)?)?([\w./-]*\w\.(?:db|sqlite3?))(?:\?.*)?\z`
+	if strings.Contains(strings.Join(p.warnings, ""), "Laravel's SQLite") {
+		return
+	}
+	limit := len(p.warnings) + 3
 	for _, name := range slices.Sorted(maps.Keys(stage.variables)) {
+		if len(p.warnings) == limit {
+			return
+		}
 		file := find(value, stage.variables[name])
-		if file == "" || find(`(?i)(host|server|addr|cache|te?mp|test|geo)`, name) != "" || strings.Contains(strings.Join(p.warnings, ""), "Laravel's SQLite") {
+		if file == "" || find(`(?i)(host|server|addr|cache|te?mp|test|geo)`, name) != "" {
 			continue
 		}
 		// The application decides what a path is relative to, and another base image may declare a volume outside the working directory.

@@ -2,6 +2,7 @@ package detect
 
 import (
 	"path"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -73,5 +74,15 @@ func TestFixesNameAnUnusedVolume(t *testing.T) {
 	}
 	if got := volumeName("/other", spec, nil); got != "data" {
 		t.Errorf("the volume at a mounted path is named %s", got)
+	}
+}
+
+func TestOnlyAFewDatabaseVariablesGetAWarning(t *testing.T) {
+	env := map[string]string{}
+	for i := range 2000 {
+		env["DB"+strconv.Itoa(i)] = "/srv/a.db"
+	}
+	if got := ServiceWarnings("FROM node\nCMD node app.js", treeOf(""), specWithPort(), env, nil, nil); len(got) != 3 {
+		t.Errorf("got %d warnings", len(got))
 	}
 }
