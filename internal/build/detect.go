@@ -120,7 +120,7 @@ func (a application) inspectDetected(found agent.Inspection, plan *detect.Plan) 
 	} else if !plan.HasServices() {
 		found.Kind = fsm.ArtifactImage
 	}
-	found.Warnings = slices.Concat(a.removals(found, a.d), lfsWarnings(a.survey, nil, a.d), plan.Warnings)
+	found.Warnings = slices.Concat(a.removals(found, a.d), lfsWarnings(a.survey, nil, a.d), detect.UrgentFirst(plan.Warnings))
 	if plan.HasServices() {
 		found.Declare = func(ctx context.Context, variables map[string]string, secrets agent.Secrets, _ func(context.Context, io.Reader) (fsm.Held, error)) (agent.Declaration, error) {
 			return a.declareProcesses(ctx, plan, variables, secrets)

@@ -216,3 +216,12 @@ func TestJobsDoNotInheritApachesStopSignal(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+func TestGeneratedBuildWarnsOfDataLossFirst(t *testing.T) {
+	tree := flaskTree(map[string]string{"Procfile": "web: flask run", "app.py": "sqlite3.connect('shop.db')", "kontiki.yaml": "replicas: 2",
+		"fly.toml": "[env]\nTITLE = 'shop'", "views.py": "app.config['UPLOAD_FOLDER'] = 'uploads'"})
+	found, err := Sources{}.Inspect(t.Context(), treeOf(t, tree), uploadOf(t, "", &api.Spec{}))
+	if w := found.Warnings; err != nil || len(w) < 3 || !strings.Contains(w[0], "SQLite") || !strings.Contains(w[1], "uploads") {
+		t.Errorf("got %q, %v", w, err)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -361,4 +362,19 @@ func (p *project) because(format string, args ...any) {
 // warn records a problem that does not prevent the deployment. The text must include a fix.
 func (p *project) warn(format string, args ...any) {
 	p.warnings = append(slices.Clip(p.warnings), fmt.Sprintf(format, args...))
+}
+
+// UrgentFirst returns the warnings with those about data loss and exposure first, because a deployment stores only the
+// beginning of a long list.
+func UrgentFirst(warnings []string) []string {
+	urgent := regexp.MustCompile(`(is|are) lost|without TLS|stays publi|visitors can download`)
+	var first, rest []string
+	for _, warning := range warnings {
+		if urgent.MatchString(warning) {
+			first = append(first, warning)
+		} else {
+			rest = append(rest, warning)
+		}
+	}
+	return append(first, rest...)
 }

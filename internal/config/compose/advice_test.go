@@ -133,3 +133,14 @@ func TestAdviceNamesAnUnusedVolume(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceOnDataLossAndExposureComesFirst(t *testing.T) {
+	got := mustLoad(t, files{"Dockerfile": "FROM node\nCMD node app.js\nENV STATE=/data", "site/a.html": "x",
+		"compose.yaml": "services: {other: {image: a, ports: ['8081:80'], volumes: ['./site:/site']}, web: {build: ., ports: ['80:80']}}"}, Options{}).Warnings
+	if len(got) != 3 {
+		t.Fatalf("got %q", got)
+	}
+	for i, want := range []string{"without TLS", "no volume keeps /data", "is copied from the source"} {
+		contains(t, got[i], want)
+	}
+}

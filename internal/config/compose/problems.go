@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/detect"
 	"kontiki/internal/secret"
 )
 
@@ -117,6 +118,7 @@ func (l *loader) result() (*App, error) {
 		unset = l.withExample("these variables are not set and default to an empty string: "+listVariables(l.unset)+". Set them with kontiki env set", l.defaultEnvFile())
 		l.app.Warnings = append(l.app.Warnings, unset)
 	}
+	l.app.Warnings = detect.UrgentFirst(l.app.Warnings)
 	mask := l.masker()
 	for _, lines := range [][]string{l.app.Notes, l.app.Warnings} {
 		for i, line := range lines {
