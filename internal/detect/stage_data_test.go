@@ -86,3 +86,13 @@ func TestOnlyAFewDatabaseVariablesGetAWarning(t *testing.T) {
 		t.Errorf("got %d warnings", len(got))
 	}
 }
+
+func TestOnlyTheFirstModesAndDumpsAreChecked(t *testing.T) {
+	dockerfile, tree := "FROM php:apache\nCOPY . /var/www/html\n", files(".dockerignore", "1*.sql")
+	for i := 100; i <= 200; i++ {
+		dockerfile, tree = dockerfile+"ENV A"+strconv.Itoa(i)+"_ENV=dev\n", tree+files(strconv.Itoa(i)+".sql", "")
+	}
+	if got := SourceWarnings(dockerfile, treeOf(tree), specWithPort(), nil); len(got) != 1 || !strings.Contains(got[0], "A109_ENV with") {
+		t.Errorf("got %q", got)
+	}
+}

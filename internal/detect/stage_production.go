@@ -70,7 +70,8 @@ func (p *project) reportDevelopmentImage(dockerfile string, stage Stage) {
 		name, value, _ := strings.Cut(assignment, "=")
 		env[name] = strings.Trim(value, "'")
 	}
-	modes := slices.DeleteFunc(DevelopmentModes(env), func(name string) bool {
+	modes := DevelopmentModes(env)
+	modes = slices.DeleteFunc(modes[:min(len(modes), 10)], func(name string) bool {
 		_, set := p.spec.Env[name]
 		return set || find(`\b(`+name+`=["']?\w)`, scripts+cmp.Or(manifest, p.read("package.json"))) != "" // the command may override it
 	})
@@ -118,7 +119,8 @@ func (p *project) reportServedFiles(dockerfile string, stage Stage) {
 		return
 	}
 	ignored := strings.Fields(p.read(".dockerignore"))
-	private := slices.DeleteFunc(p.glob(append([]string{"*.sql", "*.db", "*.sqlite", "*.sqlite3"}, composeFiles...)...), func(name string) bool {
+	private := p.glob(append([]string{"*.sql", "*.db", "*.sqlite", "*.sqlite3"}, composeFiles...)...)
+	private = slices.DeleteFunc(private[:min(len(private), 100)], func(name string) bool {
 		return slices.ContainsFunc(ignored, func(pattern string) bool {
 			matched, _ := path.Match(path.Base(pattern), name)
 			return matched
