@@ -166,7 +166,8 @@ func (a application) inspect(ctx context.Context, found agent.Inspection) (agent
 			return agent.Inspection{}, err
 		}
 		procfile, err := a.unusedProcfile(ctx)
-		found.Warnings = slices.Concat(moved, s.removals(found, d), lfsWarnings(survey, nil, d), found.Warnings, procfile)
+		advice := detect.UrgentFirst(slices.Concat(found.Warnings, procfile, a.dockerfileWarnings(ctx, found.Env)))
+		found.Warnings = slices.Concat(moved, s.removals(found, d), lfsWarnings(survey, nil, d), advice)
 		return found, err
 	}
 	site, err := survey.Site(ctx, build.Output)
