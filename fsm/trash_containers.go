@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -22,7 +24,10 @@ func (e *TrashEntry) FromContainer() bool { return strings.HasPrefix(e.Reason, T
 // ContainerDataVolume names the volume in which the data of a service's removed container is saved.
 func ContainerDataVolume(service, container string) string {
 	name := notInVolumeName.ReplaceAllString(strings.ToLower("container-"+service), "-")
-	return strings.TrimSuffix(name[:min(len(name), 35)], "-") + "-" + container[:min(len(container), 12)]
+	if len(name) > 35 || name != "container-"+service { // the limit per service tells services apart by this name
+		name = fmt.Sprintf("%s-%.3x", strings.TrimSuffix(name[:min(len(name), 28)], "-"), sha256.Sum256([]byte(service)))
+	}
+	return strings.TrimSuffix(name, "-") + "-" + container[:min(len(container), 12)]
 }
 
 // DataIsDisposable reports whether what d's containers write outside their volumes is meant to be discarded. In a named

@@ -50,3 +50,14 @@ func TestScalingAServiceDoesNotMakeItsDataDisposable(t *testing.T) {
 		}
 	}
 }
+
+func TestEachServiceHasItsOwnNameForSavedData(t *testing.T) {
+	seen := map[string]bool{}
+	for _, service := range []string{"", "db-1", "db_1", "DB-1", "customer-portal-reporting-api", "customer-portal-reporting-db"} {
+		name := fsm.ContainerDataVolume(service, "0123456789abcdef")
+		if err := fsm.CheckVolumeName(name); err != nil || seen[name] {
+			t.Errorf("service %q gets the name %s: %v", service, name, err)
+		}
+		seen[name] = true
+	}
+}

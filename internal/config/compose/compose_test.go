@@ -454,6 +454,10 @@ volumes: {nfs: {driver_opts: {type: nfs}}, named: {name: Other_Name}}`, mount)
 	contains(t, fmt.Sprint(err), "would map to the same volume, x-y")
 	_, err = Load(files{"compose.yaml": "services: {a: {image: a, volumes: ['old:/a', 'pg:/b']}}\nvolumes: {old: {name: pg}, pg: }"}.tree(), Options{})
 	contains(t, fmt.Sprint(err), "would map to the same volume, pg")
+	split := mustLoad(t, files{"compose.yaml": "services: {a: {image: a, volumes: ['data:/a', 'old:/b']}}\nvolumes: {data: , old: {name: shop_data}}"}, Options{Project: "shop"})
+	contains(t, fmt.Sprint(split.Warnings), "both refer to shop_data")
+	merged := mustLoad(t, files{"compose.yaml": "services: {a: {image: a, volumes: ['x_y:/a', 'x-y:/b']}}\nvolumes: {x_y: {driver: nfs}, x-y: {driver: nfs}}"}, Options{})
+	contains(t, fmt.Sprint(merged.Warnings), "map to the same Docker volume")
 }
 
 func TestServicesOverlapOnlyIfTheFileAsksForIt(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"path"
@@ -137,7 +138,17 @@ func (s *service) mountVolume(v types.ServiceVolumeConfig, at origin) {
 			m.Driver = declared.Driver
 		}
 		s.compose.Mounts = append(s.compose.Mounts, m)
+		key := fmt.Sprint(name, " ", m.Driver, " ", m.Options) // no managed volume has such a name
+		if other, taken := s.volumes[key]; taken && other != declared.Name {
+			s.warn(at, "the volumes %s and %s map to the same Docker volume, and share their data. Rename one of them", other, declared.Name)
+		}
+		s.volumes[key] = declared.Name
 		return
+	}
+	for other, otherSource := range s.volumes {
+		if otherSource == declared.Name && other != name {
+			s.warn(at, "the volumes %s and %s both refer to %s, but are created separately. Use one of them in all services", other, name, declared.Name)
+		}
 	}
 	if bool(declared.External) && !slices.Contains(s.Volumes, name) && !s.Partial {
 		s.warn(at, "the external volume %s is treated as a project volume, and is created empty if it does not exist", name)
