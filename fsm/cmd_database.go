@@ -219,7 +219,7 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 		return set || ofProject || slices.ContainsFunc(s.AttachedDatabases(p.Name), func(w *Deployment) bool { return w.Variable() == name })
 	}
 	hasService := func(name string) bool {
-		return slices.ContainsFunc(s.Workloads(live), func(w *Deployment) bool { return w.answersTo(name) }) || live != nil && live.Member(name) != nil
+		return slices.ContainsFunc(s.Workloads(live), func(w *Deployment) bool { return w.answersTo(name) || slices.Contains(w.Spec.Network.Links, name) }) || live != nil && live.Member(name) != nil
 	}
 	mounted := func(volume string) bool { return len(s.volumeUsers(p, []string{volume})) > 0 }
 	hasVolume := func(name string) bool {
@@ -261,7 +261,7 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 		return errs.New(errs.NotFound, "project %q has no volume %s to reuse", p.Name, volume).WithField("reuse_volume").
 			WithHint("select its database with --name, or restore it from the trash first; see kontiki volume trash list %s", p.Name)
 	}
-	if other := s.unstartedDatabase(p, func(variable string) bool { return variable == db.Variable }); other != "" && !b.ReuseVolume {
+	if other := s.unstartedDatabase(p, func(_, variable string) bool { return variable == db.Variable }); other != "" && !b.ReuseVolume {
 		return errs.New(errs.Exists, "%s belongs to the restored database in volume %s, and the new one would be empty", db.Variable, other).WithField("variable").
 			WithHint("start the restored one: `%s`. To add an empty one, choose another --variable, or remove that volume with kontiki volume delete", p.VolumeWriters[other].AddCommand(p.Name, other))
 	}

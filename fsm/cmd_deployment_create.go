@@ -126,7 +126,7 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, code eventCode, a
 	}
 	if p := s.Project(b.Project); p != nil {
 		d.Spec.Env = envOver(p.Env, d.Spec.Env)
-		if err := cmp.Or(d.Spec.validateEnv(t.level()), s.checkUnstartedDatabase(p, d)); err != nil {
+		if err := d.Spec.validateEnv(t.level()); err != nil {
 			return nil, err
 		}
 	} else if !b.Create {

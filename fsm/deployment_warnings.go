@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // MetadataVolumeWarning is the key in Deployment.PhaseMetadata for a warning about data that the deployment does not keep or mount.
@@ -21,7 +22,7 @@ func MetadataSourceWarnings() []string {
 func (d *Deployment) Warnings() (out []string) {
 	for _, key := range slices.Concat(MetadataSourceWarnings(), []string{MetadataVolumeWarning, MetadataSnapshotWarning, MetadataDatabaseWarning}) {
 		if text := d.PhaseMetadata[key]; text != "" {
-			out = append(out, text)
+			out = append(out, strings.TrimSuffix(text, "; …"))
 		}
 	}
 	return out

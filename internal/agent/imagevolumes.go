@@ -31,7 +31,7 @@ func (st *step) declare(ctx context.Context, art *fsm.Artifact, spec fsm.Spec) e
 	art.Image.Declares = fsm.Declared(volumes)
 	for _, said := range describeVolumes(&d) {
 		if strings.HasSuffix(said, dataIsLost) && !d.Preview && !d.OneShot && d.Spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
-			st.log.warn(fsm.MetadataVolumeWarning, said)
+			st.log.warn(fsm.MetadataVolumeWarning, said+". If that is intended, list the paths under tmpfs")
 		} else {
 			st.log.line("info", said)
 		}
@@ -67,7 +67,9 @@ func describeVolumes(d *fsm.Deployment) []string {
 		kept = append(kept, v.Path)
 	}
 	lost := slices.DeleteFunc(slices.Clone(declared), func(path string) bool {
-		return slices.ContainsFunc(d.Spec.Container.NamedVolumes(), func(v fsm.Volume) bool { return v.Path == path })
+		c := d.Spec.Container
+		return slices.ContainsFunc(c.NamedVolumes(), func(v fsm.Volume) bool { return v.Path == path }) || slices.Contains(c.Runtime.Tmpfs, path) ||
+			slices.ContainsFunc(c.Options().Mounts, func(m fsm.Mount) bool { return m.Target == path })
 	})
 	switch {
 	case len(kept) == 0 && (d.KeepsImageData() || len(lost) == 0):

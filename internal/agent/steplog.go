@@ -162,6 +162,9 @@ func (l *stepLog) warnOfSource(warnings []string) {
 		l.line("info", "warning: "+text)
 		text = errs.Line(l.masked(text))
 		if l.metadata[keys[l.warningKey]] != "" && len(l.metadata[keys[l.warningKey]])+len("; "+text) > maxWarning && l.warningKey < len(keys)-1 {
+			if l.warningKey == 0 {
+				l.metadata[keys[0]] += "; …" // clients before 0.4.0 read only this key
+			}
 			l.warningKey++
 		}
 		if key := keys[l.warningKey]; l.warningKey == len(keys)-1 {

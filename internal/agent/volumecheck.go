@@ -243,7 +243,7 @@ func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
 	if d.Status != fsm.StatusRunning {
 		return nil
 	}
-	if err := s.CheckVolumeChange(d); err != nil {
+	if err := cmp.Or(s.CheckVolumeChange(d), s.CheckRestoredDatabases(d)); err != nil {
 		return err
 	}
 	var unmounted []string

@@ -245,7 +245,7 @@ func legacyPlanRequest(in api.Deploy, content upload.Content) client.PlanRequest
 func (d *deployCmd) showPlan(plan api.Plan, content upload.Content) error {
 	warnings := append([]string{}, content.Warnings...)
 	if content.Detected != nil {
-		warnings = append(warnings, content.Detected.Warnings...)
+		warnings = append(warnings, forProject(plan, content).Detected.Warnings...)
 	}
 	if d.app.JSON && (d.dryRun || !d.detach) { // with --detach, the deployment is the only JSON document
 		return d.app.PrintJSON(map[string]any{"plan": plan, "files": content.Files, "bytes": content.Bytes, "left_out": append([]string{}, content.Excluded...),

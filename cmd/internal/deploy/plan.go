@@ -65,13 +65,18 @@ func fetchPlan(ctx context.Context, c *client.Client, project string, in *api.De
 
 // renderPlan formats a deployment plan with one line per change: + adds, ~ replaces, - removes.
 func renderPlan(plan api.Plan, content upload.Content) string {
+	return planLines(plan.Project, plantext.Deployment(plan, describeContent(forProject(plan, content))))
+}
+
+// forProject adjusts the warnings of a generated build to the project's variables and live data.
+func forProject(plan api.Plan, content upload.Content) upload.Content {
 	if content.Detected != nil {
 		content.Detected = content.Detected.WithVariables(plan.Variables)
 	}
 	if content.Detected != nil && plan.Replaces != nil && !plan.Replaces.OnlyDatabases && !plan.Preview {
 		content.Detected = content.Detected.Replacing(detect.Live{Project: plan.Project, ImageVolumes: slices.Concat(plan.ImageData, plan.LeavesData), Unmounted: plan.UnmountedData})
 	}
-	return planLines(plan.Project, plantext.Deployment(plan, describeContent(content)))
+	return content
 }
 
 // renderRollback is like renderPlan, for a redeployment of an earlier deployment.

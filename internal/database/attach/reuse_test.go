@@ -1,6 +1,7 @@
 package attach_test
 
 import (
+	"strings"
 	"testing"
 
 	"kontiki/errs"
@@ -106,7 +107,11 @@ func TestARestoredDatabaseKeepsItsVariable(t *testing.T) {
 	s.Must(t, s.restoreOldest())
 	const command = "kontiki db add shop postgres --name crm --reuse-volume"
 	deploy := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "app:1"}}}
-	s.requireRefused(deploy, errs.Conflict, command)
+	s.Must(t, deploy)
+	if err := s.State().CheckRestoredDatabases(s.State().Deployment(deploy.ID)); errs.CodeOf(err) != errs.Conflict || !strings.Contains(errs.From(err).Hint, command) {
+		t.Errorf("a deployment without the database: %v", err)
+	}
+	s.Must(t, fsm.DeploymentCancel{ID: deploy.ID})
 	s.requireRefused(s.addCommand(attach.Options{Engine: fsm.EnginePostgres, Variable: "CRM_DSN"}), errs.Exists, command)
 	o, err := attach.Options{Engine: fsm.EnginePostgres, Service: "crm"}.Reusing(s.State().Project("shop"))
 	if err != nil || o.Variable != "CRM_DSN" {
@@ -115,7 +120,11 @@ func TestARestoredDatabaseKeepsItsVariable(t *testing.T) {
 	b := s.reuse(o)
 	s.apply(b, b.ID)
 	s.requireRefused(s.reuse(o), errs.Exists, "cannot reuse volume crm-data") // without offering an empty database
+	deploy.ID = fsm.NewID()
 	s.Must(t, deploy)
+	if err := s.State().CheckRestoredDatabases(s.State().Deployment(deploy.ID)); err != nil {
+		t.Errorf("a deployment with the database: %v", err)
+	}
 }
 
 func TestAFirstDeploymentReportsTheRestoredVolumesThatItOmits(t *testing.T) {
