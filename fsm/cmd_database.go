@@ -230,7 +230,11 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 	for i := 2; hasService(name) || hasVolume(strings.Replace(volume, db.Service, name, 1)); i++ {
 		name = db.Service + strconv.Itoa(i)
 	}
-	for i := 0; hasVariable(variable); i++ {
+	restored := func(name string) bool {
+		volume, _, _ := s.unstartedDatabase(p, func(_, variable string) bool { return variable == name })
+		return volume != ""
+	}
+	for i := 0; hasVariable(variable) || restored(variable); i++ {
 		variable = strings.ToUpper(strings.ReplaceAll(name, "-", "_")) + strings.Repeat("_", i+1) + "URL"
 	}
 	offer := "kontiki db add " + p.Name + " " + string(db.Engine) + " --name " + name + " --variable " + variable
@@ -261,9 +265,9 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 		return errs.New(errs.NotFound, "project %q has no volume %s to reuse", p.Name, volume).WithField("reuse_volume").
 			WithHint("select its database with --name, or restore it from the trash first; see kontiki volume trash list %s", p.Name)
 	}
-	if other := s.unstartedDatabase(p, func(_, variable string) bool { return variable == db.Variable }); other != "" && !b.ReuseVolume {
+	if other, _, command := s.unstartedDatabase(p, func(_, variable string) bool { return variable == db.Variable }); other != "" && !b.ReuseVolume {
 		return errs.New(errs.Exists, "%s belongs to the restored database in volume %s, and the new one would be empty", db.Variable, other).WithField("variable").
-			WithHint("start the restored one: `%s`. To add an empty one, choose another --variable, or remove that volume with kontiki volume delete", p.VolumeWriters[other].AddCommand(p.Name, other))
+			WithHint("start the restored one: `%s`. To add an empty one, choose another --variable, or remove that volume with kontiki volume delete", command)
 	}
 	return nil
 }
@@ -364,6 +368,8 @@ func (b DatabaseRemove) Derive(s *State) (*Deployment, error) {
 		return nil, errs.New(errs.Conflict, "a failover of project %q is in progress", p.Name).WithHint("try again when it has finished")
 	case g != nil && !s.staying(g.PrimaryNode()) && s.hasStandby(g): // only the primary's volume goes to the trash
 		return nil, g.primaryLeaves()
+	case s.hasOneService(p.Name) && s.restoredAddCommand(p) != "":
+		return nil, errs.New(errs.Conflict, "database %s is the only service of project %q", w.Service, p.Name).WithHint("start the restored database first: %s", s.restoredAddCommand(p))
 	case s.hasOneService(p.Name):
 		return nil, errs.New(errs.Conflict, "database %s is the only service of project %q", w.Service, p.Name).
 			WithHint("delete the project, which moves the data to the trash and permanently deletes its snapshots: kontiki projects delete %s", p.Name)

@@ -153,6 +153,9 @@ func (s *State) Database(p *Project, service string, engines ...DatabaseEngine) 
 	case len(engines) > 0:
 		return Database{}, errs.New(errs.NotFound, "project %q has no %s database", p.Name, engines[0]).WithHint("add one: kontiki db add %s %s", p.Name, engines[0])
 	}
+	if command := s.restoredAddCommand(p); command != "" {
+		return Database{}, errs.New(errs.NotFound, "project %q has no database", p.Name).WithHint("start the restored one: %s", command)
+	}
 	return Database{}, errs.New(errs.NotFound, "project %q has no database", p.Name).WithHint("add one: kontiki db add %s postgres", p.Name)
 }
 

@@ -21,9 +21,34 @@ type Replay struct {
 
 // IncompleteReplay describes an automatic restore that could not roll a database forward to its last archived commit.
 type IncompleteReplay struct {
-	Until      Time   `json:"until"` // the time up to which the data was recovered
-	Error      string `json:"error"`
-	RestoredAt Time   `json:"restored_at"`
+	Until Time   `json:"until"` // the time up to which the data was recovered
+	Error string `json:"error"`
+	// RestoredAt is when the restore was completed or, with Snapshot, when a database first ran on its data.
+	RestoredAt Time `json:"restored_at"`
+	// Snapshot is set if the restored snapshot was not rolled forward at all, because no service ran its database.
+	Snapshot uint64 `json:"snapshot,omitempty"`
+}
+
+// incompleteReplayFor is how long an IncompleteReplay is reported.
+const incompleteReplayFor = Time(24 * hour)
+
+// PendingReplay returns a volume's IncompleteReplay while it is to be reported, or nil. Later, recovering its commits would discard too much.
+func (r VolumeRecord) PendingReplay(now Time) *IncompleteReplay {
+	if x := r.IncompleteReplay; x != nil && r.Missing == "" && now < x.RestoredAt+incompleteReplayFor {
+		return x
+	}
+	return nil
+}
+
+// SkippedBase returns the snapshot from which the database's data was restored without its WAL, and its volume; see IncompleteReplay.Snapshot.
+func (s *State) SkippedBase(db *Deployment) (v *VolumeSnapshot, volume string) {
+	p := s.Project(db.Project)
+	for _, r := range p.Volumes {
+		if x := r.PendingReplay(s.LogTime); x != nil && x.Snapshot != 0 && db.mounts(r.Name) {
+			return s.VolumeSnapshot(p.Name, x.Snapshot), r.Name
+		}
+	}
+	return nil, ""
 }
 
 // incompleteReplay returns what a restore that is completing has left out of a volume, or nil.
@@ -33,6 +58,9 @@ func (t *tx) incompleteReplay(project string, r Restore, volume string) *Incompl
 		if x.Volume == volume && x.Error != "" && v != nil {
 			return &IncompleteReplay{Until: cmp.Or(x.Until, v.Instant()), Error: x.Error, RestoredAt: t.now}
 		}
+	}
+	if r.Recovery && v != nil && v.HasBase(volume) && !v.sharesBase(volume) && !t.state().VolumeInUse(project, volume) && !t.state().replacedSince(v, volume) {
+		return &IncompleteReplay{Until: v.Instant(), Error: "no service ran the database, so its WAL was not replayed", RestoredAt: t.now, Snapshot: v.Number}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -20,34 +21,60 @@ func (w VolumeWriter) AddCommand(project, volume string) string {
 	return command
 }
 
-// unstartedDatabase returns a restored volume of a database from kontiki db add that no service uses, and that matches.
-func (s *State) unstartedDatabase(p *Project, matches func(volume, variable string) bool) (volume string) {
-	for _, name := range sortedKeys(p.VolumeWriters) {
-		if w := p.VolumeWriters[name]; w.Restored && w.Variable != "" && matches(name, w.Variable) && !s.VolumeInUse(p.Name, name) && len(nodesOf(p.Volumes, name)) > 0 {
-			return name
+// restoredWriter returns the database that wrote a volume which no service uses, if that volume was restored or is being restored.
+func (s *State) restoredWriter(p *Project, r VolumeRecord) VolumeWriter {
+	w := p.VolumeWriters[r.Name]
+	if v := s.VolumeSnapshot(p.Name, p.RecoverySnapshot(r)); v != nil {
+		w = v.WrittenBy[r.Name]
+	} else if !w.Restored {
+		return VolumeWriter{}
+	}
+	if s.VolumeInUse(p.Name, r.Name) {
+		return VolumeWriter{}
+	}
+	return w
+}
+
+// unstartedDatabase returns the first such database from kontiki db add that matches, with the command that starts it.
+func (s *State) unstartedDatabase(p *Project, matches func(volume, variable string) bool) (volume, variable, command string) {
+	for _, r := range p.Volumes {
+		if w := s.restoredWriter(p, r); w.Variable != "" && matches(r.Name, w.Variable) {
+			return r.Name, w.Variable, w.AddCommand(p.Name, r.Name)
 		}
 	}
-	return ""
+	return "", "", ""
+}
+
+// restoredAddCommand returns the command that starts one of the project's restored databases, or "".
+func (s *State) restoredAddCommand(p *Project) string {
+	_, _, command := s.unstartedDatabase(p, func(_, _ string) bool { return true })
+	return command
 }
 
 // CheckRestoredDatabases returns an error if w's deployment lacks the variable of such a database, because many applications then create
-// an empty one of their own. A compose file does not count as setting the variable, since it may pass on an empty one.
+// an empty one of their own. A compose file does not count as setting the variable, since it may pass on an empty one. It also refuses
+// to serve a database whose archived commits have not been recovered, because that recovery would discard the new ones.
 func (s *State) CheckRestoredDatabases(w *Deployment) error {
 	p, owner := s.Project(w.Project), s.Owner(w)
 	if p == nil || owner == nil || owner.Preview || owner.Operation != "" || owner.RollbackOf != "" {
 		return nil
 	}
-	volume := s.unstartedDatabase(p, func(volume, variable string) bool {
+	for _, db := range s.AttachedDatabases(p.Name) {
+		if v, _ := s.SkippedBase(db); v != nil {
+			return errs.New(errs.Conflict, "database %s has the data of snapshot %d, without the commits that were archived after it", db.Service, v.Number).
+				WithHint("run the command that `kontiki db status %s %s` prints, and deploy again", p.Name, db.Service)
+		}
+	}
+	volume, variable, command := s.unstartedDatabase(p, func(volume, variable string) bool {
 		_, set := owner.Spec.Env[variable]
 		return !set && !s.mountedBy(owner, volume) && !slices.ContainsFunc(s.AttachedDatabases(p.Name), func(db *Deployment) bool { return db.Variable() == variable })
 	})
 	if volume == "" {
 		return nil
 	}
-	writer := p.VolumeWriters[volume]
 	return errs.New(errs.Conflict, "the deployment would start without the restored database in volume %s", volume).
-		WithHint("run `%s`, and deploy again. To use another database, set %s with kontiki env set. If you do not need the data, remove it with kontiki volume delete",
-			writer.AddCommand(p.Name, volume), writer.Variable)
+		WithHint("once the volume is restored, run `%s`, and deploy again. To use another database, set %s with kontiki env set. If you do not need the data, run: kontiki volume delete %s %s",
+			command, variable, p.Name, volume)
 }
 
 func (s *State) mountedBy(owner *Deployment, volume string) bool {
@@ -64,7 +91,7 @@ func (s *State) UnmountedVolumes(w *Deployment) (unmounted []VolumeRecord) {
 		return nil
 	}
 	for _, r := range p.Volumes {
-		if !s.VolumeInUse(p.Name, r.Name) && !s.mountedBy(owner, r.Name) && p.VolumeWriters[r.Name].AddCommand(p.Name, r.Name) == "" &&
+		if !s.VolumeInUse(p.Name, r.Name) && !s.mountedBy(owner, r.Name) && cmp.Or(s.restoredWriter(p, r), p.VolumeWriters[r.Name]).AddCommand(p.Name, r.Name) == "" &&
 			!slices.ContainsFunc(unmounted, func(o VolumeRecord) bool { return o.Name == r.Name }) {
 			unmounted = append(unmounted, r)
 		}

@@ -69,7 +69,11 @@ func (p *Project) dropWriters() {
 
 // recordMount records in p that d has mounted the volume v on a node.
 func (t *tx) recordMount(p *Project, d *Deployment, v Volume, node string) {
-	p.record(v.Name, node).Path = v.Path
+	r := p.record(v.Name, node)
+	if r.Path = v.Path; r.IncompleteReplay != nil && r.IncompleteReplay.Snapshot != 0 && p.VolumeWriters[v.Name].Restored {
+		r.IncompleteReplay = new(*r.IncompleteReplay)
+		r.IncompleteReplay.RestoredAt = t.now
+	}
 	t.recordWriter(p, d, v)
 }
 

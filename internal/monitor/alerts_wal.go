@@ -8,18 +8,19 @@ import (
 	"kontiki/fsm"
 )
 
-// incompleteReplayFor is how long a restore that has left out archived commits is reported.
-const incompleteReplayFor = fsm.Time(24 * 60 * 60_000)
-
 // walAlerts returns alerts for WAL that cannot be archived, was dropped, or was left out by a restore.
 func (o View) walAlerts() (out []api.Alert) {
 	for p := range o.State.Projects("") {
 		var failing, dropped, incomplete, hints []string
 		var restoredAt fsm.Time
 		for _, r := range p.Volumes {
-			if x := r.IncompleteReplay; x != nil && r.Missing == "" && o.now() < x.RestoredAt+incompleteReplayFor {
+			if x := r.PendingReplay(o.now()); x != nil {
 				incomplete = append(incomplete, fmt.Sprintf("the database in volume %s was recovered up to %s (%s)", r.Name, alertTime(x.Until), x.Error))
-				hints = append(hints, api.RecoverCommitsHint(p.Name, o.State.PostgresServiceOf(p, r.Name), 0))
+				hint := api.RecoverCommitsHint(p.Name, o.State.PostgresServiceOf(p, r.Name), 0)
+				if x.Snapshot != 0 {
+					hint = "once the database runs, and before it gets traffic, run the command that `" + strings.TrimSpace("kontiki db status "+p.Name+" "+o.State.PostgresServiceOf(p, r.Name)) + "` prints"
+				}
+				hints = append(hints, hint)
 				restoredAt = max(restoredAt, x.RestoredAt)
 			}
 		}

@@ -3,6 +3,7 @@ package monitor
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -60,7 +61,7 @@ func TestARestoreThatStopsAtAGapRaisesAnAlert(t *testing.T) {
 	want(0, gap)
 	restore(fsm.Replay{Volume: "users", Until: 4e12})
 	want(0, gap)
-	want(incompleteReplayFor, "")
+	want(fsm.Time(24*time.Hour/time.Millisecond), "")
 	restore(fsm.Replay{Volume: "orders", Error: "gap"})
 	want(0, "the database in volume orders was recovered up to "+alertTime(v.Instant())+" (gap)")
 	restore(fsm.Replay{Volume: "orders", Until: 4e12})

@@ -135,6 +135,53 @@ func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 	})
 }
 
+// The cluster is restored from a backup that predates its database. The printed commands recover the commits after the last snapshot,
+// and no application starts before that.
+func TestPointInTimeRecoveryOfADatabaseThatIsNewerThanTheBackup(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	o := harness.SeparateHosts(t, 1)
+	o.Unprivileged = false
+	a := startArchived(t, o)
+	a.StoreSnapshotsInS3(t, dockertest.LANGateway.String())
+	backup := a.BackUp(t)
+	a.create()
+	a.AwaitS3(t, "shop")
+	a.awaitCopy("S3", a.insert(1, 10))
+	a.Nodes[0].Kill(t)
+	a.Restore(t, backup[0], backup[2], nil)
+	harness.ImportImage(t, a.Engines[0], "postgres", archivedImage)
+	harness.Await(t, "the volume is restored", 3*time.Minute, func() error {
+		volumes, err := a.Client(t).Volumes(t.Context(), "shop")
+		if err != nil || len(volumes.Items) != 1 || volumes.Items[0].Status != api.VolumeUnused {
+			return fmt.Errorf("the volumes are %+v: %v", volumes, err)
+		}
+		return nil
+	})
+	dir := t.TempDir()
+	attachedEngine{image: archivedImage, client: `exec psql "$DATABASE_URL" -c "$1"`, migrate: "INSERT INTO orders VALUES (11)"}.writeApplication(t, dir)
+	refused := func(want string) {
+		t.Helper()
+		deploy := a.Command(t, "deploy", dir, "--project", "shop", "--yes")
+		deploy.Stderr = nil
+		if out, err := deploy.CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
+			t.Fatalf("the deployment returned %v:\n%s", err, out)
+		}
+	}
+	refused("kontiki db add shop postgres --name db --reuse-volume")
+	added := a.messages("db", "add", "shop", "postgres", "--name", "db", "--reuse-volume")
+	refused("kontiki db status shop db")
+	_, command, found := strings.Cut(added, "run: kontiki db restore ")
+	if command, _, _ = strings.Cut(command, "\n"); !found {
+		t.Fatalf("db add printed:\n%s", added)
+	}
+	a.CLI(t, strings.Fields("db restore "+command+" --yes")...)
+	a.CLI(t, "deploy", dir, "--project", "shop", "--yes")
+	a.wantOrders("shop", "{[1,12)}")
+}
+
 // A database is moved, and its new node is lost. The failover recovers the commits after its last snapshot from the WAL on the other nodes,
 // although its target is killed during the replay. In a second failover, the replay fails, and the commits are recovered on request.
 func TestPointInTimeRecoveryAfterAMoveAndAFailover(t *testing.T) {

@@ -7,6 +7,8 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/database/archiver"
+	"kontiki/internal/secret"
+	"kontiki/internal/volume/remote"
 )
 
 func TestTheLatestTimeIsRefusedIfTheDatabaseCannotArchiveIt(t *testing.T) {
@@ -128,5 +130,45 @@ func TestTheLastSnapshotOfAMoveHasCommitsAfterItsDate(t *testing.T) {
 	}
 	if v.Trigger = fsm.SnapshotMove; passes(30_000, &v) || !passes(70_000, &v) {
 		t.Error("only a commit after the end of a move's snapshot passes it")
+	}
+}
+
+func TestADatabaseThatIsNewerThanTheBackupIsNotServedWithoutItsWAL(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.useS3()
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.write(2, 3)
+	v := *c.State().VolumeSnapshot("shop", 1)
+	v.S3, v.Volumes, v.Bases = remote.ProjectURL(c.State(), c.project()), []string{"db-data"}, []fsm.DatabaseBase{v.Bases[0]}
+	v.Bases[0].Service, v.Bases[0].Volume = "db", "db-data"
+	v.WrittenBy = map[string]fsm.VolumeWriter{"db-data": {Engine: fsm.EnginePostgres, Image: "postgres:17-bookworm", Variable: "DSN"}}
+	key, err := c.sealer().SealSecret(t.Context(), secret.ScopeSnapshots("crm"), "key")
+	must(t, err)
+	c.Must(t, fsm.SnapshotsImport{Project: "crm", Key: key, Last: 1, Snapshots: []fsm.VolumeSnapshot{v}, Volumes: []fsm.VolumeRecord{{Name: "db-data", Node: "n1"}}, Recover: true})
+	crm := func() *fsm.Project { return c.State().Project("crm") }
+	wantRefusal := func(hint string) {
+		t.Helper()
+		app := &fsm.Deployment{Project: "crm"}
+		if err := c.State().CheckRestoredDatabases(app); err == nil || !strings.Contains(errs.From(err).Hint, hint) {
+			t.Fatalf("a deployment gets %v, want %q", err, hint)
+		}
+	}
+	wantRefusal("--name db --reuse-volume") // also before the volume is restored
+
+	c.Must(t, fsm.RecoveryStart{ID: fsm.NewID(), Project: "crm", Volume: "db-data", Node: "n1"})
+	for r := crm().Restore; r.Active(); r = crm().Restore {
+		c.Must(t, fsm.RestoreReport{Project: "crm", ID: r.ID, Phase: r.Phase})
+	}
+	wantRefusal("--name db --reuse-volume")
+	if x := crm().Volumes[0].PendingReplay(c.State().LogTime); x == nil || x.Snapshot != 1 {
+		t.Fatalf("the skipped WAL is recorded as %+v", x)
+	}
+
+	db := *c.database().Workload
+	db.Project, db.Service, db.Spec.Container.Volumes = "crm", "db", []fsm.Volume{{Name: "db-data"}}
+	status := c.nodes["n1"].Status(t.Context(), c.State(), crm(), fsm.Database{Service: "db", Workload: &db})
+	if want := "kontiki db restore crm db --at 1970-01-01T00:00:00.301Z --switch"; !strings.Contains(strings.Join(status.Warnings, "; "), want) {
+		t.Errorf("the warnings are %q", status.Warnings)
 	}
 }

@@ -61,8 +61,23 @@ func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 	slices.SortFunc(out.Copies, func(x, y api.WALCopy) int {
 		return strings.Compare(strings.ToLower(x.Location), strings.ToLower(y.Location))
 	})
+	if from, volume := s.SkippedBase(db.Workload); from != nil {
+		out.Warnings = append(out.Warnings, v.skippedReplay(db, from, volume))
+	}
 	out.Warnings = append(out.Warnings, warnings(s, p, len(out.Ranges) == 0)...)
 	return out
+}
+
+// skippedReplay says how to recover the commits that follow a snapshot which was restored without its WAL.
+func (v survey) skippedReplay(db fsm.Database, from *fsm.VolumeSnapshot, volume string) string {
+	text := fmt.Sprintf("the database was restored from snapshot %d without its WAL", from.Number)
+	point, _, err := v.lastArchived(db, from, from, volume)
+	if err != nil {
+		return fmt.Sprintf("%s, and %s. To continue, which discards what it has written since, %s", text, errs.From(err).Message,
+			strings.Replace(errs.From(err).Hint, "--at ", "kontiki db restore "+strings.TrimSpace(from.Project+" "+db.Service)+" --switch --at ", 1))
+	}
+	return fmt.Sprintf("%s. To recover the later commits, which discards what it has written since, run: kontiki db restore %s --at %s --switch",
+		text, strings.TrimSpace(from.Project+" "+db.Service), point.Time.Std().UTC().Format(exactTime))
 }
 
 func warnings(s *fsm.State, p *fsm.Project, empty bool) (out []string) {
