@@ -130,6 +130,9 @@ func (u *user) finishOperations() {
 	w.until(patience, "every operation has ended", w.operating)
 	w.until(patience, "the database runs", w.engines.databaseDown)
 	w.until(patience, "each shared folder is on one node", w.foldersAsCommitted) // before a deployment places its services again
+	if s := w.latest(); storeOf(s) == nil && s.Project("shop") != nil && s.Project("shop").VolumeWriters[storeVolume].Restored {
+		u.submit(fsm.VolumeDelete{Project: "shop", Name: storeVolume}) // a deployment does not start without a restored database
+	}
 	u.deployUntilLive("last")
 	u.submit(fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"}) // the first start fails if a broken image went live while stopped
 	w.until(patience, "every operation has ended", w.operating)
