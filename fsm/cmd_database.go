@@ -219,7 +219,10 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 		return set || ofProject || slices.ContainsFunc(s.AttachedDatabases(p.Name), func(w *Deployment) bool { return w.Variable() == name })
 	}
 	hasService := func(name string) bool {
-		return slices.ContainsFunc(s.Workloads(live), func(w *Deployment) bool { return w.answersTo(name) || slices.Contains(w.Spec.Network.Links, name) }) || live != nil && live.Member(name) != nil
+		resolves := func(w *Deployment) bool { // a single container has its project's name, also in the projects that link to it
+			return w.answersTo(name) || !b.ReuseVolume && (w.Service == "" && name == p.Name || slices.Contains(w.Spec.Network.Links, name))
+		}
+		return slices.ContainsFunc(s.Workloads(live), resolves) || live != nil && live.Member(name) != nil
 	}
 	mounted := func(volume string) bool { return len(s.volumeUsers(p, []string{volume})) > 0 }
 	hasVolume := func(name string) bool {
@@ -264,6 +267,11 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 	case !hasVolume(volume) && b.ReuseVolume:
 		return errs.New(errs.NotFound, "project %q has no volume %s to reuse", p.Name, volume).WithField("reuse_volume").
 			WithHint("select its database with --name, or restore it from the trash first; see kontiki volume trash list %s", p.Name)
+	}
+	running := func(w *Deployment) bool { return w.Attached == "" && !w.Stopped && !w.OneShot }
+	if p.awaitsReplay(volume) && slices.ContainsFunc(s.ActiveWorkloads(p), running) {
+		return errs.New(errs.Conflict, "volume %s was restored without its archived commits, and the application would write to it before they are recovered", volume).
+			WithHint("run `kontiki stop %[1]s`, add the database, run the command that it prints, and then run `kontiki start %[1]s`", p.Name)
 	}
 	if other, _, command := s.unstartedDatabase(p, func(_, variable string) bool { return variable == db.Variable }); other != "" && !b.ReuseVolume {
 		return errs.New(errs.Exists, "%s belongs to the restored database in volume %s, and the new one would be empty", db.Variable, other).WithField("variable").

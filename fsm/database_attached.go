@@ -281,7 +281,7 @@ func (s *State) checkBesideDatabases(d *Deployment) error {
 
 // answersTo reports whether a name resolves to the workload in the project network.
 func (d *Deployment) answersTo(name string) bool {
-	names := append([]string{cmp.Or(d.Service, d.Project), d.Spec.Container.Options().Hostname}, d.Spec.Network.Aliases...)
+	names := append([]string{d.Service, d.Spec.Container.Options().Hostname}, d.Spec.Network.Aliases...)
 	for _, m := range d.Spec.Network.Networks {
 		names = append(names, m.Aliases...)
 	}

@@ -40,6 +40,20 @@ func (r VolumeRecord) PendingReplay(now Time) *IncompleteReplay {
 	return nil
 }
 
+// awaitsReplay reports whether a volume was restored without its WAL, and no database has run on it since.
+func (p *Project) awaitsReplay(volume string) bool {
+	return p.VolumeWriters[volume].Restored && slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool {
+		return r.Name == volume && r.IncompleteReplay != nil && r.IncompleteReplay.Snapshot != 0
+	})
+}
+
+// replaysFrom reports whether a snapshot's WAL may still be replayed, because a restore has skipped it.
+func (p *Project) replaysFrom(snapshot uint64, now Time) bool {
+	return slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool {
+		return r.IncompleteReplay != nil && r.IncompleteReplay.Snapshot == snapshot && (p.awaitsReplay(r.Name) || r.PendingReplay(now) != nil)
+	})
+}
+
 // SkippedBase returns the snapshot from which the database's data was restored without its WAL, and its volume; see IncompleteReplay.Snapshot.
 func (s *State) SkippedBase(db *Deployment) (v *VolumeSnapshot, volume string) {
 	p := s.Project(db.Project)
@@ -58,6 +72,10 @@ func (t *tx) incompleteReplay(project string, r Restore, volume string) *Incompl
 		if x.Volume == volume && x.Error != "" && v != nil {
 			return &IncompleteReplay{Until: cmp.Or(x.Until, v.Instant()), Error: x.Error, RestoredAt: t.now}
 		}
+	}
+	if p := t.state().Project(project); r.Recovery && p.awaitsReplay(volume) { // the data is restored a second time
+		i := slices.IndexFunc(p.Volumes, func(x VolumeRecord) bool { return x.Name == volume && x.IncompleteReplay != nil })
+		return p.Volumes[i].IncompleteReplay
 	}
 	if r.Recovery && v != nil && v.HasBase(volume) && !v.sharesBase(volume) && !t.state().VolumeInUse(project, volume) && !t.state().replacedSince(v, volume) {
 		return &IncompleteReplay{Until: v.Instant(), Error: "no service ran the database, so its WAL was not replayed", RestoredAt: t.now, Snapshot: v.Number}

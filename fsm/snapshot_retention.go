@@ -78,7 +78,8 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 		}
 		// A copy in a bucket that is no longer configured may still be needed, but displaces no other snapshot.
 		marked, counts := t.state().WithS3Status(v), t.state().HasCopy(v)
-		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number)
+		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number) ||
+			p.replaysFrom(v.Number, t.now)
 		now, usable := t.retentionTime(v), v.Restorable() || t.state().Repairable(v)
 		keep = keep || usable && (t.has(feature.SafetySnapshots) && v.held(now) ||
 			firstBases[v.Number] && now < v.FinishedAt+Time(min(policy.KeepDaily, recoveryDays))*Time(24*hour))

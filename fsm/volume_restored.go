@@ -56,14 +56,18 @@ func (s *State) restoredAddCommand(p *Project) string {
 // to serve a database whose archived commits have not been recovered, because that recovery would discard the new ones.
 func (s *State) CheckRestoredDatabases(w *Deployment) error {
 	p, owner := s.Project(w.Project), s.Owner(w)
-	if p == nil || owner == nil || owner.Preview || owner.Operation != "" || owner.RollbackOf != "" {
+	if p == nil || owner == nil || owner.Preview || w.Attached != "" {
 		return nil
 	}
+	newCode := owner.Operation == "" && (owner.RollbackOf == "" && owner.Rebuilds == "" || s.Promotes(owner))
 	for _, db := range s.AttachedDatabases(p.Name) {
-		if v, _ := s.SkippedBase(db); v != nil {
-			return errs.New(errs.Conflict, "database %s has the data of snapshot %d, without the commits that were archived after it", db.Service, v.Number).
-				WithHint("run the command that `kontiki db status %s %s` prints, and deploy again", p.Name, db.Service)
+		if v, _ := s.SkippedBase(db); v != nil && (newCode || owner.Operation == OperationStart) {
+			return errs.New(errs.Conflict, "database %s has the data of snapshot %d, and may lack commits that were archived after it", db.Service, v.Number).
+				WithHint("run the command that `kontiki db status %s %s` prints, and try again", p.Name, db.Service)
 		}
+	}
+	if !newCode {
+		return nil
 	}
 	volume, variable, command := s.unstartedDatabase(p, func(volume, variable string) bool {
 		_, set := owner.Spec.Env[variable]

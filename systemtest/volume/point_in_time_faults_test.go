@@ -137,7 +137,15 @@ func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 
 // The cluster is restored from a backup that predates its database. The printed commands recover the commits after the last snapshot,
 // and no application starts before that.
+func TestPointInTimeRecoveryOfAProjectThatIsNewerThanTheBackup(t *testing.T) {
+	testNewerDatabase(t, false)
+}
+
 func TestPointInTimeRecoveryOfADatabaseThatIsNewerThanTheBackup(t *testing.T) {
+	testNewerDatabase(t, true)
+}
+
+func testNewerDatabase(t *testing.T, applicationInBackup bool) {
 	t.Parallel()
 	if !harness.InNamespace(t) {
 		return
@@ -146,6 +154,11 @@ func TestPointInTimeRecoveryOfADatabaseThatIsNewerThanTheBackup(t *testing.T) {
 	o.Unprivileged = false
 	a := startArchived(t, o)
 	a.StoreSnapshotsInS3(t, dockertest.LANGateway.String())
+	dir := t.TempDir()
+	app := attachedEngine{image: archivedImage, client: "true"}
+	if app.writeApplication(t, dir); applicationInBackup {
+		a.CLI(t, "deploy", dir, "--project", "shop", "--yes")
+	}
 	backup := a.BackUp(t)
 	a.create()
 	a.AwaitS3(t, "shop")
@@ -160,25 +173,36 @@ func TestPointInTimeRecoveryOfADatabaseThatIsNewerThanTheBackup(t *testing.T) {
 		}
 		return nil
 	})
-	dir := t.TempDir()
-	attachedEngine{image: archivedImage, client: `exec psql "$DATABASE_URL" -c "$1"`, migrate: "INSERT INTO orders VALUES (11)"}.writeApplication(t, dir)
-	refused := func(want string) {
+	app.client, app.migrate = `exec psql "$DATABASE_URL" -c "$1"`, "INSERT INTO orders VALUES (11)"
+	app.writeApplication(t, dir)
+	refused := func(args []string, want string) {
 		t.Helper()
-		deploy := a.Command(t, "deploy", dir, "--project", "shop", "--yes")
-		deploy.Stderr = nil
-		if out, err := deploy.CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
-			t.Fatalf("the deployment returned %v:\n%s", err, out)
+		cmd := a.Command(t, args...)
+		cmd.Stderr = nil
+		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
+			t.Fatalf("%s returned %v:\n%s", args, err, out)
 		}
 	}
-	refused("kontiki db add shop postgres --name db --reuse-volume")
-	added := a.messages("db", "add", "shop", "postgres", "--name", "db", "--reuse-volume")
-	refused("kontiki db status shop db")
+	deploy, add := []string{"deploy", dir, "--project", "shop", "--yes"}, strings.Fields("db add shop postgres --name db --reuse-volume")
+	if refused(deploy, strings.Join(add, " ")); applicationInBackup {
+		refused(add, "kontiki stop shop")
+		a.CLI(t, "stop", "shop", "--yes")
+	}
+	added := a.messages(add...)
+	start := deploy
+	if applicationInBackup {
+		start = []string{"start", "shop"}
+	}
+	refused(start, "kontiki db status shop db")
 	_, command, found := strings.Cut(added, "run: kontiki db restore ")
 	if command, _, _ = strings.Cut(command, "\n"); !found {
 		t.Fatalf("db add printed:\n%s", added)
 	}
 	a.CLI(t, strings.Fields("db restore "+command+" --yes")...)
-	a.CLI(t, "deploy", dir, "--project", "shop", "--yes")
+	if applicationInBackup {
+		a.CLI(t, "start", "shop")
+	}
+	a.CLI(t, deploy...)
 	a.wantOrders("shop", "{[1,12)}")
 }
 

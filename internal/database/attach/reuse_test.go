@@ -143,3 +143,9 @@ func TestAFirstDeploymentReportsTheRestoredVolumesThatItOmits(t *testing.T) {
 		}
 	}
 }
+
+func TestADatabaseCannotHideItsApplication(t *testing.T) {
+	s := newShop(t)
+	s.deploy()
+	s.requireRefused(s.addCommand(attach.Options{Service: "shop"}), errs.Exists, "--name shop2")
+}

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -72,7 +73,9 @@ func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 func (v survey) skippedReplay(db fsm.Database, from *fsm.VolumeSnapshot, volume string) string {
 	text := fmt.Sprintf("the database was restored from snapshot %d without its WAL", from.Number)
 	point, _, err := v.lastArchived(db, from, from, volume)
-	if err != nil {
+	if errors.Is(err, errNoCommits) && v.unread() == "" && !db.Attached { // an added one keeps deployments from starting until it is restored again
+		return text + ", which has no later commits, so none were lost"
+	} else if err != nil {
 		return fmt.Sprintf("%s, and %s. To continue, which discards what it has written since, %s", text, errs.From(err).Message,
 			strings.Replace(errs.From(err).Hint, "--at ", "kontiki db restore "+strings.TrimSpace(from.Project+" "+db.Service)+" --switch --at ", 1))
 	}
