@@ -57,7 +57,7 @@ func (p *Project) replaysFrom(snapshot uint64, now Time) bool {
 // SkippedBase returns the snapshot from which the database's data was restored without its WAL, and its volume; see IncompleteReplay.Snapshot.
 func (s *State) SkippedBase(db *Deployment) (v *VolumeSnapshot, volume string) {
 	p := s.Project(db.Project)
-	for _, r := range p.Volumes {
+	for _, r := range s.Volumes(p) {
 		if x := r.PendingReplay(s.LogTime); x != nil && x.Snapshot != 0 && db.mounts(r.Name) {
 			return s.VolumeSnapshot(p.Name, x.Snapshot), r.Name
 		}

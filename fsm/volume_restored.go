@@ -60,14 +60,8 @@ func (s *State) CheckRestoredDatabases(w *Deployment) error {
 		return nil
 	}
 	newCode := owner.Operation == "" && (owner.RollbackOf == "" && owner.Rebuilds == "" || s.Promotes(owner))
-	for _, db := range s.AttachedDatabases(p.Name) {
-		if v, _ := s.SkippedBase(db); v != nil && (newCode || owner.Operation == OperationStart) {
-			return errs.New(errs.Conflict, "database %s has the data of snapshot %d, and may lack commits that were archived after it", db.Service, v.Number).
-				WithHint("run the command that `kontiki db status %s %s` prints, and try again", p.Name, db.Service)
-		}
-	}
-	if !newCode {
-		return nil
+	if err := s.checkReplayed(p.Name); err != nil || !newCode {
+		return err
 	}
 	volume, variable, command := s.unstartedDatabase(p, func(volume, variable string) bool {
 		_, set := owner.Spec.Env[variable]
@@ -79,6 +73,20 @@ func (s *State) CheckRestoredDatabases(w *Deployment) error {
 	return errs.New(errs.Conflict, "the deployment would start without the restored database in volume %s", volume).
 		WithHint("once the volume is restored, run `%s`, and deploy again. To use another database, set %s with kontiki env set. If you do not need the data, run: kontiki volume delete %s %s",
 			command, variable, p.Name, volume)
+}
+
+// checkReplayed returns an error while one of the project's added databases has a SkippedBase.
+func (s *State) checkReplayed(project string) error {
+	if p := s.Project(project); p == nil || !slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.IncompleteReplay != nil }) {
+		return nil
+	}
+	for _, db := range s.AttachedDatabases(project) {
+		if v, _ := s.SkippedBase(db); v != nil {
+			return errs.New(errs.Conflict, "database %s has the data of snapshot %d, and may lack commits that were archived after it", db.Service, v.Number).
+				WithHint("run the command that `kontiki db status %s %s` prints, and try again", project, db.Service)
+		}
+	}
+	return nil
 }
 
 func (s *State) mountedBy(owner *Deployment, volume string) bool {
