@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -188,8 +189,11 @@ func compareTables(t *testing.T, before, after *fsm.FSM) {
 		}
 	}
 	for n := range a.Nodes() {
-		if b.Node(n.ID) != nil || !b.Removed(n.ID) || b.Network().Nodes[n.ID] != nil || len(b.Lease(n.ID).Projects) > 0 {
+		if b.Node(n.ID) != nil || !b.Removed(n.ID) || b.Network().Nodes[n.ID] != nil {
 			t.Errorf("node %s is still a member", n.ID)
+		}
+		if was, is := a.Lease(n.ID), b.Lease(n.ID); !maps.Equal(was.Projects, is.Projects) { // it may still be running
+			t.Errorf("node %s held the leases %v, and holds %v", n.ID, was.Projects, is.Projects)
 		}
 	}
 	if left := is['G']; len(left) > 0 {
