@@ -73,9 +73,12 @@ func (t *tx) incompleteReplay(project string, r Restore, volume string) *Incompl
 			return &IncompleteReplay{Until: cmp.Or(x.Until, v.Instant()), Error: x.Error, RestoredAt: t.now}
 		}
 	}
-	if p := t.state().Project(project); r.Recovery && p.awaitsReplay(volume) { // the data is restored a second time
+	if p := t.state().Project(project); r.Recovery && p.awaitsReplay(volume) {
 		i := slices.IndexFunc(p.Volumes, func(x VolumeRecord) bool { return x.Name == volume && x.IncompleteReplay != nil })
-		return p.Volumes[i].IncompleteReplay
+		// The same data is restored a second time, unless a database has run on it since the state was backed up.
+		if earlier := p.Volumes[i].IncompleteReplay; v == nil || v.Number == earlier.Snapshot || v.WrittenBy[volume].Restored {
+			return earlier
+		}
 	}
 	if r.Recovery && v != nil && v.HasBase(volume) && !v.sharesBase(volume) && !t.state().VolumeInUse(project, volume) && !t.state().replacedSince(v, volume) {
 		return &IncompleteReplay{Until: v.Instant(), Error: "no service ran the database, so its WAL was not replayed", RestoredAt: t.now, Snapshot: v.Number}

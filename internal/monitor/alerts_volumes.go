@@ -12,7 +12,10 @@ import (
 
 // failoverCommand returns the command that restores a removed node's volume together with the project's others there, or "".
 func failoverCommand(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord) string {
-	if plan := s.PlanFailover(p, r.Node, "", 0); s.Node(r.Node) != nil || plan.Refused != nil || !slices.Contains(plan.Volumes, r.Name) {
+	if s.Node(r.Node) != nil {
+		return ""
+	}
+	if plan := s.PlanFailover(p, r.Node, "", 0); plan.Refused != nil || !slices.Contains(plan.Volumes, r.Name) {
 		return ""
 	}
 	return "kontiki node failover " + r.Node + " " + p.Name

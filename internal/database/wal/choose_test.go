@@ -171,4 +171,16 @@ func TestADatabaseThatIsNewerThanTheBackupIsNotServedWithoutItsWAL(t *testing.T)
 	if want := "kontiki db restore crm db --at 1970-01-01T00:00:00.301Z --switch"; !strings.Contains(strings.Join(status.Warnings, "; "), want) {
 		t.Errorf("the warnings are %q", status.Warnings)
 	}
+
+	// The state is restored again, and S3 has a snapshot from after the database was started. Its WAL is the one to replay.
+	v.Number, v.CreatedAt, v.TakenAt = crm().LastSnapshot+1, c.State().LogTime+1, c.State().LogTime+1
+	c.Must(t, fsm.VolumesReport{Project: "crm", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "db-data", Generation: crm().VolumeGeneration("db-data", "n1")}}})
+	c.Must(t, fsm.SnapshotsImport{Project: "crm", Key: key, Last: v.Number, Snapshots: []fsm.VolumeSnapshot{v}, Volumes: []fsm.VolumeRecord{{Name: "db-data", Node: "n1"}}, Recover: true})
+	c.Must(t, fsm.RecoveryStart{ID: fsm.NewID(), Project: "crm", Volume: "db-data", Node: "n1"})
+	for r := crm().Restore; r.Active(); r = crm().Restore {
+		c.Must(t, fsm.RestoreReport{Project: "crm", ID: r.ID, Phase: r.Phase})
+	}
+	if x := crm().Volumes[0].IncompleteReplay; crm().Restore.Snapshot != v.Number || x == nil || x.Snapshot != v.Number {
+		t.Errorf("after the restore of snapshot %d, the skipped WAL is recorded as %+v", crm().Restore.Snapshot, x)
+	}
 }
