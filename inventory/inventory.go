@@ -93,6 +93,18 @@ type Disk struct {
 	CopyStopped bool `json:"copy_stopped,omitempty"`
 }
 
+// Fits reports whether there is space to restore volumes from a snapshot. It is true if either size is unknown.
+func (d Disk) Fits(v *fsm.VolumeSnapshot, volumes []string) bool {
+	free := d.Free
+	if d.DockerTotal > 0 {
+		free = d.DockerFree
+	}
+	for _, name := range volumes {
+		free -= v.Sizes[name]
+	}
+	return d.Total <= 0 || free >= 0
+}
+
 // Hint notifies the leader that something changed on a node.
 type Hint struct {
 	Node    string `json:"node"`

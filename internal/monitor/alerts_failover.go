@@ -63,9 +63,23 @@ func (o View) failoverProblem(p *fsm.Project, n *fsm.Node) (api.Alert, bool) {
 	if why == nil {
 		why = plan.CheckAutomatic(lease.RenewedAt)
 	}
+	hint := fmt.Sprintf("see kontiki volume snapshots %s, and the log of node %s", p.Name, n.ID)
+	if why == nil && !o.hasSpaceFor(p, plan) {
+		why, hint = errs.New(errs.DiskFull, "no node that could take over has enough free disk space for its volumes"), "free disk space on another node, or add a node"
+	}
 	if why == nil {
 		return api.Alert{}, false
 	}
-	return api.Alert{Severity: api.SeverityWarning, Kind: "failover_unavailable", Hint: fmt.Sprintf("see kontiki volume snapshots %s, and the log of node %s", p.Name, n.ID),
+	return api.Alert{Severity: api.SeverityWarning, Kind: "failover_unavailable", Hint: hint,
 		Message: fmt.Sprintf("project %s cannot fail over automatically if node %s is lost: %s", p.Name, n.ID, why.Message)}, true
+}
+
+// hasSpaceFor reports whether one of the possible targets of a failover may have the disk space for it.
+func (o View) hasSpaceFor(p *fsm.Project, plan fsm.FailoverPlan) bool {
+	for n := range o.State.Nodes() {
+		if n.ID != plan.From && (o.Leader == nil || o.Leader.Nodes[n.ID].Disk.Fits(plan.Snapshot, plan.Volumes)) && o.State.CheckVolumeTarget(p, plan.Volumes, n.ID) == nil {
+			return true
+		}
+	}
+	return false
 }

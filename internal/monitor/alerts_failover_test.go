@@ -4,8 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/inventory"
 )
 
 func TestFailoverAlerts(t *testing.T) {
@@ -20,10 +22,11 @@ func TestFailoverAlerts(t *testing.T) {
 	spec.Container.Volumes, spec.Snapshots.Every, spec.Failover.MaxLoss = []fsm.Volume{{Name: "data", Path: "/data"}}, minute, 2*minute
 	log.DeployImage(t, "db", "n1", spec)
 	now := log.State().LogTime
+	leader := &api.LeaderStatus{}
 	want := func(after fsm.Time, kind, text string) {
 		t.Helper()
 		var kinds, texts string
-		for _, a := range (View{State: log.State(), Now: now + after}).failoverAlerts() {
+		for _, a := range (View{State: log.State(), Leader: leader, Now: now + after}).failoverAlerts() {
 			kinds, texts = kinds+a.Kind, texts+a.Message+a.Hint
 		}
 		if kinds != kind || !strings.Contains(texts, text) {
@@ -45,7 +48,7 @@ func TestFailoverAlerts(t *testing.T) {
 	snapshot := func(number uint64) {
 		commit(0, fsm.SnapshotCreate{Project: "db"})
 		ref := log.State().VolumeSnapshot("db", number).Ref()
-		commit(0, fsm.SnapshotReport{Ref: ref, Root: aDigest})
+		commit(0, fsm.SnapshotReport{Ref: ref, Sizes: map[string]int64{"data": 2 << 30}, Root: aDigest})
 		commit(0, fsm.SnapshotCopy{Ref: ref, Node: "n2"})
 	}
 	want(minute, "", "")
@@ -58,6 +61,11 @@ func TestFailoverAlerts(t *testing.T) {
 	snapshot(2)
 	want(0, "", "")
 	want(minute, "", "")
+	small := api.NodeSummary{Disk: inventory.Disk{Free: 1 << 30, Total: 9 << 30}}
+	leader.Nodes = map[string]api.NodeSummary{"n2": small, "n3": {Disk: inventory.Disk{Free: 8 << 30, Total: 9 << 30, DockerFree: 1 << 30, DockerTotal: 9 << 30}}}
+	want(0, "failover_unavailable", "enough free disk space")
+	leader.Nodes["n3"] = api.NodeSummary{Disk: inventory.Disk{Free: 3 << 30, Total: 9 << 30}}
+	want(0, "", "")
 
 	lostHint := func() string { return View{State: log.State()}.lostHint("n1") }
 	if !strings.Contains(lostHint(), "kontiki node failover n1") {

@@ -42,8 +42,8 @@ func (s *Scheduler) takesOver(p *fsm.Project, f fsm.FailoverPlan) func(*fsm.Node
 	return func(n *fsm.Node) bool { return n.ID != f.From && s.State.CheckVolumeTarget(p, f.Volumes, n.ID) == nil }
 }
 
-// failoverScores avoids the node on which the last attempt failed. It prefers the nodes that have a copy of the snapshot,
-// and among them one that has the images.
+// failoverScores avoids the node on which the last attempt failed. It prefers the nodes that have disk space for the volumes,
+// then those with a copy of the snapshot, and among them one that has the images.
 func (s *Scheduler) failoverScores(p *fsm.Project, f fsm.FailoverPlan) []Score {
 	var standbys []string
 	for _, w := range s.mounting(p, f.Volumes) {
@@ -53,6 +53,7 @@ func (s *Scheduler) failoverScores(p *fsm.Project, f fsm.FailoverPlan) []Score {
 		Prefer(func(n *fsm.Node) bool {
 			return p.Failover == nil || p.Failover.Phase != fsm.FailoverFailed || p.Failover.To != n.ID
 		}),
+		Prefer(func(n *fsm.Node) bool { return s.Hosts[n.ID].Disk.Fits(f.Snapshot, f.Volumes) }),
 		In(f.Snapshot.Copies), In(standbys),
 	}
 }
