@@ -177,17 +177,30 @@ func (w VolumeWriter) libraryConflict(image *Image) string {
 	return fmt.Sprintf("the data was written by %s:%s, and %s:%s may have another C library, which would corrupt indexes", oldName, oldTag, name, tag)
 }
 
+// buildConflict is like conflict, but also notices that a tag has moved. now describes the image.
+func (w VolumeWriter) buildConflict(engine DatabaseEngine, image *Image, now postgresBuild) string {
+	conflict, was := w.conflict(engine, image), w.build()
+	if was.sortsDifferently(now) || was.major != "" && now.major != "" && was.major != now.major && !upgradesData(image) {
+		conflict = cmp.Or(conflict, fmt.Sprintf("the data was written by PostgreSQL %s on %s, and the database runs %s on %s", was.major, was.distribution, now.major, now.distribution))
+	}
+	return conflict
+}
+
+// ConflictWith describes why the database that ran later cannot safely open w's data. It returns "" if it can, or if that is unknown.
+func (w VolumeWriter) ConflictWith(later VolumeWriter) string {
+	if later.Image == "" {
+		return ""
+	}
+	return w.buildConflict(later.Engine, &Image{Reference: later.Image}, later.build())
+}
+
 // checkWriter returns the database that would open a restored volume, and an error, if it could not open data that w has written.
 func (s *State) checkWriter(project, volume string, w VolumeWriter) (*Deployment, *errs.Error) {
 	for _, db := range s.Databases(s.Project(project)) {
 		if !db.opens(volume) {
 			continue
 		}
-		conflict, was, now := w.conflict(db.Engine, db.Workload.Source.Image), w.build(), db.Workload.postgresBuild()
-		if was.sortsDifferently(now) || was.major != "" && now.major != "" && was.major != now.major && !upgradesData(db.Workload.Source.Image) { // the tag has moved
-			conflict = cmp.Or(conflict, fmt.Sprintf("the data was written by PostgreSQL %s on %s, and the database runs %s on %s", was.major, was.distribution, now.major, now.distribution))
-		}
-		if conflict != "" {
+		if conflict := w.buildConflict(db.Engine, db.Workload.Source.Image, db.Workload.postgresBuild()); conflict != "" {
 			return db.Workload, errs.New(errs.Conflict, "cannot restore volume %s of the database %s: %s", volume, cmp.Or(db.Service, project), conflict)
 		}
 	}

@@ -57,6 +57,16 @@ func (b backupFile) origin(data backup.VolumeData, name string) string {
 	return text
 }
 
+// checkWriter returns an error if the database of a missing volume could not safely open the backup's data.
+func (b backupFile) checkWriter(lost api.Volume) error {
+	conflict := b.writers[lost.Name].ConflictWith(lost.WrittenBy)
+	if conflict == "" {
+		return nil
+	}
+	return errs.New(errs.Conflict, "cannot restore volume %s: %s", lost.Name, cli.Visible(conflict)).
+		WithHint("use a newer backup, or repeat the command with --volume %s --replace, which says how to return to the earlier image", lost.Name)
+}
+
 // extract writes one volume as a plain tar archive.
 func (b backupFile) extract(ctx context.Context, w io.Writer, data backup.VolumeData, name string) error {
 	source := backup.NewVolumeReader(ctx, b.path, b.with, data)

@@ -147,6 +147,9 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 		if err != nil {
 			return cli.ConfigError(err)
 		}
+		if err := b.checkWriter(lost); err != nil {
+			return err
+		}
 		sources[i] = data
 		v.app.Say("+ restore volume %s of node %s from %s", lost.Name, lost.Node, b.origin(data, lost.Name))
 		warnOfArchive(v.app, lost)

@@ -1,0 +1,27 @@
+package volume
+
+import (
+	"testing"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+func TestAMissingVolumeGetsOnlyDataThatItsDatabaseCanOpen(t *testing.T) {
+	postgres := func(image string) fsm.VolumeWriter { return fsm.VolumeWriter{Engine: fsm.EnginePostgres, Image: image} }
+	b := backupFile{writers: map[string]fsm.VolumeWriter{"data": postgres("postgres:17.2-bookworm")}}
+	for later, refused := range map[fsm.VolumeWriter]bool{
+		postgres("postgres:17.6-bookworm"): false,
+		postgres("postgres:17-alpine"):     true,
+		postgres("postgres:18-bookworm"):   true,
+		postgres(""):                       false,
+		{}:                                 false,
+	} {
+		if err := b.checkWriter(api.Volume{Name: "data", WrittenBy: later}); (err != nil) != refused {
+			t.Errorf("for %+v, the check returned %v", later, err)
+		}
+		if err := b.checkWriter(api.Volume{Name: "other", WrittenBy: later}); err != nil {
+			t.Errorf("data of an unknown writer is refused for %+v: %v", later, err)
+		}
+	}
+}
