@@ -25,7 +25,8 @@ type IncompleteReplay struct {
 	Error string `json:"error"`
 	// RestoredAt is when the restore was completed or, with Snapshot, when a database first ran on its data.
 	RestoredAt Time `json:"restored_at"`
-	// Snapshot is set if the restored snapshot was not rolled forward at all, because no service ran its database.
+	// Snapshot is set if the restored snapshot was not rolled forward at all, because no service ran its database, and the
+	// project had built its image; see FormerDatabase.
 	Snapshot uint64 `json:"snapshot,omitempty"`
 }
 
@@ -68,10 +69,11 @@ func (s *State) SkippedBase(db *Deployment) (v *VolumeSnapshot, volume string) {
 // incompleteReplay returns what a restore that is completing has left out of a volume, or nil.
 func (t *tx) incompleteReplay(project string, r Restore, volume string) *IncompleteReplay {
 	v := t.state().VolumeSnapshot(project, r.Snapshot)
-	for _, x := range r.Replays {
-		if x.Volume == volume && x.Error != "" && v != nil {
+	if i := slices.IndexFunc(r.Replays, func(x Replay) bool { return x.Volume == volume }); i >= 0 {
+		if x := r.Replays[i]; x.Error != "" && v != nil {
 			return &IncompleteReplay{Until: cmp.Or(x.Until, v.Instant()), Error: x.Error, RestoredAt: t.now}
 		}
+		return nil
 	}
 	if p := t.state().Project(project); r.Recovery && p.awaitsReplay(volume) {
 		i := slices.IndexFunc(p.Volumes, func(x VolumeRecord) bool { return x.Name == volume && x.IncompleteReplay != nil })
@@ -80,8 +82,8 @@ func (t *tx) incompleteReplay(project string, r Restore, volume string) *Incompl
 			return earlier
 		}
 	}
-	if r.Recovery && v != nil && v.HasBase(volume) && !v.sharesBase(volume) && !t.state().VolumeInUse(project, volume) && !t.state().replacedSince(v, volume) {
-		return &IncompleteReplay{Until: v.Instant(), Error: "no service ran the database, so its WAL was not replayed", RestoredAt: t.now, Snapshot: v.Number}
+	if r.Recovery && v != nil && t.state().hasUnusedBase(v, volume) {
+		return &IncompleteReplay{Until: v.Instant(), Error: "its WAL was not replayed, because the image that the project had built was lost", RestoredAt: t.now, Snapshot: v.Number}
 	}
 	return nil
 }
@@ -196,6 +198,36 @@ func (s *State) DatabaseIn(v *VolumeSnapshot, volume string) (Database, error) {
 		}
 	}
 	return Database{}, errs.New(errs.Conflict, "no PostgreSQL service of project %q uses volume %s", v.Project, volume)
+}
+
+// FormerDatabase returns a stand-in for the database of which a snapshot has a base in a volume that no service uses, such as one that is
+// newer than the restored state. Its workload has only a name, that volume and an image reference, which is all that a replay requires.
+// It returns false if the base cannot be rolled forward, or if the project has built the image.
+func (s *State) FormerDatabase(v *VolumeSnapshot, volume string) (Database, bool) {
+	image := v.WrittenBy[volume].Image
+	if image == "" || !s.hasUnusedBase(v, volume) {
+		return Database{}, false
+	}
+	base := v.Bases[slices.IndexFunc(v.Bases, func(b DatabaseBase) bool { return b.Volume == volume })]
+	w := &Deployment{Project: v.Project, Source: Source{Type: SourceImage, Image: &Image{Reference: image}}}
+	w.Service, w.Spec.Container.Volumes = base.Service, []Volume{{Name: volume}}
+	return Database{Service: base.Service, Engine: EnginePostgres, Workload: w}, true
+}
+
+// hasUnusedBase reports whether a snapshot has a base that could be rolled forward in a volume that no service uses.
+func (s *State) hasUnusedBase(v *VolumeSnapshot, volume string) bool {
+	return v.HasBase(volume) && !v.sharesBase(volume) && !s.VolumeInUse(v.Project, volume) && !s.replacedSince(v, volume)
+}
+
+// PlanRecoveryReplays is like PlanAllReplays, but includes each FormerDatabase. A failover does not, because it would wait for their images.
+func (s *State) PlanRecoveryReplays(v *VolumeSnapshot, volumes []string) []Replay {
+	out := s.PlanAllReplays(v, volumes)
+	for _, name := range volumes {
+		if _, found := s.FormerDatabase(v, name); found {
+			out = append(out, Replay{Volume: name})
+		}
+	}
+	return out
 }
 
 // PostgresServiceOf returns the name of the live PostgreSQL service that mounts a volume. It returns "" if there is none, or if

@@ -135,75 +135,82 @@ func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 	})
 }
 
-// The cluster is restored from a backup that predates its database. The printed commands recover the commits after the last snapshot,
-// and no application starts before that.
-func TestPointInTimeRecoveryOfAProjectThatIsNewerThanTheBackup(t *testing.T) {
-	testNewerDatabase(t, false)
-}
-
-func TestPointInTimeRecoveryOfADatabaseThatIsNewerThanTheBackup(t *testing.T) {
-	testNewerDatabase(t, true)
-}
-
-func testNewerDatabase(t *testing.T, applicationInBackup bool) {
-	t.Parallel()
-	if !harness.InNamespace(t) {
-		return
-	}
+// restoreOlderBackup restores the cluster from a backup that predates the database that create starts, after that has committed
+// ten orders that are only in its WAL. It returns once the volume is restored.
+func restoreOlderBackup(t *testing.T, beforeBackup, create func(archived)) archived {
 	o := harness.SeparateHosts(t, 1)
 	o.Unprivileged = false
 	a := startArchived(t, o)
 	a.StoreSnapshotsInS3(t, dockertest.LANGateway.String())
-	dir := t.TempDir()
-	app := attachedEngine{image: archivedImage, client: "true"}
-	if app.writeApplication(t, dir); applicationInBackup {
-		a.CLI(t, "deploy", dir, "--project", "shop", "--yes")
-	}
+	beforeBackup(a)
 	backup := a.BackUp(t)
-	a.create()
+	create(a)
 	a.AwaitS3(t, "shop")
 	a.awaitCopy("S3", a.insert(1, 10))
 	a.Nodes[0].Kill(t)
 	a.Restore(t, backup[0], backup[2], nil)
+	await := func(what string, ok func(api.Volume) bool) {
+		harness.Await(t, what, 3*time.Minute, func() error {
+			volumes, err := a.Client(t).Volumes(t.Context(), "shop")
+			if err != nil || len(volumes.Items) != 1 || !ok(volumes.Items[0]) {
+				return fmt.Errorf("the volumes are %+v: %v", volumes, err)
+			}
+			return nil
+		})
+	}
+	await("the restore waits for the database's image", func(v api.Volume) bool { return strings.Contains(v.RestoreError, "cannot pull") })
 	harness.ImportImage(t, a.Engines[0], "postgres", archivedImage)
-	harness.Await(t, "the volume is restored", 3*time.Minute, func() error {
-		volumes, err := a.Client(t).Volumes(t.Context(), "shop")
-		if err != nil || len(volumes.Items) != 1 || volumes.Items[0].Status != api.VolumeUnused {
-			return fmt.Errorf("the volumes are %+v: %v", volumes, err)
-		}
-		return nil
-	})
+	await("the volume is restored", func(v api.Volume) bool { return v.Status == api.VolumeUnused })
+	return a
+}
+
+// No application starts without the database, and that has the commits from after its last snapshot.
+func TestPointInTimeRecoveryOfADatabaseThatIsNewerThanTheBackup(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	dir := t.TempDir()
+	app := attachedEngine{image: archivedImage, client: "true"}
+	app.writeApplication(t, dir)
+	deploy, add := []string{"deploy", dir, "--project", "shop", "--yes"}, "db add shop postgres --name db --reuse-volume"
+	a := restoreOlderBackup(t, func(a archived) { a.CLI(t, deploy...) }, archived.create)
+
 	app.client, app.migrate = `exec psql "$DATABASE_URL" -c "$1"`, "INSERT INTO orders VALUES (11)"
 	app.writeApplication(t, dir)
-	refused := func(args []string, want string) {
-		t.Helper()
-		cmd := a.Command(t, args...)
-		cmd.Stderr = nil
-		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
-			t.Fatalf("%s returned %v:\n%s", args, err, out)
-		}
+	cmd := a.Command(t, deploy...)
+	cmd.Stderr = nil
+	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), add) {
+		t.Fatalf("the deployment returned %v:\n%s", err, out)
 	}
-	deploy, add := []string{"deploy", dir, "--project", "shop", "--yes"}, strings.Fields("db add shop postgres --name db --reuse-volume")
-	if refused(deploy, strings.Join(add, " ")); applicationInBackup {
-		refused(add, "kontiki stop shop")
-		a.CLI(t, "stop", "shop", "--yes")
-	}
-	added := a.messages(add...)
-	start := deploy
-	if applicationInBackup {
-		start = []string{"start", "shop"}
-	}
-	refused(start, "kontiki db status shop db")
-	_, command, found := strings.Cut(added, "run: kontiki db restore ")
-	if command, _, _ = strings.Cut(command, "\n"); !found {
-		t.Fatalf("db add printed:\n%s", added)
-	}
-	a.CLI(t, strings.Fields("db restore "+command+" --yes")...)
-	if applicationInBackup {
-		a.CLI(t, "start", "shop")
-	}
+	a.CLI(t, strings.Fields(add)...)
 	a.CLI(t, deploy...)
 	a.wantOrders("shop", "{[1,12)}")
+}
+
+func TestPointInTimeRecoveryOfAProjectThatIsNewerThanTheBackup(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	dir := t.TempDir()
+	file := `services:
+  db:
+    image: ` + archivedImage + `
+    environment: {POSTGRES_USER: app, POSTGRES_PASSWORD: secret, KONTIKI_DATABASE_PASSWORD: secret}
+    volumes: ["data:/var/lib/postgresql/data"]
+volumes: {data: {}}
+`
+	if err := os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(file), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	deploy := func(a archived) { a.CLI(t, "deploy", dir, "--project", "shop", "--yes") }
+	a := restoreOlderBackup(t, func(archived) {}, func(a archived) {
+		deploy(a)
+		a.createOrders()
+	})
+	deploy(a)
+	a.wantOrders("shop", "{[1,11)}")
 }
 
 // A database is moved, and its new node is lost. The failover recovers the commits after its last snapshot from the WAL on the other nodes,

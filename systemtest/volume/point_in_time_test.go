@@ -37,6 +37,10 @@ func startArchived(t *testing.T, o harness.Options) archived {
 
 func (a archived) create() {
 	a.CLI(a.t, "db", "add", "shop", "postgres")
+	a.createOrders()
+}
+
+func (a archived) createOrders() {
 	a.sql("shop", "CREATE TABLE orders (id int PRIMARY KEY)")
 	a.awaitStatus("a recoverable range", func(r api.DatabaseRecovery) bool { return len(r.Ranges) > 0 })
 }

@@ -35,11 +35,7 @@ Deployments, restarts and rollbacks leave the database running. A preview gets i
 			if err != nil {
 				return err
 			}
-			err = follow(ctx, a, c, created, detach, "Added the database "+created.Service+"."+nextStep(args[0], created.Service, in.Replicated))
-			if err == nil && in.ReuseVolume && !detach {
-				warnOfSkippedWAL(ctx, a, c, args[0], created.Service)
-			}
-			return err
+			return follow(ctx, a, c, created, detach, "Added the database "+created.Service+"."+nextStep(args[0], created.Service, in.Replicated))
 		}),
 	}
 	f := c.Flags()
@@ -51,19 +47,6 @@ Deployments, restarts and rollbacks leave the database running. A preview gets i
 	f.BoolVar(&dryRun, "dry-run", false, "show what would change, without changing anything")
 	f.BoolVar(&detach, "detach", false, "do not wait for the deployment")
 	return c
-}
-
-// warnOfSkippedWAL prints how to recover the archived commits that a reused volume lacks, if its restore has skipped them.
-func warnOfSkippedWAL(ctx context.Context, a *cli.App, c *client.Client, project, service string) {
-	p, _ := c.Project(ctx, project) // a deployment reports the problem too
-	if !slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.IncompleteReplay != nil }) {
-		return
-	}
-	if status, err := c.DatabaseStatus(ctx, project, service); err == nil && status.Recovery != nil {
-		for _, warning := range status.Recovery.Warnings {
-			a.Notice("warning: %s", warning)
-		}
-	}
 }
 
 // nextStep returns the end of the message about a database that has just gone live.

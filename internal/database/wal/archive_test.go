@@ -574,7 +574,7 @@ func TestAnImportSaysThatTheWALIsNotReplayed(t *testing.T) {
 	c.write(1)
 	c.finishSnapshot(base(first, 1, 1))
 	v := *c.State().VolumeSnapshot("shop", 1)
-	v.S3 = "s3://bucket/former"
+	v.S3, v.WrittenBy = "s3://bucket/former", nil // as for an image that the project has built
 	key, err := c.sealer().SealSecret(t.Context(), secret.ScopeSnapshots("copy"), "key")
 	must(t, err)
 	c.Must(t, fsm.SnapshotsImport{Project: "copy", Key: key, Last: 1, Snapshots: []fsm.VolumeSnapshot{v}, Volumes: []fsm.VolumeRecord{{Name: "data", Node: "n1"}}, Recover: true})

@@ -133,7 +133,8 @@ func TestTheLastSnapshotOfAMoveHasCommitsAfterItsDate(t *testing.T) {
 	}
 }
 
-func TestADatabaseThatIsNewerThanTheBackupIsNotServedWithoutItsWAL(t *testing.T) {
+// newerDatabase imports the project crm, with a snapshot of a database that no service runs. Its WAL has later commits.
+func newerDatabase(t *testing.T, writer fsm.VolumeWriter) (*cluster, fsm.SnapshotsImport) {
 	c := newCluster(t, "n1")
 	c.useS3()
 	c.write(1)
@@ -142,25 +143,54 @@ func TestADatabaseThatIsNewerThanTheBackupIsNotServedWithoutItsWAL(t *testing.T)
 	v := *c.State().VolumeSnapshot("shop", 1)
 	v.S3, v.Volumes, v.Bases = remote.ProjectURL(c.State(), c.project()), []string{"db-data"}, []fsm.DatabaseBase{v.Bases[0]}
 	v.Bases[0].Service, v.Bases[0].Volume = "db", "db-data"
-	v.WrittenBy = map[string]fsm.VolumeWriter{"db-data": {Engine: fsm.EnginePostgres, Image: "postgres:17-bookworm", Variable: "DSN"}}
+	v.WrittenBy = map[string]fsm.VolumeWriter{"db-data": writer}
 	key, err := c.sealer().SealSecret(t.Context(), secret.ScopeSnapshots("crm"), "key")
 	must(t, err)
-	c.Must(t, fsm.SnapshotsImport{Project: "crm", Key: key, Last: 1, Snapshots: []fsm.VolumeSnapshot{v}, Volumes: []fsm.VolumeRecord{{Name: "db-data", Node: "n1"}}, Recover: true})
-	crm := func() *fsm.Project { return c.State().Project("crm") }
-	wantRefusal := func(hint string) {
-		t.Helper()
-		app := &fsm.Deployment{Project: "crm"}
-		if err := c.State().CheckRestoredDatabases(app); err == nil || !strings.Contains(errs.From(err).Hint, hint) {
-			t.Fatalf("a deployment gets %v, want %q", err, hint)
-		}
-	}
-	wantRefusal("--name db --reuse-volume") // also before the volume is restored
+	imported := fsm.SnapshotsImport{Project: "crm", Key: key, Last: 1, Snapshots: []fsm.VolumeSnapshot{v}, Volumes: []fsm.VolumeRecord{{Name: "db-data", Node: "n1"}}, Recover: true}
+	c.Must(t, imported)
+	return c, imported
+}
 
+// recoverCRM completes the automatic restore of the volume, and returns the project.
+func (c *cluster) recoverCRM(t *testing.T) *fsm.Project {
 	c.Must(t, fsm.RecoveryStart{ID: fsm.NewID(), Project: "crm", Volume: "db-data", Node: "n1"})
-	for r := crm().Restore; r.Active(); r = crm().Restore {
+	for r := c.State().Project("crm").Restore; r.Active(); r = c.State().Project("crm").Restore {
 		c.Must(t, fsm.RestoreReport{Project: "crm", ID: r.ID, Phase: r.Phase})
 	}
-	wantRefusal("--name db --reuse-volume")
+	return c.State().Project("crm")
+}
+
+func TestADatabaseThatIsNewerThanTheBackupIsRolledForward(t *testing.T) {
+	c, _ := newerDatabase(t, fsm.VolumeWriter{Engine: fsm.EnginePostgres, Image: "postgres:17-bookworm", Variable: "DSN"})
+	wantRefusal := func() {
+		t.Helper()
+		err := c.State().CheckRestoredDatabases(&fsm.Deployment{Project: "crm"})
+		if err == nil || !strings.Contains(errs.From(err).Hint, "--name db --reuse-volume") {
+			t.Fatalf("a deployment gets %v", err)
+		}
+	}
+	wantRefusal() // also before the volume is restored
+	v := c.State().VolumeSnapshot("crm", 1)
+	db, found := c.State().FormerDatabase(v, "db-data")
+	if !found || db.Workload.Source.Image.Reference != "postgres:17-bookworm" {
+		t.Fatalf("the database is %+v", db)
+	}
+	if r, err := c.nodes["n1"].Latest(t.Context(), v, db); err != nil || r.Time != 301 {
+		t.Errorf("the WAL leads to %d: %v", r.Time, err)
+	}
+	if planned := c.State().PlanAllReplays(v, v.Volumes); len(planned) > 0 {
+		t.Errorf("a failover would wait for the image of %+v", planned)
+	}
+	if p := c.recoverCRM(t); len(p.Restore.Replays) != 1 || p.Volumes[0].IncompleteReplay != nil {
+		t.Errorf("the restore has the replays %+v, and has left out %+v", p.Restore.Replays, p.Volumes[0].IncompleteReplay)
+	}
+	wantRefusal()
+}
+
+func TestARestoreRecordsTheSkippedWALOfADatabaseWithABuiltImage(t *testing.T) {
+	c, imported := newerDatabase(t, fsm.VolumeWriter{Engine: fsm.EnginePostgres, Declared: true})
+	crm, v := func() *fsm.Project { return c.State().Project("crm") }, imported.Snapshots[0]
+	c.recoverCRM(t)
 	if x := crm().Volumes[0].PendingReplay(c.State().LogTime); x == nil || x.Snapshot != 1 {
 		t.Fatalf("the skipped WAL is recorded as %+v", x)
 	}
@@ -175,11 +205,9 @@ func TestADatabaseThatIsNewerThanTheBackupIsNotServedWithoutItsWAL(t *testing.T)
 	// The state is restored again, and S3 has a snapshot from after the database was started. Its WAL is the one to replay.
 	v.Number, v.CreatedAt, v.TakenAt = crm().LastSnapshot+1, c.State().LogTime+1, c.State().LogTime+1
 	c.Must(t, fsm.VolumesReport{Project: "crm", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "db-data", Generation: crm().VolumeGeneration("db-data", "n1")}}})
-	c.Must(t, fsm.SnapshotsImport{Project: "crm", Key: key, Last: v.Number, Snapshots: []fsm.VolumeSnapshot{v}, Volumes: []fsm.VolumeRecord{{Name: "db-data", Node: "n1"}}, Recover: true})
-	c.Must(t, fsm.RecoveryStart{ID: fsm.NewID(), Project: "crm", Volume: "db-data", Node: "n1"})
-	for r := crm().Restore; r.Active(); r = crm().Restore {
-		c.Must(t, fsm.RestoreReport{Project: "crm", ID: r.ID, Phase: r.Phase})
-	}
+	imported.Last, imported.Snapshots = v.Number, []fsm.VolumeSnapshot{v}
+	c.Must(t, imported)
+	c.recoverCRM(t)
 	if x := crm().Volumes[0].IncompleteReplay; crm().Restore.Snapshot != v.Number || x == nil || x.Snapshot != v.Number {
 		t.Errorf("after the restore of snapshot %d, the skipped WAL is recorded as %+v", crm().Restore.Snapshot, x)
 	}

@@ -99,7 +99,10 @@ func (w *stageWriter) rollForward(ctx context.Context, v *fsm.VolumeSnapshot, re
 	s := w.m.Replica.State()
 	base := cmp.Or(s.EarlierBase(v, result.Volume), v)
 	db, err := s.DatabaseIn(base, result.Volume)
-	if err != nil {
+	former, isFormer := s.FormerDatabase(base, result.Volume)
+	if isFormer {
+		db = former
+	} else if err != nil {
 		return err
 	}
 	if w.m.Databases == nil {
@@ -141,7 +144,13 @@ func (w *stageWriter) rollForward(ctx context.Context, v *fsm.VolumeSnapshot, re
 	if r.Time == 0 {
 		return nil
 	}
-	if err := w.m.Databases.FetchImage(ctx, db.Workload); errs.CodeOf(err) == errs.Unavailable {
+	if isFormer {
+		image, err := w.m.Databases.PullImage(ctx, w.project, db.Workload.Source.Image.Reference)
+		if err != nil {
+			return err
+		}
+		db.Workload.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &image}
+	} else if err := w.m.Databases.FetchImage(ctx, db.Workload); errs.CodeOf(err) == errs.Unavailable {
 		return errs.New(errs.Unavailable, "%w: %s", errNoImage, errs.From(err).Message).WithHint("try again when the registry or a node with the image responds")
 	} else if err != nil {
 		return err
