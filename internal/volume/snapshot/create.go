@@ -30,6 +30,8 @@ type Builder struct {
 	Online []Online // optional
 	// ReuseRoot makes Create return the previous snapshot's root if nothing has changed, so that there is nothing to copy.
 	ReuseRoot bool
+	// Progress, if set, is called after each pack of the previous snapshot is checked. The calls do not overlap.
+	Progress func()
 
 	store    *Store
 	key      Key
@@ -119,6 +121,8 @@ func (b *Builder) receive(ctx context.Context, d *decoder, until byte) error {
 		switch d.byte() {
 		case until:
 			return nil
+		case recordProgress:
+			continue
 		case recordHookFailed:
 			return b.hookError(d.string())
 		case recordFrame:

@@ -15,8 +15,9 @@ import (
 func (s *scanner) compare(file *os.File, f *scannedFile) []bool {
 	same := make([]bool, len(f.blocks))
 	var next atomic.Int64
-	read := func(r reader) {
+	read := func(r reader, progress func()) {
 		for {
+			progress()
 			i := int(next.Add(readBlocks)) - readBlocks
 			if i >= len(same) {
 				return
@@ -38,9 +39,9 @@ func (s *scanner) compare(file *os.File, f *scannedFile) []bool {
 	}
 	var wg sync.WaitGroup
 	for i := 1; i < min(len(s.readers), len(same)/readBlocks); i++ {
-		wg.Go(func() { read(s.readers[i]) })
+		wg.Go(func() { read(s.readers[i], func() {}) })
 	}
-	read(s.readers[0])
+	read(s.readers[0], s.progress)
 	wg.Wait()
 	return same
 }
@@ -84,6 +85,7 @@ func (s *scanner) diff(file *os.File, f *scannedFile, current bool) error {
 		end := min(f.size, (r.Offset+r.Length+blockSize-1)/blockSize*blockSize)
 		var buf []byte // the data at offset at that has already been read
 		for at = max(at, r.Offset/blockSize*blockSize); at < end && s.encoder.err == nil; at += blockSize {
+			s.progress()
 			b, length := scannedBlock{index: at / blockSize}, min(blockSize, end-at)
 			dropBefore(b.index)
 			known := len(old) > 0 && old[0].index == b.index

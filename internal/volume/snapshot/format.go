@@ -175,5 +175,6 @@ const (
 	recordKnown      = 'k' // the IDs of blocks that the store has, which get the next numbers
 	recordReady      = 'p' // the scanner waits for the hook, or for the writers to be paused
 	recordScanned    = 'r' // the writers may resume
+	recordProgress   = 'g' // the scanner is still reading, but may have no new blocks
 	recordHookFailed = 'x' // followed by a hookFailure
 )

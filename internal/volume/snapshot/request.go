@@ -18,14 +18,14 @@ const (
 func (b *Builder) writeRequest(ctx context.Context, w *bufio.Writer) error {
 	_, _ = w.Write(appendOnline(appendString(b.key.derive("block", nil), b.Hook.Volume), b.Online)) // later writes return the same error
 	if root, err := b.store.root(b.previous); err == nil && root.Version == Version {
-		b.writeFiles(w, root, b.writeKnown(w, root, b.store.reusablePacks(ctx, root)))
+		b.writeFiles(w, root, b.writeKnown(w, root, b.store.reusablePacks(ctx, root, b.Progress)))
 	}
 	return send(w, recordEnd)
 }
 
 // reusablePacks reports which packs are intact and worth sharing. The blocks of a pack that is mostly unused are stored again, so
 // the pack can be deleted when the older snapshots expire.
-func (s *Store) reusablePacks(ctx context.Context, root Root) []bool {
+func (s *Store) reusablePacks(ctx context.Context, root Root, progress func()) []bool {
 	reusable := make([]bool, len(root.Packs))
 	small := 0
 	for _, p := range root.Packs {
@@ -35,6 +35,7 @@ func (s *Store) reusablePacks(ctx context.Context, root Root) []bool {
 	}
 	var next atomic.Int64
 	var wg sync.WaitGroup
+	var reporting sync.Mutex
 	for range workers() {
 		wg.Go(func() {
 			for i := int(next.Add(1)) - 1; i < len(reusable); i = int(next.Add(1)) - 1 {
@@ -44,6 +45,11 @@ func (s *Store) reusablePacks(ctx context.Context, root Root) []bool {
 					worthwhile = small <= maxSmallPacks
 				}
 				reusable[i] = worthwhile && s.intact(ctx, p.Digest)
+				if progress != nil {
+					reporting.Lock()
+					progress()
+					reporting.Unlock()
+				}
 			}
 		})
 	}

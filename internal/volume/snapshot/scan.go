@@ -57,7 +57,7 @@ func newScanner(root string, d *decoder, out *bufio.Writer) (*scanner, error) {
 	key := make([]byte, len(Key{}))
 	d.read(key)
 	s := &scanner{root: filepath.Clean(root), boot: bootID(), out: out, seed: maphash.MakeSeed(), files: map[inode]*scannedFile{}, links: map[volume.LinkKey]string{}, hookVolume: d.string()}
-	s.header.PAXRecords = map[string]string{}
+	s.header.PAXRecords, s.progressInterval, s.reported = map[string]string{}, 10*time.Second, time.Now()
 	for range d.number(maxOnline) {
 		s.online = append(s.online, d.online())
 	}
@@ -171,6 +171,9 @@ type scanner struct {
 	record  []byte
 	changes int64 // the number of blocks that differed from what was known about their file
 
+	progressInterval time.Duration
+	reported         time.Time // when the last recordProgress was sent
+
 	hookVolume string                 // "" if there is no hook
 	hookOutput map[string]fileVersion // the content of that volume when the hook had finished
 
@@ -181,12 +184,22 @@ type scanner struct {
 	entries net.Buffers               // grows in small steps, unlike one slice
 }
 
+// progress sends a recordProgress if one is due, so that reading unchanged data does not look like a hung volume. Only the
+// goroutine that writes to s.out may call it.
+func (s *scanner) progress() {
+	if time.Since(s.reported) >= s.progressInterval {
+		s.reported = time.Now()
+		_ = send(s.out, recordProgress) // the next write returns the same error
+	}
+}
+
 // livePass copies files that may be changing. It ignores read errors, because the final pass reads such a file again.
 func (s *scanner) livePass() {
 	for e := range walkTree(s.root) {
 		if s.encoder.err != nil {
 			return
 		}
+		s.progress()
 		if e.err == nil && e.st.Mode&unix.S_IFMT == unix.S_IFREG && !s.isOnline(e.path) && !s.files[inodeOf(&e.st)].unchanged(&e.st) {
 			_, _ = s.read(e.path)
 		}
@@ -211,6 +224,7 @@ func (s *scanner) add(e *dirEntry, name string) error {
 	if e.err != nil {
 		return e.err
 	}
+	s.progress()
 	clear(s.header.PAXRecords)
 	s.header = tar.Header{Typeflag: entryTypes[uint32(e.st.Mode)&unix.S_IFMT], Name: name, Mode: int64(e.st.Mode) & 0o7777,
 		Uid: int(e.st.Uid), Gid: int(e.st.Gid), ModTime: time.Unix(e.st.Mtim.Unix()), PAXRecords: s.header.PAXRecords}

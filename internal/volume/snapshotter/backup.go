@@ -103,7 +103,7 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, before *fsm.State, pr
 	err = retryScan(func() error {
 		builder, online := m.Store.NewBuilder(key, previous), m.startBackups(ctx, project, names)
 		defer online.close()
-		builder.Online = online.dirs
+		builder.Online, builder.Progress = online.dirs, progress
 		return m.scanBetweenSwitches(ctx, project, names, online.pausing(names), maxPause, func(in io.Writer, out io.Reader, pause engine.Pause) (err error) {
 			result, err = builder.Create(ctx, in, io.TeeReader(out, iofunc.AfterWrite(io.Discard, func(int64) { progress() })),
 				func(during func() error) (time.Duration, error) { return online.pause(ctx, pause, during) })

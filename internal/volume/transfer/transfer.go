@@ -89,8 +89,8 @@ func (t *Volumes) Open(ctx context.Context, node, project string, progress func(
 	return r, func() []string { return found }, nil
 }
 
-// cancelIfLost cancels a request once its node is lost or removed. An idle timeout cannot detect a frozen node, because a
-// healthy one may be silent for long.
+// cancelIfLost cancels a request once its node is lost or removed. That detects a frozen node much sooner than the
+// backup's idle timeout.
 func (t *Volumes) cancelIfLost(ctx context.Context, node string, cancel context.CancelCauseFunc) {
 	for range loop.Changes(ctx, t.Replica.Changed) {
 		if n := t.Replica.State().Node(node); n == nil || n.State == fsm.NodeLost {
