@@ -67,7 +67,10 @@ type importEntry struct {
 // files in a directory is refused.
 //
 // It returns errs.InvalidArchive if the archive is truncated, or if unpacking it could write outside the volume.
-func (s *Store) Import(ctx context.Context, key Key, name string, strip *int, archive io.Reader) (Result, error) {
+//
+// Collect may run while the archive is read, which can take hours. Import then calls received, which must block garbage collection
+// until the caller has recorded the new root.
+func (s *Store) Import(ctx context.Context, key Key, name string, strip *int, archive io.Reader, received func() error) (Result, error) {
 	stream, release, err := decompress(archive)
 	if err != nil {
 		return Result{}, invalidArchive(err)
@@ -75,7 +78,8 @@ func (s *Store) Import(ctx context.Context, key Key, name string, strip *int, ar
 	defer release()
 	in := &zeroCounter{r: stream}
 	im := &importer{Builder: s.NewBuilder(key, ""), volume: name, entries: map[string]importEntry{}, devices: map[string]bool{}, buf: make([]byte, blockSize)}
-	im.encoder = newEncoder(key.derive("block", nil), func(f *frame) error { return im.storeFrame(ctx, f) })
+	im.encoder = newEncoder(key.derive("block", nil), func(f *frame) error { return im.storePinned(ctx, f) })
+	defer im.unpin()
 	im.total, im.limit, im.acls, im.owners = &s.importMemory, max(s.ImportMemory, minImportMemory), map[int]pendingACLs{}, ownerIDs{}
 	defer func() { im.total.Add(-im.counted) }()
 	if strip != nil {
@@ -104,9 +108,30 @@ func (s *Store) Import(ctx context.Context, key Key, name string, strip *int, ar
 	if err := cmp.Or(im.resolveACLs(), im.encoder.flush()); err != nil {
 		return Result{}, err
 	}
+	if err := received(); err != nil {
+		return Result{}, err
+	}
 	endOfRuns := appendNumbers(nil, 0)
 	manifest := bytes.Join(append(im.records, []byte{recordEnd}), endOfRuns)
 	return im.finish(ctx, newDecoder(bytes.NewReader(manifest[1:])))
+}
+
+// storePinned is like storeFrame, and protects the pack that it may store from Collect.
+func (im *importer) storePinned(ctx context.Context, f *frame) error {
+	im.store.collecting.RLock()
+	defer im.store.collecting.RUnlock()
+	before := len(im.packs)
+	err := im.storeFrame(ctx, f)
+	for _, p := range im.packs[before:] {
+		im.store.pinned.Store(p.Digest, true)
+	}
+	return err
+}
+
+func (im *importer) unpin() {
+	for _, p := range im.packs {
+		im.store.pinned.Delete(p.Digest)
+	}
 }
 
 func decompress(archive io.Reader) (io.Reader, func(), error) {

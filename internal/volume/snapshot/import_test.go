@@ -48,7 +48,7 @@ func gzipped(t *testing.T, data []byte) []byte {
 }
 
 func (f *fixture) importArchive(archive []byte) (Result, error) {
-	return f.Import(f.t.Context(), f.key, "data", nil, bytes.NewReader(archive))
+	return f.Import(f.t.Context(), f.key, "data", nil, bytes.NewReader(archive), func() error { return nil })
 }
 
 func (f *fixture) exportTar(root string, sparse bool) []byte {
@@ -115,7 +115,7 @@ func TestArchivesAreCompatibleWithGNUTar(t *testing.T) {
 
 // imported returns the names in the volume that an archive is imported as, with their owners unless that is the current user.
 func (f *fixture) imported(archive []byte, strip *int) (string, error) {
-	r, err := f.Import(f.t.Context(), f.key, "data", strip, bytes.NewReader(archive))
+	r, err := f.Import(f.t.Context(), f.key, "data", strip, bytes.NewReader(archive), func() error { return nil })
 	if err != nil {
 		return "", err
 	}

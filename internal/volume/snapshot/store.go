@@ -19,7 +19,7 @@ import (
 )
 
 // Store holds the snapshots of one node. A snapshot is named by the digest of its Root. All methods may be called
-// concurrently, except that Collect must not overlap with a Builder, with Fetch or with itself.
+// concurrently, except that Collect must not overlap with a Builder or with Fetch. For imports, see Import.
 type Store struct {
 	Blobs *blob.Store
 	// Space returns the available and total bytes of the store's disk.
@@ -35,6 +35,9 @@ type Store struct {
 	losses   atomic.Uint64 // see Losses
 	// spared maps each root that Collect cannot read to the files that existed when it first could not. Any of them may be the root's.
 	spared map[string][]string
+
+	pinned     sync.Map     // the set of packs that the imports in progress have stored; each pack has a random salt, so none is shared
+	collecting sync.RWMutex // held exclusively by Collect, and shared while an import stores and pins a pack
 }
 
 // Open opens the store in dir, and creates it if necessary.
@@ -249,9 +252,11 @@ func (s *Store) fetchFile(ctx context.Context, f blob.Ref, verified map[string]b
 	return err
 }
 
-// Collect removes all files that do not belong to one of the given snapshots. While one of their roots cannot be read, it
+// Collect removes all files that do not belong to one of the given snapshots, or to an import in progress. While a root cannot be read, it
 // removes only files that were added later, so that the snapshot can still be repaired and the disk does not fill up meanwhile.
 func (s *Store) Collect(keep []string) error {
+	s.collecting.Lock()
+	defer s.collecting.Unlock()
 	all, err := s.Blobs.List()
 	if err != nil {
 		return err
@@ -280,7 +285,7 @@ func (s *Store) Collect(keep []string) error {
 	}
 	s.spared = spared
 	for _, digest := range present {
-		if !used[digest] {
+		if _, pinned := s.pinned.Load(digest); !used[digest] && !pinned {
 			s.verified.Delete(digest)
 			if err := s.Blobs.Remove(digest); err != nil {
 				return err

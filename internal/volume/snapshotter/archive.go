@@ -11,17 +11,19 @@ import (
 // Import stores a tar archive on this node as the data of a project's volume, and calls start with the digest of its root.
 // start must commit an fsm.VolumeImport and wait until this node has applied it; otherwise the data is deleted.
 func (m *Snapshotter) Import(ctx context.Context, project, volume string, strip *int, archive io.Reader, start func(root string) error) error {
-	unlock, err := m.files.Shared(ctx, "", nil)
-	if err != nil {
-		return err
-	}
-	defer unlock()
 	defer m.imports.Add(1)
 	key, err := m.Key(ctx, project)
 	if err != nil {
 		return err
 	}
-	result, err := m.Store.Import(ctx, key, volume, strip, archive)
+	var unlock func() // the lock is taken only after the upload, which may stall for hours
+	result, err := m.Store.Import(ctx, key, volume, strip, archive, func() (err error) {
+		unlock, err = m.files.Shared(ctx, "", nil)
+		return err
+	})
+	if unlock != nil {
+		defer unlock()
+	}
 	if err != nil {
 		return err
 	}
