@@ -141,7 +141,7 @@ func TestScheduledBackups(t *testing.T) {
 	}
 	l.run(cli.ExitOK, "backup", "now")
 	l.run(cli.ExitOK, "backup", "now")
-	l.has("backup list", "whole", to, "dev")
+	l.has("backup list", "complete", to, "dev")
 	l.has("status", to)
 	var files []string
 	for deadline := time.Now().Add(time.Minute); len(files) != 1 && time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {

@@ -72,6 +72,8 @@ func backupState(b fsm.Backup) string {
 		return "incomplete"
 	case b.Former:
 		return "complete (created before the cluster was restored from a backup)"
+	case b.State == fsm.BackupWhole:
+		return "complete"
 	}
 	return string(b.State)
 }
