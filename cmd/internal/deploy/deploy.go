@@ -229,7 +229,7 @@ func (d *deployCmd) run(command *cobra.Command, args []string) error {
 	if d.detach {
 		return queued(d.app, created)
 	}
-	return Follow(ctx, d.app, c, created)
+	return Follow(ctx, d.app, c, created, planWarnings(plan, content)...)
 }
 
 // legacyPlanRequest returns the plan query for nodes of earlier versions.

@@ -38,9 +38,9 @@ func sayWaiting(a *cli.App, created fsm.Deployment) {
 }
 
 // Follow prints a deployment's progress until it ends. If the command is interrupted or loses its connection, it notes
-// that the deployment continues.
-func Follow(ctx context.Context, a *cli.App, c *client.Client, created fsm.Deployment) error {
-	err := followToEnd(ctx, a, c, created)
+// that the deployment continues. It does not repeat the warnings in shown.
+func Follow(ctx context.Context, a *cli.App, c *client.Client, created fsm.Deployment, shown ...string) error {
+	err := followToEnd(ctx, a, c, created, shown)
 	interrupted := ctx.Err() != nil
 	if err == nil || !interrupted && cli.ExitCode(err) != cli.ExitUnreachable {
 		return err
@@ -52,7 +52,7 @@ func Follow(ctx context.Context, a *cli.App, c *client.Client, created fsm.Deplo
 	return err
 }
 
-func followToEnd(ctx context.Context, a *cli.App, c *client.Client, created fsm.Deployment) error {
+func followToEnd(ctx context.Context, a *cli.App, c *client.Client, created fsm.Deployment, shown []string) error {
 	started := time.Now()
 	sayWaiting(a, created)
 	show, end := showProgress(ctx, a, c, created)
@@ -71,6 +71,9 @@ func followToEnd(ctx context.Context, a *cli.App, c *client.Client, created fsm.
 	final, err := c.Deployment(ctx, created.ID)
 	if err != nil {
 		return err
+	}
+	if !a.JSON {
+		omitWarnings(final.PhaseMetadata, shown)
 	}
 	if final.Status.InVain() {
 		return failed(ctx, a, c, final)
@@ -114,6 +117,21 @@ func failed(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploymen
 		a.Say("%s\n  next: kontiki status %s", r, end.Project)
 	}
 	return &cli.ExitError{Code: cli.ExitDeployment, Err: deploymentError(end, stillServing(ctx, c, end.Project, end.ID))}
+}
+
+// omitWarnings removes the given warnings about the source from a deployment's metadata. The node joins several in each value.
+func omitWarnings(metadata map[string]string, warnings []string) {
+	const separator = "; "
+	for _, key := range fsm.MetadataSourceWarnings() {
+		if metadata[key] == "" {
+			continue
+		}
+		text := separator + strings.TrimSuffix(metadata[key], separator+"…") + separator
+		for _, warning := range warnings {
+			text = strings.Replace(text, separator+errs.Line(warning)+separator, separator, 1)
+		}
+		metadata[key] = strings.TrimSuffix(strings.TrimPrefix(text, separator), separator)
+	}
 }
 
 func sayWarnings(a *cli.App, d fsm.Deployment) {

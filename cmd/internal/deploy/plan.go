@@ -68,6 +68,16 @@ func renderPlan(plan api.Plan, content upload.Content) string {
 	return planLines(plan.Project, plantext.Deployment(plan, describeContent(forProject(plan, content))))
 }
 
+// planWarnings returns the warnings that renderPlan includes.
+func planWarnings(plan api.Plan, content upload.Content) (warnings []string) {
+	for _, l := range plantext.Deployment(plan, describeContent(forProject(plan, content))) {
+		if l.Mark == plantext.Warning {
+			warnings = append(warnings, l.Text)
+		}
+	}
+	return warnings
+}
+
 // forProject adjusts the warnings of a generated build to the project's variables and live data.
 func forProject(plan api.Plan, content upload.Content) upload.Content {
 	if content.Detected != nil {
