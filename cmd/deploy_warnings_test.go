@@ -43,3 +43,12 @@ func TestDeployDoesNotRepeatThePlansWarnings(t *testing.T) {
 		t.Errorf("the deployment's JSON lacks the warning:\n%s", out)
 	}
 }
+
+func TestDetachedJSONDeployPrintsWarningsToStandardError(t *testing.T) {
+	deploy, warning := deployWithWarning(t)
+	out, messages := deploy("--json", "--detach")
+	var got struct{ Notice string }
+	if err := json.Unmarshal([]byte(messages), &got); err != nil || got.Notice != "warning: "+warning || !json.Valid([]byte(out)) {
+		t.Errorf("standard output:\n%s\nstandard error:\n%s", out, messages)
+	}
+}

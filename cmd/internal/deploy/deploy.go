@@ -251,6 +251,12 @@ func (d *deployCmd) showPlan(plan api.Plan, content upload.Content) error {
 		return d.app.PrintJSON(map[string]any{"plan": plan, "files": content.Files, "bytes": content.Bytes, "left_out": append([]string{}, content.Excluded...),
 			"lfs_pointers": append([]string{}, content.LFSPointers...), "warnings": warnings})
 	}
+	if d.app.JSON {
+		for _, warning := range planWarnings(plan, content) {
+			d.app.Notice("warning: %s", warning)
+		}
+		return nil
+	}
 	return printPlan(d.app, renderPlan(plan, content), d.dryRun)
 }
 
