@@ -160,7 +160,9 @@ func (n *Node) coveredHostPath(ctx context.Context, d *fsm.Deployment) string {
 // agentApps returns the agent's dependencies for containers and for git and image sources.
 func (n *Node) agentApps() agent.Apps {
 	none := engine.None{Hint: n.cfg.EngineHint}
-	apps := agent.Apps{Sources: build.NewSources(n.cfg.path(clonesDir), n.fsm.State),
+	sources := build.NewSources(n.cfg.path(clonesDir), n.fsm.State)
+	sources.Logger = n.cfg.Logger
+	apps := agent.Apps{Sources: sources,
 		Images: none, Containers: none, Output: none, Secrets: n.secrets, Peers: n.images,
 		BuildDifference: build.BuildDifference, Mask: maskSecrets, Builds: n.cfg.Builds}
 	if n.containers != nil {

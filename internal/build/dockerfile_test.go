@@ -1,6 +1,7 @@
 package build
 
 import (
+	"log/slog"
 	"os"
 	"strings"
 	"testing"
@@ -37,5 +38,17 @@ func TestFirstDeploymentOfADockerfileGetsWarnings(t *testing.T) {
 		if got := strings.Join(found.Warnings, "\n"); err != nil || !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
 		}
+	}
+}
+
+func TestAPanicInTheDockerfileChecksIsLoggedAndReported(t *testing.T) {
+	var log strings.Builder
+	a := application{Sources: Sources{Logger: slog.New(slog.NewTextHandler(&log, nil))}, d: &fsm.Deployment{ID: "D1", Project: "shop"}}
+	warnings := a.runChecks(func() []string { panic("bad pattern") })
+	if len(warnings) != 1 || !strings.HasPrefix(warnings[0], "the Dockerfile check did not finish") {
+		t.Errorf("got the warnings %q", warnings)
+	}
+	if want := `project=shop deployment=D1 panic="bad pattern" stack=`; !strings.Contains(log.String(), want) {
+		t.Errorf("the log lacks %q:\n%s", want, &log)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"log/slog"
 	"slices"
 
 	"kontiki/api"
@@ -26,6 +27,8 @@ var _ agent.Sources = Sources{}
 
 // Sources clones and inspects deployment sources under the cluster's current source rules. It is safe for concurrent use.
 type Sources struct {
+	Logger *slog.Logger // optional
+
 	dir   string // directory for clones
 	rules func() fsm.SourceRules
 	// approved reports whether the project's live deployment was built with the credential. If nil, no credential is
