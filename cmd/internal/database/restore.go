@@ -60,6 +60,11 @@ func (r *restoreCmd) run(ctx context.Context, args []string) (err error) {
 		if at, err = parseAt(r.at, time.Now()); err != nil {
 			return err
 		}
+		if r.switchTo && !r.app.Terminal { // fail now, because the recovery may take hours
+			if err := r.app.Confirm(r.yes, fmt.Sprintf("Recover the database of %s, stop it, and replace its data?", project)); err != nil {
+				return err
+			}
+		}
 	}
 	c, err := r.app.Client()
 	if err != nil {
