@@ -89,6 +89,10 @@ func (x *cleanupCmd) run(ctx context.Context) (err error) {
 func (x *cleanupCmd) show(found *teardown.Cleanup) (containers, volumes int) {
 	for _, r := range found.Found {
 		for _, c := range r.Containers {
+			if c.Project == "" { // it serves the node, as the router does
+				x.app.Say("- system container %s", c.Name)
+				continue
+			}
 			x.app.Say("- container %s of project %s, with any data outside its volumes", c.Name, c.Project)
 		}
 		for _, v := range r.Volumes {
