@@ -177,14 +177,30 @@ func (s *Store) checkRoomFor(packs []Pack) error {
 	return s.checkSpace(missing)
 }
 
-// FetchVolumes is like Fetch, but requires only the packs of the named volumes. After an error, it returns those of the volumes
-// that need the file.
-func (s *Store) FetchVolumes(ctx context.Context, key Key, digest string, volumes []string, verified map[string]bool, download Download) (affected []string, err error) {
+// FetchVolumes is like Fetch, but fetches only the packs of the named volumes. all says that the snapshot has no others. After an
+// error, it returns those of the volumes that need the file.
+func (s *Store) FetchVolumes(ctx context.Context, key Key, digest string, volumes []string, all bool, verified map[string]bool, download Download) (affected []string, err error) {
 	root, err := s.fetchManifest(ctx, digest, verified, download)
 	if err != nil {
 		return volumes, err
 	}
-	var users [][]string // read only after a failure, because the services of a move are down meanwhile
+	var users [][]string
+	needed := root.Packs
+	// Unless it can save work, the manifest is read only after a failure, because the services of a move are down meanwhile.
+	if !all && slices.ContainsFunc(root.Packs, func(p Pack) bool { return !verified[p.Digest] }) {
+		if users, err = s.packUsers(ctx, key, root, volumes); err != nil {
+			return volumes, err
+		}
+		needed = nil
+		for i, p := range root.Packs {
+			if users[i] != nil {
+				needed = append(needed, p)
+			}
+		}
+	}
+	if err := s.checkRoomFor(needed); err != nil {
+		return volumes, err
+	}
 	for i, p := range root.Packs {
 		if users != nil && users[i] == nil {
 			continue

@@ -229,7 +229,7 @@ func (m *Snapshotter) fetch(ctx context.Context, v *fsm.VolumeSnapshot, verified
 
 // fetchVolumes is like fetch for the files that the named volumes need. It also tries the copies in S3 that have been withdrawn.
 func (m *Snapshotter) fetchVolumes(ctx context.Context, key snapshot.Key, v *fsm.VolumeSnapshot, volumes []string, verified map[string]bool) error {
-	affected, err := m.Store.FetchVolumes(ctx, key, v.Root, volumes, verified, m.downloader(v, true))
+	affected, err := m.Store.FetchVolumes(ctx, key, v.Root, volumes, hasOnly(v, volumes), verified, m.downloader(v, true))
 	if e := errs.From(err); errs.CodeOf(err) == errs.Digest {
 		if now := m.Replica.State().VolumeSnapshot(v.Project, v.Number); v.Number != 0 && (now == nil || now.Ref() != v.Ref()) { // an import has no number
 			return errs.New(errs.NotFound, "snapshot %d of project %q expired or was deleted while it was being read", v.Number, v.Project).
@@ -238,6 +238,11 @@ func (m *Snapshotter) fetchVolumes(ctx context.Context, key snapshot.Key, v *fsm
 		return errs.New(e.Code, "cannot read volume %s of project %q: %s", strings.Join(affected, ", "), v.Project, e.Message).WithHint("%s", e.Hint)
 	}
 	return err
+}
+
+// hasOnly reports whether a snapshot has no volumes other than the named ones.
+func hasOnly(v *fsm.VolumeSnapshot, volumes []string) bool {
+	return !slices.ContainsFunc(v.Volumes, func(name string) bool { return !slices.Contains(volumes, name) })
 }
 
 // downloader returns a function that tries each source of a snapshot's files. A node that does not respond moves behind all other

@@ -72,7 +72,7 @@ func (m *Snapshotter) olderIntact(ctx context.Context, v *fsm.VolumeSnapshot, vo
 			return false
 		}
 		download := m.downloader(x, true)
-		_, err := m.Store.FetchVolumes(ctx, key, x.Root, volumes, verified, func(ctx context.Context, digest string) error {
+		_, err := m.Store.FetchVolumes(ctx, key, x.Root, volumes, hasOnly(x, volumes), verified, func(ctx context.Context, digest string) error {
 			if failed[x.S3+digest] == nil { // many snapshots can share a damaged pack
 				failed[x.S3+digest] = download(ctx, digest)
 			}
@@ -106,7 +106,7 @@ func restoreCommands(p *fsm.Project, v *fsm.VolumeSnapshot, volumes []string) (o
 	if r.Owner != "" {
 		command += " --to " + r.Node
 	}
-	if !slices.ContainsFunc(v.Volumes, func(name string) bool { return !slices.Contains(volumes, name) }) {
+	if hasOnly(v, volumes) {
 		return []string{command}
 	}
 	for _, name := range volumes {
