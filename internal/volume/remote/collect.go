@@ -24,14 +24,15 @@ const (
 	keepCatalogs = 3
 )
 
-// collect updates the catalog, and deletes old catalogs and the files that no snapshot uses. Such a file stays unused,
-// because a new snapshot shares files only with snapshots that exist while it is pending. It deletes no file if it
-// cannot read a root.
+// collect updates the catalog, and deletes old catalogs and the files that no snapshot uses or can come to use. A new
+// snapshot shares files only with snapshots that exist while it is pending, so a deleted file stays unused, even if a deposed
+// leader deletes it late. It deletes no file if it cannot read a root.
 func (p *pass) collect(ctx context.Context, own *inventory) error {
 	if err := p.CatchUp(ctx); err != nil {
 		return err
 	}
-	_, snapshots, err := p.current()
+	idle := p.idle.Load() // first, so that it is not newer than s
+	s, snapshots, err := p.current()
 	if err != nil {
 		return err
 	}
@@ -45,7 +46,35 @@ func (p *pass) collect(ctx context.Context, own *inventory) error {
 	if err != nil {
 		return err
 	}
-	return p.removeUnused(ctx, own, snapshots)
+	if !slices.ContainsFunc(snapshots, pending) {
+		if err = p.removeUnused(ctx, own, snapshots, nil); err == nil {
+			p.contents = contentsOf(p.Replica.State(), own.url, snapshots)
+		}
+		return err
+	}
+	if deleted, known := idle.deletedSince(s, s.Project(p.project.Name)); known {
+		return p.removeUnused(ctx, own, snapshots, deleted)
+	}
+	return nil
+}
+
+// deletedSince returns the complete snapshots that have been deleted between h and s. known is false if h is nil, or if a snapshot
+// was both created and deleted in between.
+func (h *history) deletedSince(s *fsm.State, p *fsm.Project) (deleted []*fsm.VolumeSnapshot, known bool) {
+	if h == nil {
+		return nil, false
+	}
+	for number := h.last + 1; number <= p.LastSnapshot; number++ {
+		if s.VolumeSnapshot(p.Name, number) == nil {
+			return nil, false
+		}
+	}
+	for _, v := range h.snapshots {
+		if now := s.VolumeSnapshot(p.Name, v.Number); v.Root != "" && (now == nil || now.Root != v.Root) {
+			deleted = append(deleted, v)
+		}
+	}
+	return deleted, true
 }
 
 // checkCatalogs returns the directory's catalogs, oldest first. If one is foreign, it starts a new generation and fails. A virtual
@@ -59,12 +88,22 @@ func (p *pass) checkCatalogs(ctx context.Context, own *inventory) ([]store.Entry
 	return catalogs, err
 }
 
-// removeUnused deletes the listed files that none of the snapshots uses.
-func (p *pass) removeUnused(ctx context.Context, own *inventory, snapshots []*fsm.VolumeSnapshot) error {
+// removeUnused deletes the listed files that none of the snapshots uses. It keeps those of the deleted snapshots too, which a
+// pending one may share.
+func (p *pass) removeUnused(ctx context.Context, own *inventory, snapshots, deleted []*fsm.VolumeSnapshot) error {
 	used := map[string]bool{}
+	for _, v := range deleted {
+		files, err := p.filesOf(ctx, own, v)
+		if err != nil {
+			return nil // the nodes may have removed its root, and a later pass does not need it
+		}
+		for _, f := range files {
+			used[f.Digest] = true
+		}
+	}
 	for _, v := range snapshots {
-		if v.Status == fsm.SnapshotPending {
-			return nil
+		if pending(v) {
+			continue
 		}
 		_, listed := own.sizes[v.Root]
 		intact := listed || len(v.Copies) > 0 || v.S3 == own.url
@@ -91,7 +130,6 @@ func (p *pass) removeUnused(ctx context.Context, own *inventory, snapshots []*fs
 			return err
 		}
 	}
-	p.contents = contentsOf(p.Replica.State(), own.url, snapshots)
 	return nil
 }
 

@@ -239,7 +239,10 @@ func (p *pass) verify(ctx context.Context, v *fsm.VolumeSnapshot) error {
 }
 
 // uploadAll uploads the snapshots that the directory lacks, always the newest first. One that fails does not hold up the others.
+// It returns early if a newer snapshot has appeared, which the next pass uploads first. Otherwise, garbage collection and
+// verification would never run while snapshots are created faster than they are uploaded.
 func (p *pass) uploadAll(ctx context.Context, own *inventory) (failed error) {
+	var first uint64
 	for tried := map[uint64]bool{}; ctx.Err() == nil; {
 		s, all, err := p.current()
 		slices.Reverse(all)
@@ -247,11 +250,11 @@ func (p *pass) uploadAll(ctx context.Context, own *inventory) (failed error) {
 			_, started := own.sizes[v.Root]
 			return v.Status == fsm.SnapshotComplete && v.S3 != own.url && !tried[v.Number] && !s.InTransit(v) && (len(v.Copies) > 0 || started)
 		})
-		if i < 0 {
+		if i < 0 || first != 0 && all[i].Number > first {
 			return cmp.Or(failed, err)
 		}
 		v := all[i]
-		tried[v.Number] = true
+		tried[v.Number], first = true, cmp.Or(first, v.Number)
 		err = p.upload(ctx, own, v)
 		now := p.Replica.State().VolumeSnapshot(v.Project, v.Number)
 		if err != nil && now != nil && (len(now.Copies) > 0 || !lost(err)) { // a snapshot that is gone or lost everywhere is not a failure

@@ -46,9 +46,9 @@ func (u *Uploader) updateCatalog(ctx context.Context, project string, w *progres
 		return false
 	}
 	var added []*fsm.VolumeSnapshot
-	used, pending := map[string]bool{}, false
+	used, creating := map[string]bool{}, false
 	for _, v := range s.VolumeSnapshots(project) {
-		pending = pending || v.Status == fsm.SnapshotPending
+		creating = creating || pending(v)
 		if v.S3 == known.url {
 			used[v.Root] = true
 		} else if v.Status == fsm.SnapshotComplete && !s.InTransit(v) && (len(v.Copies) > 0 || known.roots[v.Root]) {
@@ -69,7 +69,7 @@ func (u *Uploader) updateCatalog(ctx context.Context, project string, w *progres
 			err = p.record(ctx, own, added[i])
 		}
 	}
-	if err == nil && !pending { // the end of a pending snapshot changes the catalog again
+	if err == nil && !creating { // the end of a pending snapshot changes the catalog again
 		err = p.publish(ctx, own, nil)
 	}
 	if err == nil {

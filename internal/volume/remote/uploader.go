@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kontiki/errs"
@@ -63,6 +64,23 @@ type progress struct {
 	// good holds inventory.good by URL while passes fail, so that a retry does not read the same files back again.
 	good  map[string]map[string]bool
 	yield func() // if set, lets the projects that wait for a slot go first
+	// idle is the last state that was seen without a pending snapshot of the project. Lead also sets it while a pass is running.
+	idle atomic.Pointer[history]
+}
+
+// history is a project's snapshots at one log index.
+type history struct {
+	snapshots []*fsm.VolumeSnapshot
+	last      uint64 // fsm.Project.LastSnapshot
+}
+
+func pending(v *fsm.VolumeSnapshot) bool { return v.Status == fsm.SnapshotPending }
+
+// observe records the project's snapshots, unless one is pending.
+func (w *progress) observe(s *fsm.State, p *fsm.Project) {
+	if all := s.VolumeSnapshots(p.Name); !slices.ContainsFunc(all, pending) {
+		w.idle.Store(&history{all, p.LastSnapshot})
+	}
 }
 
 // Lead works until ctx ends.
@@ -84,6 +102,7 @@ func (u *Uploader) Lead(ctx context.Context) {
 			if w == nil {
 				w = &progress{yield: func() { <-slots; slots <- struct{}{} }}
 			}
+			w.observe(s, p)
 			if projects[projectDir(p)] = w; !w.running.TryLock() {
 				continue
 			}
