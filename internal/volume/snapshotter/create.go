@@ -99,14 +99,38 @@ func retryScan(scan func() error) error {
 }
 
 // previous returns the root of the stored snapshot that a new one is most likely to share blocks with, or "". If the new one's
-// volumes are given, it prefers a snapshot that has one of them.
+// volumes are given, it prefers a snapshot that has one of them. Without a verified copy of such a snapshot, it uses one whose files
+// may be incomplete, as they are after a restore: the builder shares only the packs that are intact.
 func (m *Snapshotter) previous(project string, volumes ...string) (root string) {
-	for _, old := range m.Replica.State().VolumeSnapshots(project) {
-		if root != "" && len(volumes) > 0 && !slices.ContainsFunc(old.Volumes, func(name string) bool { return slices.Contains(volumes, name) }) {
+	s := m.Replica.State()
+	var unverified []*fsm.VolumeSnapshot
+	var found bool
+	for _, old := range s.VolumeSnapshots(project) {
+		related := len(volumes) == 0 || slices.ContainsFunc(old.Volumes, func(name string) bool { return slices.Contains(volumes, name) })
+		if root != "" && !related || old.Recovered != nil && len(old.Discarded) > 0 {
 			continue
 		}
-		if slices.Contains(old.Copies, m.Node) && (old.Recovered == nil || len(old.Discarded) == 0) && (old.Node == m.Node || root == "") {
-			root = old.Root
+		if !slices.Contains(old.Copies, m.Node) {
+			if related && old.Root != "" {
+				unverified = append(unverified, old)
+			}
+		} else if old.Node == m.Node || root == "" {
+			root, found = old.Root, related
+		}
+	}
+	if found {
+		return root
+	}
+	for _, old := range unverified {
+		if !m.hasRoot(old) {
+			continue
+		}
+		root = old.Root
+		// Of the later snapshots, the node may have only the roots; see fetchNewRoots.
+		if slices.ContainsFunc(s.Volumes(s.Project(project)), func(r fsm.VolumeRecord) bool {
+			return r.Node == m.Node && r.Base == old.Number && (len(volumes) == 0 || slices.Contains(volumes, r.Name))
+		}) {
+			break
 		}
 	}
 	return root

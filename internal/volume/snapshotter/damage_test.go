@@ -26,6 +26,7 @@ type damageNode struct {
 	t   *testing.T
 	log *fsmtest.Log
 	m   *Snapshotter
+	dir string // has the volumes
 }
 
 func (*damageNode) Write(_ context.Context, _ string, source volume.Source) error {
@@ -47,6 +48,7 @@ func newDamageNode(t *testing.T, source *snapshot.Store) (n *damageNode, pack st
 	key, err := n.m.Key(t.Context(), "db")
 	must(t, err)
 	dir, root := t.TempDir(), ""
+	n.dir = dir
 	must(t, os.Mkdir(filepath.Join(dir, "data"), 0o700))
 	must(t, os.Mkdir(filepath.Join(dir, "uploads"), 0o700))
 	for i, file := range []string{"uploads/a", "data/b", "data/c"} {

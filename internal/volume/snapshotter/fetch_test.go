@@ -4,9 +4,12 @@ import (
 	"context"
 	"io"
 	"testing"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/volume/snapshot"
 )
 
 // newS3Node is like newDamageNode, but the snapshots are only in S3.
@@ -54,5 +57,39 @@ func TestOnlyThePacksOfTheRequestedVolumesAreFetched(t *testing.T) {
 				t.Errorf("the store has %d files, want %d: %v", len(files), c.files, err)
 			}
 		})
+	}
+}
+
+func TestASnapshotSharesThePacksThatARestoreHasFetched(t *testing.T) {
+	n := newS3Node(t)
+	if got := n.verify(3, "data"); got != "" {
+		t.Fatal(got)
+	}
+	key, err := n.m.Key(t.Context(), "db")
+	must(t, err)
+	var result snapshot.Result
+	must(t, directoryEngine{root: n.dir, resumed: func() {}}.ScanVolumes(t.Context(), "db", nil, nil, time.Minute, func(in io.Writer, out io.Reader, pause engine.Pause) error {
+		result, err = n.m.Store.NewBuilder(key, n.m.previous("db", "data", "uploads")).Create(t.Context(), in, out, pause)
+		return err
+	}))
+	if files := result.Added / (32 << 10); files != 1 {
+		t.Errorf("%d files were stored again, want only the one whose pack was not fetched", files)
+	}
+	must(t, n.m.Store.Export(t.Context(), key, result.Root, []string{"data", "uploads"}, io.Discard))
+}
+
+func TestTheRestoredSnapshotIsPreferredToANewerRoot(t *testing.T) {
+	n := newS3Node(t)
+	n.log.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "db", Snapshot: 2})
+	for r := n.log.State().Project("db").Restore; r.Active(); r = n.log.State().Project("db").Restore {
+		n.log.Must(t, fsm.RestoreReport{Project: "db", ID: r.ID, Phase: r.Phase})
+	}
+	s := n.log.State()
+	for _, number := range []uint64{2, 3} {
+		v := s.VolumeSnapshot("db", number)
+		must(t, n.m.downloadS3(t.Context(), v, false, v.Root))
+	}
+	if got, want := n.m.previous("db", "data"), s.VolumeSnapshot("db", 2).Root; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
