@@ -303,7 +303,11 @@ func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
 	}
 	abandoned := w.abandoned
 	w.abandoned = nil
-	if now, creating := summary(m.Replica.State()); creating || now == w.collected && abandoned == nil {
+	if now, creating := summary(m.Replica.State()); creating {
+		m.blocked.CompareAndSwap(nil, new(fsm.Now()))
+		return nil
+	} else if now == w.collected && abandoned == nil {
+		m.blocked.Store(nil)
 		return nil
 	}
 	unlock, ok := m.files.TryExclusive("")
@@ -313,6 +317,7 @@ func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
 	defer unlock()
 	if files, err := m.Store.Blobs.List(); err != nil || len(files) == 0 {
 		w.collected, _ = summary(m.Replica.State())
+		m.blocked.Store(nil)
 		return err
 	}
 	// Catch up first, because an outdated state could omit a snapshot whose files must be kept. On failure, the next
@@ -329,6 +334,7 @@ func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
 		abandoned = nil // they may fit after this collection
 	}
 	w.collected = now
+	m.blocked.Store(nil)
 	keep := map[string]bool{}
 	for _, v := range s.VolumeSnapshots("") {
 		if slices.Contains(abandoned, v.Ref()) {

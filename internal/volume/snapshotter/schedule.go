@@ -63,6 +63,45 @@ func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 	return !p.SnapshotsByDefault(s.ActiveOf(p).Spec) || now >= p.CreatedAt+firstDefaultDelay || p.CreatedAt.Ahead(now)
 }
 
+// The snapshots of several projects can overlap so that one is always pending. Each time that they have prevented garbage collection
+// for collectOverdue, scheduled snapshots wait for it, for at most maxCollectWait.
+const (
+	collectOverdue = fsm.Time(30 * 60_000)
+	maxCollectWait = fsm.Time(10 * 60_000)
+	// collectGrace is how long garbage collection may take to start once no snapshot is pending.
+	collectGrace = fsm.Time(60_000)
+)
+
+// waitsForCollection reports whether a project's scheduled snapshot must wait, so that overdue garbage collection can run.
+func (m *Snapshotter) waitsForCollection(s *fsm.State, p *fsm.Project, now fsm.Time) bool {
+	since := m.blocked.Load()
+	if since == nil || (now-*since)%(collectOverdue+maxCollectWait) < collectOverdue || p.Restore.Active() {
+		return false
+	}
+	var last *fsm.VolumeSnapshot // the project's newest one
+	useful := false
+	for _, v := range s.VolumeSnapshots("") {
+		if v.Node != m.Node {
+			continue
+		}
+		if v.Status == fsm.SnapshotPending && now-v.CreatedAt >= collectOverdue {
+			return false // it is unlikely to finish in time
+		}
+		useful = useful || v.Status == fsm.SnapshotPending || now-v.FinishedAt < collectGrace
+		if v.Project == p.Name {
+			last = v
+		}
+	}
+	if !useful || last == nil || !covers(last, s.SnapshotVolumes(p, m.Node)) {
+		return false
+	}
+	if failover := s.FailoverPolicy(p); failover.Enabled() { // the other half is left for copying the snapshot
+		budget := fsm.Time(failover.MaxLoss-s.WantedLeases(m.Node)[p.Name]-fsm.LeaseMargin) - (last.FinishedAt - last.CreatedAt)
+		return now >= last.FinishedAt && now < last.Instant()+budget/2
+	}
+	return true
+}
+
 // pauseBackoff returns the factor for the delay after a failed snapshot. One that exceeds the pause limit freezes the application
 // for nothing, so the factor grows if the snapshots before it did too.
 func pauseBackoff(s *fsm.State, last *fsm.VolumeSnapshot, limit fsm.Millis) fsm.Time {

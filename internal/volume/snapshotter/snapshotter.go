@@ -67,6 +67,8 @@ type Snapshotter struct {
 	silent  sync.Map      // by node, when a query about pauses last timed out
 	hooks   sync.Map      // the set of projects whose last hook could not be stopped
 	imports atomic.Uint64 // number of finished uploads and backups, each of which may have left garbage
+	// blocked is when a pending snapshot first prevented garbage collection, or nil if that has run since.
+	blocked atomic.Pointer[fsm.Time]
 }
 
 const (
@@ -223,7 +225,7 @@ func (m *Snapshotter) nextJob(s *fsm.State, q queue, slots slots) func(context.C
 		return func(ctx context.Context) error { return m.failOver(ctx, s, p) }
 	case p.Restore.Active() && p.Restore.Worker() == m.Node && !due(s, p, m.Node, fsm.Now()): // see fsm.State.RestoreBlocks
 		return func(ctx context.Context) error { return m.restore(ctx, s, p) }
-	case due(s, p, m.Node, fsm.Now()):
+	case due(s, p, m.Node, fsm.Now()) && !m.waitsForCollection(s, p, fsm.Now()):
 		return func(ctx context.Context) error {
 			_, err := m.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: m.Node})
 			return err
