@@ -156,7 +156,7 @@ func (m *Snapshotter) fetchNewRoots(ctx context.Context, w *maintenance) {
 			if n := s.Node(id); n == nil || n.State != fsm.NodeReady || unavailable[id] {
 				continue
 			}
-			err := m.download(ctx, id, v.Root)
+			err := m.downloadFrom(ctx, id, v, false, v.Root)
 			if err == nil {
 				break
 			}
@@ -200,8 +200,8 @@ func (m *Snapshotter) keep(ctx context.Context, v *fsm.VolumeSnapshot, verified 
 // sourceS3 stands for S3 in a list of nodes to download from.
 const sourceS3 = ""
 
-// sources returns where to download a snapshot's files from, in order. Ready nodes come first, and S3 last. Nodes without a copy
-// follow those that have one, because two damaged copies can repair each other.
+// sources returns where to download a snapshot's files from, in order. Ready nodes come first, then the others and S3, and stalled
+// sources last. Nodes without a copy follow those that have one, because two damaged copies can repair each other.
 func (m *Snapshotter) sources(v *fsm.VolumeSnapshot) []string {
 	s, nodes := m.Replica.State(), slices.Clone(v.Copies)
 	for n := range s.Nodes() {
@@ -219,7 +219,15 @@ func (m *Snapshotter) sources(v *fsm.VolumeSnapshot) []string {
 			others = append(others, id)
 		}
 	}
-	return slices.Concat(ready, others, []string{sourceS3})
+	var responsive, stalled []string
+	for _, source := range slices.Concat(ready, others, []string{sourceS3}) {
+		if m.stalls.check(s, source) == nil {
+			responsive = append(responsive, source)
+		} else {
+			stalled = append(stalled, source)
+		}
+	}
+	return append(responsive, stalled...)
 }
 
 // fetch downloads the missing and damaged files of a snapshot.
@@ -246,8 +254,8 @@ func hasOnly(v *fsm.VolumeSnapshot, volumes []string) bool {
 }
 
 // downloader returns a function that tries each source of a snapshot's files. A node that does not respond moves behind all other
-// sources, so that it does not delay each file.
-func (m *Snapshotter) downloader(v *fsm.VolumeSnapshot, otherS3 bool) snapshot.Download {
+// sources, so that it does not delay each file. For needed, see downloadFrom.
+func (m *Snapshotter) downloader(v *fsm.VolumeSnapshot, needed bool) snapshot.Download {
 	sources := m.sources(v)
 	without := func(source string) []string {
 		return slices.DeleteFunc(slices.Clone(sources), func(s string) bool { return s == source })
@@ -256,9 +264,9 @@ func (m *Snapshotter) downloader(v *fsm.VolumeSnapshot, otherS3 bool) snapshot.D
 		var failed error = errs.New(errs.Digest, "snapshot %d is damaged or incomplete: no intact copy of %s is available", v.Number, digest).
 			WithHint("start the nodes that have a copy, or choose another snapshot")
 		for _, source := range sources {
-			var err error
+			err := m.downloadFrom(ctx, source, v, needed, digest)
 			if source != sourceS3 {
-				if err = m.download(ctx, source, digest); err == nil {
+				if err == nil {
 					sources = slices.Insert(without(source), 0, source)
 				} else if errs.CodeOf(err) == errs.Unavailable {
 					sources = append(without(source), source)
@@ -266,7 +274,7 @@ func (m *Snapshotter) downloader(v *fsm.VolumeSnapshot, otherS3 bool) snapshot.D
 						failed = err // the file may be intact
 					}
 				}
-			} else if err = m.downloadS3(ctx, v, otherS3, digest); errs.CodeOf(err) != errs.NotFound && errs.CodeOf(err) != errs.Digest {
+			} else if errs.CodeOf(err) != errs.NotFound && errs.CodeOf(err) != errs.Digest {
 				failed = err // the file may be intact
 			}
 			if err == nil || ctx.Err() != nil || errs.CodeOf(err) == errs.DiskFull {
@@ -275,6 +283,21 @@ func (m *Snapshotter) downloader(v *fsm.VolumeSnapshot, otherS3 bool) snapshot.D
 		}
 		return failed
 	}
+}
+
+// downloadFrom stores a file from one source. needed is set if a restore or export waits for it, and includes the withdrawn copies
+// in S3. Otherwise a stalled source fails immediately, because it would delay the copies of all projects.
+func (m *Snapshotter) downloadFrom(ctx context.Context, source string, v *fsm.VolumeSnapshot, needed bool, digest string) error {
+	s := m.Replica.State()
+	if err := m.stalls.check(s, source); err != nil && !needed {
+		return err
+	}
+	return m.stalls.watch(ctx, s, source, func() error {
+		if source == sourceS3 {
+			return m.downloadS3(ctx, v, needed, digest)
+		}
+		return m.download(ctx, source, digest)
+	})
 }
 
 func (m *Snapshotter) download(ctx context.Context, node, digest string) error {

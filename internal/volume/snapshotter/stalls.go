@@ -1,0 +1,67 @@
+package snapshotter
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+const (
+	// stallAfter is how long a failed download must have taken for its source to count as stalled. A quick failure delays nothing.
+	stallAfter = 10 * time.Second
+	// maxStallBackoff limits how long a stalled source is avoided. That time starts at copyRetry, and doubles with each stall.
+	maxStallBackoff = 4 * time.Minute
+)
+
+// stalls records the sources of snapshot files that have stalled. The zero value is ready to use.
+type stalls struct {
+	mu       sync.Mutex
+	bySource map[string]stall
+}
+
+type stall struct {
+	err     error
+	count   int // since the last successful download
+	until   time.Time
+	stateAt fsm.Time // of the source's node
+}
+
+func stateAt(s *fsm.State, source string) fsm.Time {
+	if n := s.Node(source); n != nil {
+		return n.StateAt
+	}
+	return 0
+}
+
+// check returns the last error of a source that should be avoided, or nil. A node whose state has changed since is tried again.
+func (x *stalls) check(s *fsm.State, source string) error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if last := x.bySource[source]; time.Now().Before(last.until) && last.stateAt == stateAt(s, source) {
+		return last.err
+	}
+	return nil
+}
+
+// watch calls download, and records whether the source has stalled.
+func (x *stalls) watch(ctx context.Context, s *fsm.State, source string, download func() error) error {
+	start := time.Now()
+	err := download()
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	switch code := errs.CodeOf(err); {
+	case err == nil:
+		delete(x.bySource, source)
+	case ctx.Err() == nil && time.Since(start) >= stallAfter && code != errs.NotFound && code != errs.Digest && code != errs.DiskFull:
+		if x.bySource == nil {
+			x.bySource = map[string]stall{}
+		}
+		count := x.bySource[source].count + 1
+		x.bySource[source] = stall{err, count, time.Now().Add(backoff.Exponential(copyRetry, count, maxStallBackoff)), stateAt(s, source)}
+	}
+	return err
+}
