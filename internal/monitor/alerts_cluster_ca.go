@@ -2,15 +2,48 @@ package monitor
 
 import (
 	"fmt"
+	"slices"
 
 	"kontiki/api"
 	"kontiki/fsm"
 )
 
-// trustAlerts reports a cluster CA or node certificate that is about to expire and has not been replaced. The CA is
+// trustAlerts reports the problems with the cluster CA and the nodes' certificates, with at most one alert for each node.
+func (o View) trustAlerts() []api.Alert {
+	out := o.replacementAlerts()
+	for _, a := range o.expiryAlerts() {
+		if i := slices.IndexFunc(out, func(b api.Alert) bool { return b.Object == a.Object }); i < 0 {
+			out = append(out, a)
+		} else if a.Severity == api.SeverityCritical {
+			out[i] = a
+		}
+	}
+	return out
+}
+
+// switchTimeout is how long a ready node may take to switch to a CA that an operator has requested.
+const switchTimeout = fsm.Time(5 * 60_000)
+
+// replacementAlerts reports the ready nodes that keep the old CA from being revoked after kontiki authority replace.
+func (o View) replacementAlerts() (out []api.Alert) {
+	last := o.State.Authority()
+	if last == nil || !last.AtOnce || last.Alone {
+		return nil
+	}
+	for n := range o.State.Nodes() {
+		if n.State == fsm.NodeReady && n.Certificate.Authority != last.Fingerprint && o.now()-last.CreatedAt >= switchTimeout {
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "node_certificate_ends", Object: n.ID,
+				Message: fmt.Sprintf("node %s has not switched to the certificate authority that was created on %s, so all nodes still trust the old one", n.ID, minute(last.CreatedAt)),
+				Hint:    fmt.Sprintf("check the node's log, and that its data directory is writable and not full; or remove the node: kontiki peers remove %s", n.ID)})
+		}
+	}
+	return out
+}
+
+// expiryAlerts reports a cluster CA or node certificate that is about to expire and has not been replaced. The CA is
 // normally replaced when a third of its lifetime remains, and reachable nodes get the new CA immediately. If less than
 // a quarter remains, the replacement has failed.
-func (o View) trustAlerts() (out []api.Alert) {
+func (o View) expiryAlerts() (out []api.Alert) {
 	now := o.now()
 	newest, reported := o.newestAuthority()
 	if !reported {

@@ -54,3 +54,36 @@ func TestExpiringCAs(t *testing.T) {
 		}
 	}
 }
+
+func TestANodeThatDelaysTheReplacementOfTheCA(t *testing.T) {
+	old, next := strings.Repeat("a", 64), strings.Repeat("b", 64)
+	for name, c := range map[string]struct {
+		atOnce   bool
+		switched []string
+		state    fsm.NodeState // of n2
+		after    fsm.Time
+		want     []string
+	}{
+		"in progress":       {true, []string{"n1"}, fsm.NodeReady, switchTimeout / 2, nil},
+		"one node is late":  {true, []string{"n1"}, fsm.NodeReady, switchTimeout, []string{"n2"}},
+		"no node switched":  {true, nil, fsm.NodeReady, switchTimeout, []string{"n1", "n2"}},
+		"the node is down":  {true, []string{"n1"}, fsm.NodeAway, switchTimeout, nil},
+		"all have switched": {true, []string{"n1", "n2"}, fsm.NodeReady, switchTimeout, nil},
+		"regular rotation":  {false, nil, fsm.NodeReady, switchTimeout, nil},
+	} {
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "127.0.0.1:1"}, fsm.Node{ID: "n2", ClusterAddr: "127.0.0.1:2"})
+		log.Must(t, fsm.ClusterLevel{Level: fsm.Level7}, fsm.SecretKey{Key: "k1"}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady}, fsm.NodeStatus{ID: "n2", State: c.state},
+			fsm.AuthorityAdd{After: old, Fingerprint: next, Cert: []byte("cert"), Key: fsm.Sealed{Key: "k1", Box: []byte("box")}, AtOnce: c.atOnce})
+		now := fsm.Now()
+		for _, id := range c.switched {
+			log.Must(t, fsm.NodeCertified{ID: id, Certificate: fsm.NodeCertificate{Authority: next, From: now, Until: now + day, Latest: next, LatestFrom: now, LatestUntil: now + day}})
+		}
+		var got []string
+		for _, a := range (View{State: log.State(), Now: now + c.after}).trustAlerts() {
+			got = append(got, a.Object)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: alerts for %q, want %q", name, got, c.want)
+		}
+	}
+}
