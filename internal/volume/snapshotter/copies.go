@@ -32,7 +32,7 @@ const (
 )
 
 // assigned reports whether a node should have a copy of a snapshot. All snapshots of a project prefer the same nodes, so that
-// they share their packs there.
+// they share their packs there. A node that is away and has a copy keeps its rank, so that a restart does not spread the history to another node.
 func assigned(s *fsm.State, v *fsm.VolumeSnapshot, node string) bool {
 	rank := func(id string) []byte { sum := sha256.Sum256([]byte(v.Project + "/" + id)); return sum[:] }
 	own, ahead := rank(node), 0
@@ -40,7 +40,8 @@ func assigned(s *fsm.State, v *fsm.VolumeSnapshot, node string) bool {
 		if ahead == otherCopies {
 			break
 		}
-		if n.ID != v.Node && n.State == fsm.NodeReady && bytes.Compare(rank(n.ID), own) < 0 {
+		counts := n.State == fsm.NodeReady || n.State == fsm.NodeAway && slices.Contains(v.Copies, n.ID)
+		if n.ID != v.Node && counts && bytes.Compare(rank(n.ID), own) < 0 {
 			ahead++
 		}
 	}
@@ -103,7 +104,7 @@ func (m *Snapshotter) takeTurn(ctx context.Context, w *maintenance, project stri
 	}
 	delete(w.resume, project)
 	for i, v := range queue {
-		if time.Now().Before(w.next[v.Ref()]) || !assigned(s, v, m.Node) && !m.holds(v) {
+		if time.Now().Before(w.next[v.Ref()]) || !m.maintains(s, v) {
 			continue
 		}
 		if len(v.Copies) == 0 && recovering(s) {
@@ -129,13 +130,23 @@ func (m *Snapshotter) takeTurn(ctx context.Context, w *maintenance, project stri
 	return false
 }
 
+// maintains reports whether this node should fetch and verify its copy of a snapshot. It continues an unfinished copy that is not
+// assigned to it only while no ready node has one. The files of such a copy stay until the snapshot expires, and a restore, move or
+// failover fetches the others that it needs.
+func (m *Snapshotter) maintains(s *fsm.State, v *fsm.VolumeSnapshot) bool {
+	return assigned(s, v, m.Node) || slices.Contains(v.Copies, m.Node) || slices.Contains(v.Damaged, m.Node) || !onReadyNode(s, v) && m.hasRoot(v)
+}
+
+// onReadyNode reports whether a ready node has a verified copy of a snapshot.
+func onReadyNode(s *fsm.State, v *fsm.VolumeSnapshot) bool {
+	return slices.ContainsFunc(v.Copies, func(id string) bool { return s.Node(id) != nil && s.Node(id).State == fsm.NodeReady })
+}
+
 // noteRoom records whether a copy has fit. A partial one that cannot be completed would keep this node from storing any other
 // snapshot, so it is abandoned, unless its files may be needed.
 func (m *Snapshotter) noteRoom(w *maintenance, v *fsm.VolumeSnapshot, fits bool) {
-	s := m.Replica.State()
-	ready := func(id string) bool { return s.Node(id) != nil && s.Node(id).State == fsm.NodeReady }
 	switch since, failed := w.fullSince[v.Ref()]; {
-	case fits || v.Node == m.Node || slices.Contains(v.Copies, m.Node) || slices.Contains(v.Damaged, m.Node) || !slices.ContainsFunc(v.Copies, ready):
+	case fits || v.Node == m.Node || slices.Contains(v.Copies, m.Node) || slices.Contains(v.Damaged, m.Node) || !onReadyNode(m.Replica.State(), v):
 		delete(w.fullSince, v.Ref())
 	case !failed:
 		w.fullSince[v.Ref()] = time.Now()

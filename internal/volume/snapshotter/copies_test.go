@@ -217,3 +217,44 @@ func TestExportingADeletedSnapshotDoesNotReportDamage(t *testing.T) {
 		t.Errorf("got %v, want that the snapshot was deleted", err)
 	}
 }
+
+func TestASubstituteCopiesOnlyWhileItIsNeeded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, log := newHolder(t, "n3", "n4", "n5")
+		source := newStore(t)
+		old, _ := addSnapshot(t, log, source, "old", "old pack")
+		v, pack := addSnapshot(t, log, source, "new", "new pack")
+		var absent string
+		for _, id := range []string{"n3", "n4", "n5"} {
+			if assigned(log.State(), v, id) {
+				absent = id
+				log.Must(t, fsm.SnapshotCopy{Ref: old.Ref(), Node: id})
+			} else {
+				m.Node = id
+			}
+		}
+		m.Peers = peer.Members{Client: peer.Client{HTTP: &http.Client{Transport: frozenPeers{source}}}, Addr: func(id string) (string, bool) { return id + ":1", true }}
+		w := maintenance{next: map[fsm.SnapshotRef]time.Time{}}
+		turn := func() { m.takeTurn(t.Context(), &w, "db", func() map[string]bool { return map[string]bool{} }) }
+
+		log.Must(t, fsm.NodeStatus{ID: absent, State: fsm.NodeAway})
+		if m.fetchNewRoots(t.Context(), &w); m.hasRoot(old) || !m.hasRoot(v) {
+			t.Fatalf("started to copy the old snapshot: %t; the new one: %t", m.hasRoot(old), m.hasRoot(v))
+		}
+		log.Must(t, fsm.NodeStatus{ID: absent, State: fsm.NodeReady})
+		turn()
+		must(t, m.collect(t.Context(), &w))
+		if _, err := m.Store.Blobs.Stat(pack.Digest); errs.CodeOf(err) != errs.NotFound || !m.hasRoot(v) {
+			t.Fatalf("the copy was continued or deleted: %v", err)
+		}
+		log.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
+		turn()
+		if _, err := m.Store.Blobs.Stat(pack.Digest); err != nil {
+			t.Errorf("no ready node has the snapshot, but the copy was not continued: %v", err)
+		}
+		log.Must(t, fsm.NodeStatus{ID: absent, State: fsm.NodeLost, Reason: "unreachable"})
+		if s := log.State(); !assigned(s, s.VolumeSnapshot("db", old.Number), m.Node) {
+			t.Error("the copy of a lost node is not replaced")
+		}
+	})
+}
