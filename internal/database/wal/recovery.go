@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"sync"
 	"time"
 
 	"kontiki/errs"
@@ -111,7 +112,8 @@ func (a *Archive) recovery(ctx context.Context, project string, v survey, r reac
 	if err != nil {
 		return Recovery{}, err
 	}
-	read := func(ctx context.Context, f spool.File) ([]byte, error) { return v.read(ctx, key, f) }
+	var unavailable sync.Map
+	read := func(ctx context.Context, f spool.File) ([]byte, error) { return v.read(ctx, key, f, &unavailable) }
 	out := Recovery{Base: r.Base, Time: until, Files: r.files(until), Read: read}
 	for _, x := range slices.Backward(earlier) {
 		if t := cmp.Or(until, x.lastCommit()); x.passes(r.Base) && (until == 0 || x.covers(until)) {
@@ -124,23 +126,27 @@ func (a *Archive) recovery(ctx context.Context, project string, v survey, r reac
 // readPatience is how long a file is retried while a store that lists it is unavailable. A failover would give up all later commits.
 const readPatience = 20 * time.Second
 
-// read returns a file from the first store that has an intact copy.
-func (v survey) read(ctx context.Context, key snapshot.Key, f spool.File) ([]byte, error) {
+// read returns a file from the first store that has an intact copy. unavailable is the set of stores, by index, whose last request
+// has failed. They are tried last, so that one that does not respond does not delay each file.
+func (v survey) read(ctx context.Context, key snapshot.Key, f spool.File, unavailable *sync.Map) ([]byte, error) {
 	for began := time.Now(); ; {
 		var failed error
 		transient := false
-		for i, from := range v.stores {
+		for _, i := range v.readOrder(unavailable) {
+			from := v.stores[i]
 			if _, has := slices.BinarySearchFunc(v.listings[i].Files, f, spool.Compare); !has {
 				continue
 			}
 			sealed, err := from.get(ctx, f)
 			if err == nil {
+				unavailable.Delete(i)
 				var content []byte
 				if content, err = key.Open(f.String(), sealed); err == nil {
 					return content, nil
 				}
 			} else if errs.CodeOf(err) != errs.NotFound && !errors.Is(err, fs.ErrNotExist) {
 				transient = true
+				unavailable.Store(i, true)
 			}
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", from, err))
 		}
@@ -149,4 +155,17 @@ func (v survey) read(ctx context.Context, key snapshot.Key, f spool.File) ([]byt
 				WithHint("make a node or bucket with a copy available, or recover an earlier time with kontiki db restore")
 		}
 	}
+}
+
+// readOrder returns the indexes of the stores, with the unavailable ones last.
+func (v survey) readOrder(unavailable *sync.Map) []int {
+	var first, last []int
+	for i := range v.stores {
+		if _, failed := unavailable.Load(i); failed {
+			last = append(last, i)
+		} else {
+			first = append(first, i)
+		}
+	}
+	return append(first, last...)
 }

@@ -1,12 +1,14 @@
 package wal
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -150,14 +152,28 @@ func TestABaseKeepsItsWALAfterItsCopyInS3WasWithdrawn(t *testing.T) {
 
 func TestAReadIsRetriedWhileItsStoreIsUnavailable(t *testing.T) {
 	f := segments(first, 1, 1)[0]
+	sealed := snapshot.Key{1}.Seal(f.String(), content(f)) // outside the bubbles, which cannot share the encoder's channel
 	for failure, want := range map[error]int{errors.New("connection refused"): 3, fs.ErrNotExist: 1} {
 		synctest.Test(t, func(t *testing.T) {
-			from := &flakyStore{failure: failure, sealed: snapshot.Key{1}.Seal(f.String(), content(f))}
+			from := &flakyStore{failure: failure, sealed: sealed}
 			v := survey{stores: []store{from}, listings: []listing{{Files: []spool.File{f}}}}
-			if _, err := v.read(t.Context(), snapshot.Key{1}, f); from.gets != want || (err == nil) != (want == 3) {
+			if _, err := v.read(t.Context(), snapshot.Key{1}, f, new(sync.Map)); from.gets != want || (err == nil) != (want == 3) {
 				t.Errorf("after %q: %d attempts and the error %v, want %d attempts", failure, from.gets, err, want)
 			}
 		})
+	}
+}
+
+func TestAStoreThatHasFailedIsReadLast(t *testing.T) {
+	f, key := segments(first, 1, 1)[0], snapshot.Key{1}
+	sealed, listed := key.Seal(f.String(), content(f)), listing{Files: []spool.File{f}}
+	hung, healthy := &flakyStore{failure: context.DeadlineExceeded}, &flakyStore{sealed: sealed, gets: 2}
+	v := survey{stores: []store{hung, healthy}, listings: []listing{listed, listed}}
+	var unavailable sync.Map
+	for range 3 {
+		if _, err := v.read(t.Context(), key, f, &unavailable); err != nil || hung.gets != 1 {
+			t.Fatalf("%d requests to the store that failed, want 1: %v", hung.gets, err)
+		}
 	}
 }
 
@@ -173,7 +189,7 @@ func (s *flakyStore) get(context.Context, spool.File) ([]byte, error) {
 	if s.gets++; s.gets < 3 {
 		return nil, s.failure
 	}
-	return s.sealed, nil
+	return bytes.Clone(s.sealed), nil
 }
 
 func TestABaseIsRequestedDuringARecovery(t *testing.T) {
