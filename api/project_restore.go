@@ -61,11 +61,9 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 	if v != nil && !s.VolumeInUse(p.Name, r.Name) && v.WrittenBy[r.Name].AddCommand(p.Name, r.Name) != "" {
 		out = append(out, "volume "+r.Name+": no restored deployment uses its database. Once the volume is restored, start it with "+v.WrittenBy[r.Name].AddCommand(p.Name, r.Name))
 	}
-	if v == nil {
-		return out
-	}
-	switch _, former := s.FormerDatabase(v, r.Name); {
-	case !source.Backup && v.Number == source.Snapshot && (former || len(s.PlanReplays(v, []string{r.Name})) > 0):
+	switch {
+	case v == nil:
+	case !source.Backup && v.Number == source.Snapshot && len(s.PlanReplays(v, []string{r.Name})) > 0:
 		out = append(out, "volume "+r.Name+": its database is rolled forward to the last archived commit or the first gap, so it can be newer than the other volumes; "+
 			"if there is a gap, kontiki status "+p.Name+" shows the time up to which it was recovered, and the command that recovers later commits")
 	case v.HasBase(r.Name) || s.LatestBase(p.Name, r.Name, r.Node) != nil:

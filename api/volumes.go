@@ -50,8 +50,8 @@ type Volume struct {
 	ReplicatedSnapshot *fsm.VolumeSnapshot `json:"replicated_snapshot,omitempty"`
 	// WALArchived is set if a failover is expected to roll the volume's database forward from ReplicatedSnapshot, to its last archived commit.
 	WALArchived bool `json:"wal_archived,omitempty"`
-	// WrittenBy is the database that last ran on the volume, if one is known.
-	WrittenBy fsm.VolumeWriter `json:"written_by,omitzero"`
+	// OpenedBy is the database that would open any data that is restored into the volume, if there is one.
+	OpenedBy fsm.VolumeWriter `json:"opened_by,omitzero"`
 	// RollForward is the command that restores the database in a missing volume with the archived commits that Snapshot lacks.
 	RollForward string `json:"roll_forward,omitempty"`
 	// Standbys lists the reachable nodes that replicate the volume, if it is the primary's of a replicated database.

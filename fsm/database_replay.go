@@ -25,8 +25,7 @@ type IncompleteReplay struct {
 	Error string `json:"error"`
 	// RestoredAt is when the restore was completed or, with Snapshot, when a database first ran on its data.
 	RestoredAt Time `json:"restored_at"`
-	// Snapshot is set if the restored snapshot was not rolled forward at all, because no service ran its database, and the
-	// project had built its image; see FormerDatabase.
+	// Snapshot is the base of those commits. It is set only if no service used the volume, so that they cannot be recovered yet.
 	Snapshot uint64 `json:"snapshot,omitempty"`
 }
 
@@ -41,7 +40,7 @@ func (r VolumeRecord) PendingReplay(now Time) *IncompleteReplay {
 	return nil
 }
 
-// awaitsReplay reports whether a volume was restored without its WAL, and no database has run on it since.
+// awaitsReplay reports whether a volume was restored without all of its WAL, and no database has run on it since.
 func (p *Project) awaitsReplay(volume string) bool {
 	return p.VolumeWriters[volume].Restored && slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool {
 		return r.Name == volume && r.IncompleteReplay != nil && r.IncompleteReplay.Snapshot != 0
@@ -55,7 +54,7 @@ func (p *Project) replaysFrom(snapshot uint64, now Time) bool {
 	})
 }
 
-// SkippedBase returns the snapshot from which the database's data was restored without its WAL, and its volume; see IncompleteReplay.Snapshot.
+// SkippedBase returns the snapshot from which the database's data was restored without all of its WAL, and its volume; see IncompleteReplay.Snapshot.
 func (s *State) SkippedBase(db *Deployment) (v *VolumeSnapshot, volume string) {
 	p := s.Project(db.Project)
 	for _, r := range s.Volumes(p) {
@@ -69,11 +68,17 @@ func (s *State) SkippedBase(db *Deployment) (v *VolumeSnapshot, volume string) {
 // incompleteReplay returns what a restore that is completing has left out of a volume, or nil.
 func (t *tx) incompleteReplay(project string, r Restore, volume string) *IncompleteReplay {
 	v := t.state().VolumeSnapshot(project, r.Snapshot)
+	unused := !t.state().VolumeInUse(project, volume)
 	if i := slices.IndexFunc(r.Replays, func(x Replay) bool { return x.Volume == volume }); i >= 0 {
-		if x := r.Replays[i]; x.Error != "" && v != nil {
-			return &IncompleteReplay{Until: cmp.Or(x.Until, v.Instant()), Error: x.Error, RestoredAt: t.now}
+		x := r.Replays[i]
+		if x.Error == "" || v == nil {
+			return nil
 		}
-		return nil
+		out := &IncompleteReplay{Until: cmp.Or(x.Until, v.Instant()), Error: x.Error, RestoredAt: t.now}
+		if unused {
+			out.Snapshot = cmp.Or(t.state().EarlierBase(v, volume), v).Number
+		}
+		return out
 	}
 	if p := t.state().Project(project); r.Recovery && p.awaitsReplay(volume) {
 		i := slices.IndexFunc(p.Volumes, func(x VolumeRecord) bool { return x.Name == volume && x.IncompleteReplay != nil })
@@ -82,7 +87,7 @@ func (t *tx) incompleteReplay(project string, r Restore, volume string) *Incompl
 			return earlier
 		}
 	}
-	if r.Recovery && v != nil && t.state().hasUnusedBase(v, volume) {
+	if r.Recovery && v != nil && v.HasBase(volume) && !v.sharesBase(volume) && unused && !t.state().replacedSince(v, volume) {
 		return &IncompleteReplay{Until: v.Instant(), Error: "its WAL was not replayed, because the image that the project had built was lost", RestoredAt: t.now, Snapshot: v.Number}
 	}
 	return nil
@@ -188,7 +193,7 @@ func (s *State) RollForwardCommand(p *Project, r VolumeRecord) string {
 	return "kontiki db restore " + strings.TrimSpace(p.Name+" "+s.PostgresServiceOf(p, r.Name)) + " --at latest --switch"
 }
 
-// DatabaseIn returns the live database of which a snapshot has a base in the volume.
+// DatabaseIn returns the live or Former database of which a snapshot has a base in the volume.
 func (s *State) DatabaseIn(v *VolumeSnapshot, volume string) (Database, error) {
 	if p := s.Project(v.Project); p != nil {
 		for _, db := range s.Databases(p) {
@@ -196,39 +201,28 @@ func (s *State) DatabaseIn(v *VolumeSnapshot, volume string) (Database, error) {
 				return db, nil
 			}
 		}
+		if db, found := s.formerDatabase(v, volume); found {
+			return db, nil
+		}
 	}
 	return Database{}, errs.New(errs.Conflict, "no PostgreSQL service of project %q uses volume %s", v.Project, volume)
 }
 
-// FormerDatabase returns a stand-in for the database of which a snapshot has a base in a volume that no service uses, such as one that is
+// formerDatabase returns a stand-in for the database of which a snapshot has a base in a volume that no service uses, such as one that is
 // newer than the restored state. Its workload has only a name, that volume and an image reference, which is all that a replay requires.
-// It returns false if the base cannot be rolled forward, or if the project has built the image.
-func (s *State) FormerDatabase(v *VolumeSnapshot, volume string) (Database, bool) {
-	image := v.WrittenBy[volume].Image
-	if image == "" || !s.hasUnusedBase(v, volume) {
+// It returns false if the project has built the image.
+func (s *State) formerDatabase(v *VolumeSnapshot, volume string) (Database, bool) {
+	image, i := v.WrittenBy[volume].Image, slices.IndexFunc(v.Bases, func(b DatabaseBase) bool { return b.Volume == volume })
+	if image == "" || i < 0 || s.VolumeInUse(v.Project, volume) {
 		return Database{}, false
 	}
-	base := v.Bases[slices.IndexFunc(v.Bases, func(b DatabaseBase) bool { return b.Volume == volume })]
 	w := &Deployment{Project: v.Project, Source: Source{Type: SourceImage, Image: &Image{Reference: image}}}
-	w.Service, w.Spec.Container.Volumes = base.Service, []Volume{{Name: volume}}
-	return Database{Service: base.Service, Engine: EnginePostgres, Workload: w}, true
+	w.Service, w.Spec.Container.Volumes = v.Bases[i].Service, []Volume{{Name: volume}}
+	return Database{Service: w.Service, Engine: EnginePostgres, Workload: w}, true
 }
 
-// hasUnusedBase reports whether a snapshot has a base that could be rolled forward in a volume that no service uses.
-func (s *State) hasUnusedBase(v *VolumeSnapshot, volume string) bool {
-	return v.HasBase(volume) && !v.sharesBase(volume) && !s.VolumeInUse(v.Project, volume) && !s.replacedSince(v, volume)
-}
-
-// PlanRecoveryReplays is like PlanAllReplays, but includes each FormerDatabase. A failover does not, because it would wait for their images.
-func (s *State) PlanRecoveryReplays(v *VolumeSnapshot, volumes []string) []Replay {
-	out := s.PlanAllReplays(v, volumes)
-	for _, name := range volumes {
-		if _, found := s.FormerDatabase(v, name); found {
-			out = append(out, Replay{Volume: name})
-		}
-	}
-	return out
-}
+// Former reports whether the database is a stand-in that DatabaseIn has returned for a volume that no service uses.
+func (d Database) Former() bool { return d.Workload.ID == "" }
 
 // PostgresServiceOf returns the name of the live PostgreSQL service that mounts a volume. It returns "" if there is none, or if
 // that is the project's single container.

@@ -150,7 +150,7 @@ func (s *State) PlanRecovery(p *Project, missing VolumeRecord) (plan RecoveryPla
 		}
 	}
 	if v := s.VolumeSnapshot(p.Name, r.Snapshot); v != nil {
-		r.Replays = s.PlanRecoveryReplays(v, r.Volumes)
+		r.Replays = s.PlanAllReplays(v, r.Volumes)
 	}
 	if s.Node(missing.Node) != nil {
 		plan.Nodes = []string{missing.Node}

@@ -236,6 +236,14 @@ func (db Database) opens(volume string) bool {
 	})
 }
 
+// OpenedBy returns the writer of a volume whose data a live database would open after a restore, or the zero value.
+func (s *State) OpenedBy(p *Project, volume string) VolumeWriter {
+	if !slices.ContainsFunc(s.Databases(p), func(db Database) bool { return db.opens(volume) }) {
+		return VolumeWriter{}
+	}
+	return p.VolumeWriters[volume]
+}
+
 // restoreWriters records which databases wrote the data of a completed restore.
 func (t *tx) restoreWriters(project string, r Restore) {
 	if r.Preview != 0 {

@@ -5,7 +5,10 @@
 // The types are plain data: values may be shared as long as they are not modified.
 package inventory
 
-import "kontiki/fsm"
+import (
+	"kontiki/fsm"
+	"kontiki/internal/base/disk"
+)
 
 // Query selects what a node reports on.
 type Query struct {
@@ -95,14 +98,14 @@ type Disk struct {
 
 // Fits reports whether there is space to restore volumes from a snapshot. It is true if either size is unknown.
 func (d Disk) Fits(v *fsm.VolumeSnapshot, volumes []string) bool {
-	free := d.Free
+	free, total, size := d.Free, d.Total, int64(0)
 	if d.DockerTotal > 0 {
-		free = d.DockerFree
+		free, total = d.DockerFree, d.DockerTotal
 	}
 	for _, name := range volumes {
-		free -= v.Sizes[name]
+		size += v.Sizes[name]
 	}
-	return d.Total <= 0 || free >= 0
+	return total <= 0 || size == 0 || size <= free-disk.ReserveOf(total)
 }
 
 // Hint notifies the leader that something changed on a node.

@@ -25,7 +25,7 @@ func (n *Node) openArchive() {
 	}
 	n.snapshots.Databases = &snapshotter.Databases{Archive: n.archive, Stages: n.containers, FetchImage: func(ctx context.Context, w *fsm.Deployment) error {
 		return n.agent.FetchImage(ctx, w) // the agent is created later
-	}, PullImage: func(ctx context.Context, project, reference string) (fsm.ImageRef, error) {
-		return n.agent.PullImage(ctx, project, reference)
+	}, PullImage: func(ctx context.Context, w *fsm.Deployment) (fsm.ImageRef, error) {
+		return n.agent.PullImage(ctx, w)
 	}}
 }

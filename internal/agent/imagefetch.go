@@ -139,26 +139,6 @@ func (a *Agent) pullExact(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	return fault.Point("agent.fetch.after")
 }
 
-// PullImage puts an image that a project has run on this node, for a helper container of a service that no longer exists. It uses the first
-// stored credential for the image's registry that the project may use.
-func (a *Agent) PullImage(ctx context.Context, project, reference string) (fsm.ImageRef, error) {
-	log, name := &stepLog{logger: a.cfg.Logger}, ""
-	for c := range a.cfg.Replica.State().Credentials() {
-		if name == "" && c.Kind == fsm.CredentialRegistry && c.Serves(project) && credential.RegistryHost(c.Server) == registryOf(reference) {
-			name = c.Name
-		}
-	}
-	c, err := a.credential(ctx, project, name, log)
-	if err != nil {
-		return fsm.ImageRef{}, err
-	}
-	img, err := a.cfg.Apps.Images.Pull(ctx, fsm.Image{Reference: reference, Pull: fsm.PullMissing}, c, log.progress)
-	if err != nil {
-		return img, errs.New(errs.CodeOf(err), "node %s cannot pull %s: %s", a.cfg.Node, reference, log.masked(errs.From(err).Message))
-	}
-	return img, nil
-}
-
 // claim tags an image for the deployment, so that cleanup can find it if the deployment ends before the image is
 // reported. For that reason the image is tagged even if the step has just been canceled.
 func (a *Agent) claim(ctx context.Context, d *fsm.Deployment, img fsm.ImageRef) error {

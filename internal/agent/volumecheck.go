@@ -246,8 +246,8 @@ func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
 	if err := cmp.Or(s.CheckVolumeChange(d), s.CheckRestoredDatabases(d)); err != nil {
 		return err
 	}
-	if v, _ := s.SkippedBase(d); v != nil { // the WAL cannot be replayed before the database's image is built
-		log.warn(fsm.MetadataDatabaseWarning, fmt.Sprintf("the database starts on snapshot %d, without any commits that were archived after it. "+
+	if v, _ := s.SkippedBase(d); v != nil { // the restore could not replay all of the WAL
+		log.warn(fsm.MetadataDatabaseWarning, fmt.Sprintf("the database may lack commits that were archived after snapshot %d. "+
 			"To recover them, stop the other services now, and run the command that this prints: %s", v.Number, strings.TrimSpace("kontiki db status "+d.Project+" "+d.Service)))
 	}
 	var unmounted []string

@@ -14,13 +14,16 @@ func (o View) walAlerts() (out []api.Alert) {
 		var failing, dropped, incomplete, hints []string
 		var restoredAt fsm.Time
 		for _, r := range p.Volumes {
-			if x := r.PendingReplay(o.now()); x != nil && (x.Snapshot == 0 || o.State.VolumeInUse(p.Name, r.Name)) {
+			add := p.VolumeWriters[r.Name].AddCommand(p.Name, r.Name)
+			if x, inUse := r.PendingReplay(o.now()), o.State.VolumeInUse(p.Name, r.Name); x != nil && (x.Snapshot == 0 || inUse || add != "") {
 				incomplete = append(incomplete, fmt.Sprintf("the database in volume %s was recovered up to %s (%s)", r.Name, alertTime(x.Until), x.Error))
 				hint := api.RecoverCommitsHint(p.Name, o.State.PostgresServiceOf(p, r.Name), 0)
 				switch {
 				case x.Snapshot == 0:
 				case o.State.VolumeSnapshot(p.Name, x.Snapshot) == nil:
 					hint = fmt.Sprintf("later commits cannot be recovered, because snapshot %d was deleted", x.Snapshot)
+				case !inUse:
+					hint = "stop the project, run `" + add + "`, and follow its warning"
 				default:
 					hint = "to see whether there are later commits, and how to recover them, run: " + strings.TrimSpace("kontiki db status "+p.Name+" "+o.State.PostgresServiceOf(p, r.Name))
 				}

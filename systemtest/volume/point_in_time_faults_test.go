@@ -199,6 +199,7 @@ func TestPointInTimeRecoveryOfAProjectThatIsNewerThanTheBackup(t *testing.T) {
     image: ` + archivedImage + `
     environment: {POSTGRES_USER: app, POSTGRES_PASSWORD: secret, KONTIKI_DATABASE_PASSWORD: secret}
     volumes: ["data:/var/lib/postgresql/data"]
+    x-kontiki: {postgres: archived}
 volumes: {data: {}}
 `
 	if err := os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(file), 0o644); err != nil {

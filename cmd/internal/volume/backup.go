@@ -59,12 +59,13 @@ func (b backupFile) origin(data backup.VolumeData, name string) string {
 
 // checkWriter returns an error if the database of a missing volume could not safely open the backup's data.
 func (b backupFile) checkWriter(lost api.Volume) error {
-	conflict := b.writers[lost.Name].ConflictWith(lost.WrittenBy)
+	conflict := b.writers[lost.Name].ConflictWith(lost.OpenedBy)
 	if conflict == "" {
 		return nil
 	}
 	return errs.New(errs.Conflict, "cannot restore volume %s: %s", lost.Name, cli.Visible(conflict)).
-		WithHint("use a newer backup, or repeat the command with --volume %s --replace, which says how to return to the earlier image", lost.Name)
+		WithHint("use a newer backup, or select another volume with --volume. For the steps that return to the earlier image, run: kontiki volume restore %s %s --volume %s --replace",
+			lost.Project, b.path, lost.Name)
 }
 
 // extract writes one volume as a plain tar archive.

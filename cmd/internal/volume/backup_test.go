@@ -17,10 +17,10 @@ func TestAMissingVolumeGetsOnlyDataThatItsDatabaseCanOpen(t *testing.T) {
 		postgres(""):                       false,
 		{}:                                 false,
 	} {
-		if err := b.checkWriter(api.Volume{Name: "data", WrittenBy: later}); (err != nil) != refused {
+		if err := b.checkWriter(api.Volume{Name: "data", OpenedBy: later}); (err != nil) != refused {
 			t.Errorf("for %+v, the check returned %v", later, err)
 		}
-		if err := b.checkWriter(api.Volume{Name: "other", WrittenBy: later}); err != nil {
+		if err := b.checkWriter(api.Volume{Name: "other", OpenedBy: later}); err != nil {
 			t.Errorf("data of an unknown writer is refused for %+v: %v", later, err)
 		}
 	}

@@ -98,7 +98,7 @@ func (s *Handlers) describeVolume(state *fsm.State, p *fsm.Project, r fsm.Volume
 			v.SkippedSnapshot = newest.Number
 		}
 	}
-	v.WALArchived, v.WrittenBy = state.ProtectedByWAL(v.ReplicatedSnapshot, r.Name, r.Node), p.VolumeWriters[r.Name]
+	v.WALArchived, v.OpenedBy = state.ProtectedByWAL(v.ReplicatedSnapshot, r.Name, r.Node), state.OpenedBy(p, r.Name)
 	v.RestoreError, v.Standbys = state.RecoveryProblem(p, r), state.StandbyNodes(p.Name, r.Name)
 	switch {
 	case r.Adopt || p.Restoring(r) && v.RestoreError == "" || state.Recovering(p, r):

@@ -78,6 +78,8 @@ func (o Options) Reusing(p *fsm.Project) (Options, error) {
 	i := slices.IndexFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == volume })
 	switch w := p.VolumeWriters[volume]; {
 	case i < 0:
+	case p.AwaitsRecovery(p.Volumes[i]): // its image is not recorded until then
+		return o, errs.New(errs.Conflict, "volume %s has not been restored yet", volume).WithHint("try again when it has been; for the progress and any error, run: kontiki volume list %s", p.Name)
 	case w.Engine == "" && o.Image == "":
 		return o, errs.New(errs.Invalid, "the image that wrote volume %s is unknown", volume).WithField("image").WithHint("specify that image with --image")
 	case w.Engine == o.Engine && !w.Declared:

@@ -6,6 +6,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/database/attach"
 	"kontiki/internal/database/archiver"
 	"kontiki/internal/secret"
 	"kontiki/internal/volume/remote"
@@ -152,10 +153,10 @@ func newerDatabase(t *testing.T, writer fsm.VolumeWriter) (*cluster, fsm.Snapsho
 }
 
 // recoverCRM completes the automatic restore of the volume, and returns the project.
-func (c *cluster) recoverCRM(t *testing.T) *fsm.Project {
+func (c *cluster) recoverCRM(t *testing.T, results ...fsm.Replay) *fsm.Project {
 	c.Must(t, fsm.RecoveryStart{ID: fsm.NewID(), Project: "crm", Volume: "db-data", Node: "n1"})
 	for r := c.State().Project("crm").Restore; r.Active(); r = c.State().Project("crm").Restore {
-		c.Must(t, fsm.RestoreReport{Project: "crm", ID: r.ID, Phase: r.Phase})
+		c.Must(t, fsm.RestoreReport{Project: "crm", ID: r.ID, Phase: r.Phase, Replays: results})
 	}
 	return c.State().Project("crm")
 }
@@ -171,20 +172,30 @@ func TestADatabaseThatIsNewerThanTheBackupIsRolledForward(t *testing.T) {
 	}
 	wantRefusal() // also before the volume is restored
 	v := c.State().VolumeSnapshot("crm", 1)
-	db, found := c.State().FormerDatabase(v, "db-data")
-	if !found || db.Workload.Source.Image.Reference != "postgres:17-bookworm" {
+	db, err := c.State().DatabaseIn(v, "db-data")
+	if must(t, err); !db.Former() || db.Workload.Source.Image.Reference != "postgres:17-bookworm" {
 		t.Fatalf("the database is %+v", db)
 	}
 	if r, err := c.nodes["n1"].Latest(t.Context(), v, db); err != nil || r.Time != 301 {
 		t.Errorf("the WAL leads to %d: %v", r.Time, err)
 	}
-	if planned := c.State().PlanAllReplays(v, v.Volumes); len(planned) > 0 {
-		t.Errorf("a failover would wait for the image of %+v", planned)
+	if _, err := (attach.Options{Engine: fsm.EnginePostgres}).Reusing(c.State().Project("crm")); err == nil || !strings.Contains(err.Error(), "not been restored yet") {
+		t.Errorf("reusing the missing volume returned %v", err)
 	}
 	if p := c.recoverCRM(t); len(p.Restore.Replays) != 1 || p.Volumes[0].IncompleteReplay != nil {
 		t.Errorf("the restore has the replays %+v, and has left out %+v", p.Restore.Replays, p.Volumes[0].IncompleteReplay)
 	}
 	wantRefusal()
+}
+
+func TestAGapIsReportedWhenTheFormerDatabaseStarts(t *testing.T) {
+	c, _ := newerDatabase(t, fsm.VolumeWriter{Engine: fsm.EnginePostgres, Image: "postgres:17-bookworm", Declared: true})
+	c.recoverCRM(t, fsm.Replay{Volume: "db-data", Until: 201, Error: "the WAL archive has a gap"})
+	db := *c.database().Workload
+	db.Project, db.Spec.Container.Volumes = "crm", []fsm.Volume{{Name: "db-data"}}
+	if v, _ := c.State().SkippedBase(&db); v == nil || v.Number != 1 {
+		t.Errorf("the database's deployment would warn of the snapshot %+v", v)
+	}
 }
 
 func TestARestoreRecordsTheSkippedWALOfADatabaseWithABuiltImage(t *testing.T) {

@@ -71,7 +71,7 @@ func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 
 // skippedReplay says how to recover the commits that follow a snapshot which was restored without its WAL.
 func (v survey) skippedReplay(db fsm.Database, from *fsm.VolumeSnapshot, volume string) string {
-	text := fmt.Sprintf("the database was restored from snapshot %d without its WAL", from.Number)
+	text := fmt.Sprintf("the database was restored from snapshot %d without all of its WAL", from.Number)
 	point, _, err := v.lastArchived(db, from, from, volume)
 	if errors.Is(err, errNoCommits) && v.unread() == "" {
 		return text + ", which has no later commits, so none were lost"

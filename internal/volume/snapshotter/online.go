@@ -23,8 +23,8 @@ type Databases struct {
 	Stages  engine.StageReader
 	// FetchImage puts a workload's image on this node.
 	FetchImage func(context.Context, *fsm.Deployment) error
-	// PullImage puts an image that a project has run on this node, without a workload.
-	PullImage func(ctx context.Context, project, reference string) (fsm.ImageRef, error)
+	// PullImage is like FetchImage for the workload of a former database, which has only the image's name.
+	PullImage func(context.Context, *fsm.Deployment) (fsm.ImageRef, error)
 }
 
 // baseBackups are the databases that one scan copies without pausing them. The slices have one entry for each.

@@ -99,10 +99,7 @@ func (w *stageWriter) rollForward(ctx context.Context, v *fsm.VolumeSnapshot, re
 	s := w.m.Replica.State()
 	base := cmp.Or(s.EarlierBase(v, result.Volume), v)
 	db, err := s.DatabaseIn(base, result.Volume)
-	former, isFormer := s.FormerDatabase(base, result.Volume)
-	if isFormer {
-		db = former
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	if w.m.Databases == nil {
@@ -144,8 +141,8 @@ func (w *stageWriter) rollForward(ctx context.Context, v *fsm.VolumeSnapshot, re
 	if r.Time == 0 {
 		return nil
 	}
-	if isFormer {
-		image, err := w.m.Databases.PullImage(ctx, w.project, db.Workload.Source.Image.Reference)
+	if db.Former() {
+		image, err := w.m.Databases.PullImage(ctx, db.Workload)
 		if err != nil {
 			return err
 		}
