@@ -431,3 +431,56 @@ func TestLayoutComesFromTheImage(t *testing.T) {
 		t.Errorf("%+v, %v", info, err)
 	}
 }
+
+// The replacement of a standby restarts the primary, and no other member can take over meanwhile.
+func TestAStandbyIsReplacedDespiteAnInvalidConfiguration(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	c := startCluster(t, unpack(t))
+	replace := func(h *host) (replaced func(*fsm.DatabaseGroup) bool) {
+		name := c.group().MemberOn(h.name).Name
+		c.locked(func() { c.replace = name })
+		return func(g *fsm.DatabaseGroup) bool { return g.Member(name) == nil }
+	}
+	c.play(round{"a valid setting is pending", func(c *cluster, epoch uint32, p, a, _ *host) {
+		p.sql("alter system set max_files_per_process = 900")
+		c.await("the member is replaced", replace(a))
+		c.awaitFailover(epoch)
+	}})
+	c.play(round{"an invalid setting is pending", func(c *cluster, epoch uint32, p, a, _ *host) {
+		p.sql("alter system set shared_preload_libraries = 'missing'")
+		c.await("the member is replaced", replace(a))
+		c.awaitFailover(epoch)
+		c.settle()
+		if got := p.sql("select current_setting('shared_preload_libraries') || current_setting('max_files_per_process')"); got != "900" {
+			t.Errorf("the settings after the restart: %s", got)
+		}
+		if c.primary() != p {
+			switchover.run(c, c.group().Epoch, nil, p, nil)
+		}
+		p.awaitReport("the revert is reported", func(r failover.Report) bool { return strings.Contains(r.Unsupported, "postgresql.auto.conf.rejected") })
+		must(t, os.Remove(p.volumes+"/state/supervisor/postgresql.auto.conf.rejected"))
+		p.awaitReport("the report ends", func(r failover.Report) bool { return r.Ready && r.Unsupported == "" })
+	}})
+	for _, edit := range []struct{ file, invalid, valid, view string }{
+		{"pg_hba.conf", "host all all all unknown", "hostssl all all all scram-sha-256", "pg_hba_file_rules"}, // without SSL, the valid rule causes a warning
+		{"postgresql.conf", "max_connections = many", "max_connections = 100", "pg_file_settings"},
+	} {
+		c.play(round{"an error in " + edit.file, func(c *cluster, epoch uint32, p, a, _ *host) {
+			path := p.volumes + "/data/" + edit.file
+			content, err := os.ReadFile(path)
+			must(t, err, os.WriteFile(path, fmt.Appendln(content, edit.invalid), 0o600))
+			p.awaitReport("the error is reported", func(r failover.Report) bool { return strings.Contains(r.InvalidConfig, edit.view) })
+			c.writeSome()
+			replaced := replace(a)
+			if c.writeSome(); c.group().Epoch != epoch {
+				t.Fatal("the primary was restarted")
+			}
+			must(t, os.WriteFile(path, fmt.Appendln(content, edit.valid), 0o600))
+			c.await("the member is replaced", replaced)
+			c.awaitFailover(epoch)
+		}})
+	}
+	c.finish()
+}

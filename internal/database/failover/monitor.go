@@ -399,7 +399,8 @@ func (v view) isCopying(p peer) bool {
 }
 
 func (v view) join() fsm.Body {
-	if v.primary.report.Role != Primary {
+	// In a synchronous group, a new member starts an epoch, which only ends if the primary can restart.
+	if r := v.primary.report; r.Role != Primary || v.Synchronous && r.InvalidConfig != "" {
 		return nil
 	}
 	for _, j := range v.wishes.Join {

@@ -78,6 +78,7 @@ func TestDecisions(t *testing.T) {
 		"a drain before the protection":     {edit: unprotected, reports: [3]*failover.Report{primary, streaming, streaming}, wishes: drained, want: "DatabaseProtect"},
 		"a replacement precedes protection": {edit: unprotected, reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
 		"a replacement":                     {reports: [3]*failover.Report{primary, streaming, streaming}, wishes: replace, want: "DatabaseJoin"},
+		"unless the primary cannot restart": {reports: [3]*failover.Report{{Role: failover.Primary, Ready: true, InvalidConfig: "x"}, streaming, streaming}, wishes: replace},
 		"the only working standby stays":    {reports: [3]*failover.Report{primary, streaming, nil}, wishes: replace},
 		"even on a full disk":               {reports: [3]*failover.Report{primary, full, full}, wishes: replace},
 		"a drain waits for a copy":          {edit: joins, reports: [3]*failover.Report{primary, streaming, {Role: failover.Copying}}, wishes: patient, elapsed: time.Hour},

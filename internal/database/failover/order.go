@@ -102,8 +102,11 @@ type Report struct {
 	DataLost bool `json:"data_lost,omitempty"`
 	// Refused is why the image, settings or data cannot be used, and what to do about it, or "".
 	Refused string `json:"refused,omitempty"`
-	// Unsupported describes what has been created on a running primary that a failover would lose, or is "".
+	// Unsupported describes what has been created on a running primary that a failover would lose, or the settings that it has
+	// reverted, or is "".
 	Unsupported string `json:"unsupported,omitempty"`
+	// InvalidConfig is why a running primary could not start again with its configuration files, or "".
+	InvalidConfig string `json:"invalid_config,omitempty"`
 	// DiskFull is set if the data volume is almost full.
 	DiskFull bool `json:"disk_full,omitempty"`
 	// Error is the last failure of a step that is being retried, or "".
@@ -118,7 +121,7 @@ func (r Report) Stuck() bool {
 
 // Bounded returns the report with its texts limited in length. Reports come from the user's container.
 func (r Report) Bounded() Report {
-	for _, text := range []*string{&r.Damaged, &r.Refused, &r.Unsupported, &r.Error} {
+	for _, text := range []*string{&r.Damaged, &r.Refused, &r.Unsupported, &r.InvalidConfig, &r.Error} {
 		*text = errs.ClipTo(errs.Line(*text), 500)
 	}
 	r.Group, r.Member, r.Platform, r.Role = errs.Clip(r.Group), errs.Clip(r.Member), errs.Clip(r.Platform), Role(errs.Clip(string(r.Role)))

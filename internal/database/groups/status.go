@@ -132,5 +132,5 @@ func problem(member fsm.DatabaseMember, r failover.Report) string {
 	case member.State == fsm.MemberDiscarded:
 		return member.Reason
 	}
-	return cmp.Or(r.Refused, r.Damaged, r.Unsupported)
+	return cmp.Or(r.Refused, r.Damaged, r.InvalidConfig, r.Unsupported)
 }

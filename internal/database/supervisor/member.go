@@ -140,6 +140,11 @@ func (m *member) announce(role failover.Role) {
 }
 
 func (m *member) step(ctx context.Context) error {
+	if m.server != nil {
+		if err := m.saveWorkingConf(); err != nil {
+			logger.Printf("save a copy of %s: %v", autoConf, err)
+		}
+	}
 	m.noteExit()
 	if m.server != nil && (m.Group != m.state.Group || m.State == fsm.MemberDiscarded ||
 		m.server.primary && m.Phase != fsm.GroupAdopting && (!m.Leads() || m.state.Promoted != m.Epoch)) {
@@ -200,6 +205,9 @@ func (m *member) noteExit() {
 		return
 	}
 	logger.Print("PostgreSQL ", m.server.outcome())
+	if err := m.revertAlterSystem(); err != nil {
+		logger.Printf("revert %s: %v", autoConf, err)
+	}
 	if m.crashes++; m.crashes > 1 {
 		m.nextStart = time.Now().Add(backoff.Exponential(500*time.Millisecond, m.crashes-1, 10*time.Second))
 	}

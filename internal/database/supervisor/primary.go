@@ -119,6 +119,7 @@ func (m *member) lead(ctx context.Context) error {
 	if server.setUp {
 		m.r.Role = failover.Primary // also if it is too busy to respond
 	}
+	m.r.InvalidConfig = server.invalidConfig
 	effective, err := m.observePrimary(ctx, m.Password, &m.r)
 	if err != nil {
 		return err
@@ -165,7 +166,11 @@ func (m *member) lead(ctx context.Context) error {
 	}
 	if err := m.checkSupported(); err != nil {
 		m.r.Unsupported = err.Error()
+	} else if exists(m.inDir(rejectedConf)) {
+		m.r.Unsupported = m.revertedMessage()
 	}
+	m.checkConfig(ctx)
+	m.r.InvalidConfig = server.invalidConfig
 	m.r.Ready = ready
 	return slotErr
 }

@@ -32,6 +32,13 @@ type server struct {
 	reload  bool // the configuration has changed since the last SIGHUP
 	started time.Time
 
+	autoConf []byte // the content of postgresql.auto.conf at the start
+	accepted bool   // the server has got past its configuration
+
+	// When the primary's configuration files were last checked, and why they would prevent a start, or "".
+	configCheckedAt time.Time
+	invalidConfig   string
+
 	// primary is set once the server may write WAL, which includes a promotion that has not finished.
 	primary      bool
 	setUp        bool // the roles are as configured
@@ -82,6 +89,10 @@ func (s *supervisor) start(l launch) error {
 			return err
 		}
 	}
+	auto, err := s.readAutoConf()
+	if err != nil {
+		return err
+	}
 	argv := append([]string{s.program("postgres")}, s.args...)
 	for _, name := range slices.Sorted(maps.Keys(fixed)) {
 		argv = append(argv, "-c", name+"="+fixed[name])
@@ -90,7 +101,7 @@ func (s *supervisor) start(l launch) error {
 	if err != nil {
 		return err
 	}
-	s.server = &server{process: p, launch: l, primary: !l.standby, started: time.Now()}
+	s.server = &server{process: p, launch: l, primary: !l.standby, started: time.Now(), autoConf: auto}
 	s.children.server.Store(p)
 	s.busyAt = time.Now()
 	return nil

@@ -4,9 +4,7 @@ package supervisor
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -214,10 +212,8 @@ var managedSettings = map[fsm.PostgresMode]*regexp.Regexp{
 // undoAlterSystem removes the settings with which ALTER SYSTEM would override the supervisor's, or make it refuse the next start.
 func (s *supervisor) undoAlterSystem() error {
 	managedSetting := managedSettings[s.mode]
-	content, err := os.ReadFile(s.inData(autoConf))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !managedSetting.Match(content) {
-		return nil
-	} else if err != nil {
+	content, err := s.readAutoConf()
+	if err != nil || !managedSetting.Match(content) {
 		return err
 	}
 	logger.Printf("removing %s from %s: Kontiki manages this setting", managedSetting.FindSubmatch(content)[1], autoConf)
