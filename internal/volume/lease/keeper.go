@@ -51,6 +51,7 @@ type Keeper struct {
 	clock func() (Instant, error) // the watchdog's clock, for the time until it first responds
 
 	writing   sync.Mutex                           // held while the file is written; readers never wait for it, because the disk may hang
+	listed    grants                               // what this process last wrote to containersFile; guarded by writing
 	grants    atomic.Pointer[grants]               // the content of the file
 	deadlines atomic.Pointer[map[string]time.Time] // the expiries on this process's clock, as of the watchdog's last response
 
@@ -71,12 +72,10 @@ func NewKeeper(cfg Config) *Keeper {
 	if cfg.Sync != nil {
 		k.sync = cfg.Sync
 	}
-	stored, err := readGrants(cfg.Dir)
+	all, _, err := readGrants(cfg.Dir)
 	if err != nil {
 		cfg.Logger.Warn("treating this node's failover leases as expired", "error", err)
 	}
-	all := grants{}
-	maps.Copy(all, stored)
 	k.grants.Store(&all)
 	k.deadlines.Store(new(map[string]time.Time))
 	_, err = os.Stat(cfg.Dir)
@@ -434,10 +433,10 @@ func (k *Keeper) write(edit func(grants)) error {
 	defer k.writing.Unlock()
 	all := maps.Clone(k.snapshot())
 	edit(all)
-	if maps.EqualFunc(all, k.snapshot(), func(a, b grant) bool { return a.Expires == b.Expires && slices.Equal(a.Containers, b.Containers) }) {
+	if all.equal(k.snapshot()) {
 		return nil
 	}
-	if err := writeGrants(k.cfg.Dir, all); err != nil {
+	if err := k.store(all); err != nil {
 		return err
 	}
 	k.grants.Store(&all)
@@ -448,7 +447,19 @@ func (k *Keeper) write(edit func(grants)) error {
 func (k *Keeper) rewrite() error {
 	k.writing.Lock()
 	defer k.writing.Unlock()
-	return writeGrants(k.cfg.Dir, k.snapshot())
+	return k.store(k.snapshot())
+}
+
+// store writes the leases. It syncs to disk only if their containers have changed. The caller holds k.writing.
+func (k *Keeper) store(all grants) error {
+	if expired := all.expired(); k.listed == nil || !expired.equal(k.listed) {
+		k.listed = nil // a write that fails may still replace the file
+		if err := writeContainers(k.cfg.Dir, expired); err != nil {
+			return err
+		}
+		k.listed = expired
+	}
+	return writeGrants(k.cfg.Dir, all)
 }
 
 // update is like write, and returns once the watchdog enforces the result.

@@ -363,6 +363,51 @@ func TestLeasesAreRenewedAfterAPowerFailureEmptiedTheirFile(t *testing.T) {
 	})
 }
 
+func TestADamagedLeaseHasExpired(t *testing.T) {
+	for name, damage := range map[string]func(string) error{
+		"empty":     func(path string) error { return os.Truncate(path, 0) },
+		"truncated": func(path string) error { return os.Truncate(path, 20) },
+		"missing":   os.Remove,
+	} {
+		t.Run(name, func(t *testing.T) {
+			onMachine(t, func(m *machine) {
+				if err := m.run("job"); err != nil {
+					m.t.Fatal(err)
+				}
+				m.stop()
+				m.set(func() { m.boot, m.booted, m.watchdog, m.partitioned = "second", time.Now(), nil, true })
+				if err := damage(filepath.Join(m.dir, fileName)); err != nil {
+					m.t.Fatal(err)
+				}
+				dockerStart := func() { m.set(func() { m.running["a"], m.running["job"] = true, true }) }
+
+				// The engine starts the watchdog, and the node is down.
+				w := NewWatchdog(m.dir, m, slog.New(slog.DiscardHandler))
+				m.set(func() { m.watchdog = w })
+				for range 2 {
+					if _, err := w.Sync(); err != nil {
+						m.t.Fatal(err)
+					}
+					dockerStart()
+					m.after(time.Second)
+				}
+
+				// The node runs without a leader or a watchdog.
+				m.set(func() { m.watchdog, m.broken = nil, true })
+				m.start()
+				dockerStart()
+				m.after(2 * time.Second)
+
+				m.set(func() { m.broken, m.partitioned = false, false })
+				if err := m.run("a"); err != nil {
+					m.t.Fatal(err)
+				}
+				m.after(2*testLease, "a")
+			})
+		})
+	}
+}
+
 func TestDisablingReleasesTheLeaseOnlyOnceCommitted(t *testing.T) {
 	onMachine(t, func(m *machine) {
 		m.set(func() { m.partitioned = true })

@@ -12,21 +12,25 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"kontiki/internal/base/disk"
 )
 
-// The node and the watchdog share a directory that only the node's user and root can enter. The node writes fileName there.
+// The node and the watchdog share a directory that only the node's user and root can enter. The node writes fileName there,
+// and containersFile, which has the same leases without their expiries.
 // The watchdog listens on a Unix socket, and responds to each connection with its status, after it has read the file.
 const (
-	fileName     = "leases.json"
-	socketSuffix = ".sock"
-	syncTimeout  = 3 * time.Second
+	fileName       = "leases.json"
+	containersFile = "containers.json"
+	socketSuffix   = ".sock"
+	syncTimeout    = 3 * time.Second
 )
 
 // Instant is a reading of the watchdog's clock, which counts time in suspend and never jumps.
@@ -54,9 +58,32 @@ type grant struct {
 // grants maps project names to their leases.
 type grants map[string]grant
 
-// readGrants returns nil if there is no file, or only a part of one, as after a power failure.
-func readGrants(dir string) (grants, error) {
-	encoded, err := os.ReadFile(filepath.Join(dir, fileName))
+// expired returns the same leases without their expiries.
+func (all grants) expired() grants {
+	out := grants{}
+	for project, g := range all {
+		out[project] = grant{Containers: g.Containers}
+	}
+	return out
+}
+
+func (all grants) equal(other grants) bool {
+	return maps.EqualFunc(all, other, func(a, b grant) bool { return a.Expires == b.Expires && slices.Equal(a.Containers, b.Containers) })
+}
+
+// readGrants returns the leases, and whether fileName is intact. If it is missing or damaged, as after a power failure, the leases
+// are those of containersFile, which have all expired. That also applies after an error.
+func readGrants(dir string) (all grants, intact bool, err error) {
+	if all, err = readFile(filepath.Join(dir, fileName)); all != nil {
+		return all, true, nil
+	}
+	all, listErr := readFile(filepath.Join(dir, containersFile))
+	return all.expired(), false, errors.Join(err, listErr)
+}
+
+// readFile returns nil if there is no file, or only a part of one.
+func readFile(path string) (grants, error) {
+	encoded, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !json.Valid(encoded) {
 		return nil, nil
 	}
@@ -71,6 +98,18 @@ func readGrants(dir string) (grants, error) {
 		all = grants{}
 	}
 	return all, nil
+}
+
+// writeContainers syncs the file to disk, so that the watchdog still knows the containers after a crash of the machine.
+func writeContainers(dir string, expired grants) error {
+	encoded, err := json.Marshal(expired)
+	if err == nil {
+		err = disk.Replace(filepath.Join(dir, containersFile), encoded)
+	}
+	if err != nil {
+		return disk.Error(err, "write the containers of the failover leases")
+	}
+	return nil
 }
 
 // writeGrants does not sync the file to disk: after a crash of the machine, no lease is valid and no container with one restarts.

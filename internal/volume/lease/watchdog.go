@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -38,6 +39,7 @@ type Watchdog struct {
 	logger *slog.Logger
 
 	reading sync.Mutex // orders reads of the file; enforcement never waits for it, because the disk may hang
+	intact  bool       // whether grants is from an intact file; guarded by reading
 	grants  atomic.Pointer[grants]
 	failure atomic.Pointer[error] // of the last enforcement
 }
@@ -138,17 +140,16 @@ func (w *Watchdog) status() status {
 	return status{Now: now}
 }
 
-// reload reads the leases. After an error, the previous ones stay in effect.
+// reload reads the leases. If their file is damaged, the previous ones stay in effect. Without previous ones, all have expired.
 func (w *Watchdog) reload() error {
 	w.reading.Lock()
 	defer w.reading.Unlock()
-	all, err := readGrants(w.dir)
-	if err == nil && all == nil && len(*w.grants.Load()) > 0 { // the data directory was wiped, and the leader will fail over
-		err = errors.New("failed to read the leases: their file was deleted or damaged")
+	all, intact, err := readGrants(w.dir)
+	if !intact && len(*w.grants.Load()) > 0 && (w.intact || len(all) == 0) { // the data directory may be wiped, and the leader will fail over
+		return cmp.Or(err, errors.New("failed to read the leases: their file was deleted or damaged"))
 	}
-	if err == nil {
-		w.grants.Store(&all)
-	}
+	w.intact = intact
+	w.grants.Store(&all)
 	return err
 }
 
