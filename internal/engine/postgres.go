@@ -19,8 +19,8 @@ type Postgres interface {
 	// CheckDataDirectory returns errs.Conflict if the workload's PGDATA would make it start without the database of live, whose
 	// variables are liveEnv. The workload's image must be present.
 	CheckDataDirectory(ctx context.Context, d, live *fsm.Deployment, env, liveEnv map[string]string) error
-	// ReleasePostgres removes what a supervisor has left in and beside the volumes of a workload that has none. No server may be
-	// running on them.
+	// ReleasePostgres removes what a supervisor has left in and beside the volumes of a workload that has none, also in data that
+	// was copied from a member. No server may be running on them.
 	ReleasePostgres(ctx context.Context, d *fsm.Deployment, env map[string]string) error
 }
 

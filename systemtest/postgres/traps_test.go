@@ -484,3 +484,28 @@ func TestAStandbyIsReplacedDespiteAnInvalidConfiguration(t *testing.T) {
 	}
 	c.finish()
 }
+
+func TestACopyOfAStandbyBecomesAnOrdinaryServer(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	m := unpack(t)
+	c := startCluster(t, m)
+	c.finish()
+	_, standby, _ := c.roles()
+	rows := standby.sql("select count(*) from t")
+	if standby.sql("select count(*) from pg_replication_slots") == "0" {
+		t.Fatal("the standby has no slots")
+	}
+	for _, h := range c.hosts {
+		h.kill()
+	}
+	must(t, standby.command("release-copy", dataDir).Run(), os.Remove(standby.volumes+"/data/postmaster.pid"),
+		syscall.Mount(standby.volumes+"/data", m.root+dataDir, "", syscall.MS_BIND, ""))
+	defer func() { must(t, syscall.Unmount(m.root+dataDir, 0)) }()
+	plain := exec.Command("chroot", "--userspec=999:999", m.root, "/usr/lib/postgresql/"+m.major+"/bin/postgres", "--single", "-c", "dynamic_shared_memory_type=mmap", "-D", dataDir, "app")
+	plain.Stdin = strings.NewReader("insert into t values (-1) returning (select count(*) from t) || ' rows, ' || (select count(*) from pg_replication_slots) || ' slots'\n")
+	if out, err := plain.CombinedOutput(); err != nil || !strings.Contains(string(out), `"`+rows+` rows, 0 slots"`) {
+		t.Errorf("want %s rows, got %v: %s", rows, err, out)
+	}
+}

@@ -9,6 +9,7 @@ package supervisor
 //	run ENTRYPOINT... COMMAND...   supervise the image's entrypoint and command
 //	health                         exit with 0 if the supervisor in this container is healthy
 //	release PGDATA                 call Release
+//	release-copy PGDATA            call ReleaseCopy
 const Command = "pg-supervisor"
 
 // WALAction is the action that PostgreSQL runs as its archive_command and restore_command; see spool.Run.

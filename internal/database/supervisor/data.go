@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -110,10 +111,32 @@ func exists(path string) bool {
 
 // Release makes a member's data directory that of an ordinary server. The server must be stopped.
 func Release(dataDir string) error {
-	return errors.Join(
-		removeMatching(filepath.Join(dataDir, "pg_replslot"), func(name string) bool { return strings.HasPrefix(name, "kontiki_") }),
-		removePlaceholders(filepath.Join(dataDir, "pg_wal")),
-		endStandby(dataDir))
+	if err := errors.Join(removePlaceholders(filepath.Join(dataDir, "pg_wal")), endStandby(dataDir)); err != nil {
+		return err
+	}
+	// The slots are last, because ReleaseCopy recognizes a member's data by them.
+	return removeMatching(filepath.Join(dataDir, "pg_replslot"), func(name string) bool { return strings.HasPrefix(name, "kontiki_") })
+}
+
+// primaryConninfo matches the setting with which a standby of the user's follows its primary.
+var primaryConninfo = regexp.MustCompile(`(?im)^[ \t]*primary_conninfo[ \t=]*'?[^'\s=]`)
+
+// ReleaseCopy calls Release if dataDir is a copy of a member's data. It changes no other data, and never promotes a copy
+// that the user has configured as a standby.
+func ReleaseCopy(dataDir string) error {
+	slotDir, ofMember := filepath.Join(dataDir, "pg_replslot"), func(name string) bool { return strings.HasPrefix(name, slotPrefix) }
+	slots, err := list(slotDir)
+	if !slices.ContainsFunc(slots, ofMember) {
+		return err
+	}
+	for _, name := range []string{"postgresql.conf", autoConf} {
+		if content, err := os.ReadFile(filepath.Join(dataDir, name)); primaryConninfo.Match(content) {
+			return removeMatching(slotDir, ofMember)
+		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return Release(dataDir)
 }
 
 // endStandby makes a standby's next start replay all of its WAL and then accept writes. Crash recovery would stop at
@@ -127,7 +150,8 @@ func endStandby(dataDir string) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteString("\nrestore_command = 'exit 1'\n") // recovery requires one, and falls back to pg_wal
+	// Recovery requires a command, and falls back to pg_wal. A hot standby would require the former primary's limits.
+	_, err = f.WriteString("\nrestore_command = 'exit 1'\nhot_standby = off\n")
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}

@@ -37,13 +37,15 @@ func Main(args []string) error {
 		return checkHealth()
 	case len(args) == 2 && args[0] == "release":
 		return Release(args[1])
+	case len(args) == 2 && args[0] == "release-copy":
+		return ReleaseCopy(args[1])
 	case len(args) > 1 && args[0] == WALAction:
 		quit := make(chan os.Signal, 1)
 		signal.Notify(quit, syscall.SIGQUIT) // an immediate shutdown sends it, and Go would print its stacks in the database's log
 		go func() { <-quit; os.Exit(128 + int(syscall.SIGQUIT)) }()
 		os.Exit(spool.Run(args[1:], os.Stderr))
 	}
-	return errors.New("expected run ENTRYPOINT..., health or release PGDATA")
+	return errors.New("expected run ENTRYPOINT..., health, release PGDATA or release-copy PGDATA")
 }
 
 var logger = log.New(os.Stderr, "kontiki: ", log.Ldate|log.Ltime|log.Lmicroseconds|log.LUTC|log.Lmsgprefix)

@@ -69,6 +69,38 @@ func (r *recordingTrash) Add(_ context.Context, _ *fsm.Deployment, saved engine.
 	return r.err
 }
 
+func TestAnImportedMemberIsReleasedBeforeItStarts(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	bin, err := wholeBinary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := open(t, func(c *engine.Config) { c.Binary = bin })
+	d := e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}}, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
+	release := func(want ...string) {
+		t.Helper()
+		if err := e.ReleasePostgres(t.Context(), d, map[string]string{"PGDATA": "/data/pg"}); err != nil {
+			t.Fatal(err)
+		}
+		id := e.ensureApp(t, d, nil).Container
+		got := slices.DeleteFunc([]string{"pg_replslot/kontiki_member_m1", "standby.signal", "recovery.signal"}, func(name string) bool {
+			_, err := e.API.ContainerStatPath(t.Context(), id, "/data/pg/"+name)
+			return err != nil
+		})
+		if !slices.Equal(got, want) {
+			t.Errorf("the data directory has %q, want %q", got, want)
+		}
+	}
+	release() // there is no volume yet
+	e.writeFiles(t, d, map[string]string{"data/pg/pg_replslot/kontiki_member_m1/state": "", "data/pg/standby.signal": ""})
+	release("pg_replslot/kontiki_member_m1", "standby.signal") // the server is running
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil {
+		t.Fatal(err)
+	}
+	release("recovery.signal")
+}
+
 func TestDataOutsideVolumesIsReportedAndSaved(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()

@@ -259,10 +259,20 @@ func (rn *Runner) ReleasePostgres(ctx context.Context, d *fsm.Deployment, env ma
 	if err != nil {
 		return nil // it is not PostgreSQL, or its data is not in a volume
 	}
-	if supervised, err := rn.volumes.IsSupervised(ctx, d.Project, data); !supervised {
+	if supervised, err := rn.volumes.IsSupervised(ctx, d.Project, data); err != nil {
 		return err
+	} else if supervised {
+		return rn.volumes.ReleaseSupervised(ctx, d.Project, data, dir)
 	}
-	return rn.volumes.ReleaseSupervised(ctx, d.Project, data, dir)
+	readOnly := slices.ContainsFunc(d.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == data && v.ReadOnly })
+	if readOnly || strings.Contains(strings.Join(commandLine(d, img), " "), "primary_conninfo") { // it is a standby of the user's
+		return nil
+	}
+	// Most volumes have never had a supervisor, so a failure must not keep the database from starting. The next start retries.
+	if err := rn.volumes.ReleaseCopy(ctx, d.Project, data, dir); err != nil && ctx.Err() == nil {
+		rn.Config.Logger.Warn("cannot check a PostgreSQL volume for Kontiki's replication slots", "project", d.Project, "volume", data, "error", err)
+	}
+	return ctx.Err()
 }
 
 // cachedSupervisor is the supervisor behind an endpoint.

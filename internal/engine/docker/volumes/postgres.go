@@ -99,13 +99,32 @@ func (vm *Manager) ReleaseSupervised(ctx context.Context, project, name, dir str
 		return err
 	}
 	if data != nil {
-		h := Copier(project, helperInstall, mount.Mount{Type: mount.TypeVolume, Source: dataOf(*data), Target: volumesMount, VolumeOptions: &mount.VolumeOptions{NoCopy: true}})
-		h.Purpose, h.Args = "end the supervision of PostgreSQL", []string{supervisor.Command, "release", path.Join(volumesMount, dir)}
-		if err := vm.toolbox.RunHelper(ctx, h, strings.NewReader(""), io.Discard); err != nil {
+		if err := vm.runRelease(ctx, project, dataOf(*data), "release", dir); err != nil {
 			return err
 		}
 	}
 	return vm.dropStateVolume(ctx, project, full)
+}
+
+// ReleaseCopy is like ReleaseSupervised for a volume on which no supervisor has run, but into which a member's data may have been
+// imported or restored. It does nothing while a running container uses the volume.
+func (vm *Manager) ReleaseCopy(ctx context.Context, project, name, dir string) error {
+	data, err := vm.lookUpVolume(ctx, vm.VolumeName(project, name))
+	if data == nil {
+		return err
+	}
+	users, err := vm.ListContainers(ctx, "the containers that use volume "+data.Name, container.ListOptions{Filters: filters.NewArgs(filters.Arg("volume", dataOf(*data)))})
+	if err != nil || len(users) > 0 {
+		return err
+	}
+	return vm.runRelease(ctx, project, dataOf(*data), "release-copy", dir)
+}
+
+// runRelease runs an action of the supervisor on a directory of a Docker volume.
+func (vm *Manager) runRelease(ctx context.Context, project, volume, action, dir string) error {
+	h := Copier(project, helperInstall, mount.Mount{Type: mount.TypeVolume, Source: volume, Target: volumesMount, VolumeOptions: &mount.VolumeOptions{NoCopy: true}})
+	h.Purpose, h.Args = "end the supervision of PostgreSQL", []string{supervisor.Command, action, path.Join(volumesMount, dir)}
+	return vm.toolbox.RunHelper(ctx, h, strings.NewReader(""), io.Discard)
 }
 
 // HasDatabase reports whether a directory of a volume is PostgreSQL's data directory.

@@ -1,0 +1,40 @@
+//go:build linux
+
+package supervisor
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+func TestOnlyACopyOfAMemberIsReleased(t *testing.T) {
+	const member, own = "pg_replslot/kontiki_member_m1", "pg_replslot/own"
+	for name, c := range map[string]struct {
+		slot, conf string
+		want       []string
+	}{
+		"a member":                     {member, "#primary_conninfo = 'host=a'\nprimary_conninfo = ''\n", []string{"recovery.signal"}},
+		"another standby":              {own, "", []string{own, "standby.signal"}},
+		"a member that follows others": {member, "primary_conninfo = 'host=a'\n", []string{"standby.signal"}},
+	} {
+		dir := t.TempDir()
+		if err := os.MkdirAll(filepath.Join(dir, c.slot), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		for file, content := range map[string]string{"standby.signal": "", "postgresql.conf": c.conf} {
+			if err := os.WriteFile(filepath.Join(dir, file), []byte(content), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		err := ReleaseCopy(dir)
+		got := slices.DeleteFunc([]string{c.slot, "standby.signal", "recovery.signal"}, func(name string) bool { return !exists(filepath.Join(dir, name)) })
+		if err != nil || !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
+		}
+	}
+	if err := ReleaseCopy(filepath.Join(t.TempDir(), "missing")); err != nil {
+		t.Errorf("without a data directory: %v", err)
+	}
+}
