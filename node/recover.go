@@ -197,6 +197,9 @@ func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 		return r, fmt.Errorf("the recovery was interrupted, and nothing was changed: %w", err)
 	}
 	ctx = context.WithoutCancel(ctx) // stopping halfway would leave a single voter that does not fence the former cluster
+	if err := disk.Replace(cfg.path(recoveryPending), nil); err != nil {
+		return r, err
+	}
 	if err := cluster.Recover(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: cfg.path("raft"), Expect: true, Machine: fsm.New(), Logger: cfg.Logger}, id.clusterAddr()); err != nil {
 		return r, err
 	}
@@ -204,7 +207,7 @@ func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 		return r, err
 	}
 	machine := fsm.New()
-	return r, withSingleVoter(ctx, cfg, id, bundle, machine, restoreTimeout, func(ctx context.Context, c *cluster.Cluster) error {
+	err = withSingleVoter(ctx, cfg, id, bundle, machine, restoreTimeout, func(ctx context.Context, c *cluster.Cluster) error {
 		if _, err := c.ReadIndex(ctx); err != nil {
 			return err
 		}
@@ -216,6 +219,24 @@ func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 		}
 		return proposeAll(ctx, c.Propose, id, recoveryCommands(machine.State(), id.NodeID, r.Kept...))
 	})
+	if err != nil {
+		return r, err
+	}
+	return r, errors.Join(os.Remove(cfg.path(recoveryPending)), disk.SyncDir(cfg.DataDir))
+}
+
+// recoveryPending is the file that exists while the node may be its own only voter, without having removed and fenced the others.
+const recoveryPending = "recovery-pending"
+
+// checkRecovered returns an error if a recovery was interrupted. The node would lead a second cluster beside the former one.
+func checkRecovered(cfg Config) error {
+	_, err := os.Stat(cfg.path(recoveryPending))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return errs.New(errs.Conflict, "the node cannot start, because kontiki recover was interrupted").WithHint("stop the service, and run it again: kontiki recover --data %s", cfg.DataDir)
 }
 
 // recoveryCommands returns the commands that remove all nodes but the recovered one and the kept ones. The removed nodes may return as a majority

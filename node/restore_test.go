@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -166,6 +167,9 @@ func TestRecoverCreatesASingleNodeCluster(t *testing.T) {
 	}
 	if err := fault.Arm("", ""); err != nil {
 		t.Fatal(err)
+	}
+	if _, err := Open(t.Context(), cfg); err == nil || !strings.Contains(errs.From(err).Hint, "kontiki recover") {
+		t.Fatalf("starting the node after an interrupted recovery returned %v", err)
 	}
 	done, err := Recover(t.Context(), RecoverOptions{DataDir: cfg.DataDir}) // resumes the previous attempt
 	if err != nil {
