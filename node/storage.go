@@ -31,7 +31,15 @@ func (n *Node) openStorage() error {
 		return fmt.Errorf("failed to open the data directory for syncing: %w", err)
 	}
 	n.onClose(func() { n.warn("close the data directory", syncer.Close()) })
-	store.ShareSyncs(syncer)
+	syncers := map[string]*blob.Syncer{}
+	for _, dir := range []string{"blobs", "static"} { // either may have been moved to a larger disk
+		if syncers[dir], err = syncer.For(n.cfg.path(dir)); err != nil {
+			return err
+		} else if own := syncers[dir]; own != syncer {
+			n.onClose(func() { n.warn("close the directory "+dir, own.Close()) })
+		}
+	}
+	store.ShareSyncs(syncers["blobs"])
 	store.EnableChunking(func() bool { return n.fsm.Level().Has(feature.ChunkedBlobs) })
 	if n.staging, err = volumetransfer.OpenStaging(n.cfg.path(stagingDir), n.ID()); err != nil {
 		return err
@@ -42,7 +50,7 @@ func (n *Node) openStorage() error {
 	}
 	n.snapshots.Store.ImportMemory = machineMemory() / 8
 	n.staging.OnDiskFull, n.snapshots.Store.OnDiskFull = n.copyStopped, n.copyStopped
-	if n.local, err = static.Open(n.cfg.DataDir, syncer); err != nil {
+	if n.local, err = static.Open(n.cfg.DataDir, syncers["static"]); err != nil {
 		return fmt.Errorf("failed to open the directory of static sites: %w", err)
 	}
 	n.onClose(n.local.Close)

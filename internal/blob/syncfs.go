@@ -2,6 +2,7 @@ package blob
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"sync/atomic"
@@ -29,6 +30,18 @@ func NewSyncer(dir string) (*Syncer, error) {
 		return nil, fmt.Errorf("failed to open data directory: %w", err)
 	}
 	return &Syncer{dir: d, sync: unix.Syncfs}, nil
+}
+
+// For returns s if dir is on its file system or does not exist yet, and otherwise a new Syncer, such as for a mount point.
+func (s *Syncer) For(dir string) (*Syncer, error) {
+	var own, other unix.Stat_t
+	err := errors.Join(unix.Fstat(int(s.dir.Fd()), &own), unix.Stat(dir, &other))
+	if errors.Is(err, os.ErrNotExist) || err == nil && own.Dev == other.Dev {
+		return s, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("failed to find the file system of %s: %w", dir, err)
+	}
+	return NewSyncer(dir)
 }
 
 // Sync returns when everything written before the call is durable, or when ctx is done. Callers that arrive during a

@@ -152,3 +152,21 @@ func writeSite(dir string) error {
 	}
 	return nil
 }
+
+func TestADirectoryOnAnotherFileSystemGetsItsOwnSyncer(t *testing.T) {
+	dir := t.TempDir()
+	s, err := NewSyncer(dir)
+	if err := errors.Join(err, os.Symlink("/proc", dir+"/moved")); err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	for name, shared := range map[string]bool{"/": true, "/absent": true, "/moved": false} {
+		got, err := s.For(dir + name)
+		if err != nil || (got == s) != shared {
+			t.Fatalf("%s shares the syncer: %t, %v", name, got == s, err)
+		}
+		if !shared {
+			defer got.Close()
+		}
+	}
+}

@@ -86,6 +86,7 @@ func (s *Sites) extract(ctx context.Context, want release, extract func(dst stri
 	if err := disk.CheckSpace(s.static, want.manifest.Bytes()); err != nil {
 		return "", fmt.Errorf("not enough disk space for the release: %w", err)
 	}
+	sync := s.syncer.Begin()
 	if err := os.Mkdir(temp, 0o755); err != nil {
 		return "", disk.Error(err, "create release directory")
 	}
@@ -101,7 +102,7 @@ func (s *Sites) extract(ctx context.Context, want release, extract func(dst stri
 	if err := source.VerifyTree(temp, want.manifest, want.deep); err != nil {
 		return temp, err
 	}
-	return temp, s.syncer.Sync(ctx)
+	return temp, sync(ctx)
 }
 
 // publish renames a synced directory to final. Anything that was at final ends up at temp.

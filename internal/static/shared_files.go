@@ -64,7 +64,7 @@ func (s *Sites) repairShared(ctx context.Context, want release, temp string) err
 			return err
 		}
 	}
-	if err := s.syncer.Sync(ctx); err != nil {
+	if err := s.syncer.Begin()(ctx); err != nil {
 		return err
 	}
 	return fault.Point("static.shared.after")

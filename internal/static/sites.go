@@ -24,9 +24,9 @@ const (
 	asidePrefix = ".aside-" // a file that Kontiki did not create and moved out of the way; never touched again
 )
 
-// Syncer makes everything written before the call durable.
+// Syncer makes files durable. Begin returns a function that syncs the writes that follow, and fails if any of them may be lost.
 type Syncer interface {
-	Sync(ctx context.Context) error
+	Begin() func(context.Context) error
 }
 
 // Sites manages the releases and links in one data directory.

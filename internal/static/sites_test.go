@@ -29,7 +29,9 @@ type countingSync struct {
 	err   error
 }
 
-func (c *countingSync) Sync(context.Context) error {
+func (c *countingSync) Begin() func(context.Context) error { return c.sync }
+
+func (c *countingSync) sync(context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.calls++

@@ -156,7 +156,9 @@ func ReplaceWith(file string, write func(*os.File) (int64, error)) (int64, error
 		err = f.Commit()
 	}
 	if err == nil {
-		_ = disk.SyncDir(filepath.Dir(file)) // the file is complete; some shares and write-only directories cannot be synced
+		if failure := disk.SyncDir(filepath.Dir(file)); disk.IsDamaged(failure) { // some shares and write-only directories cannot be synced
+			err = failure
+		}
 	}
 	if disk.IsFull(err) {
 		err = errs.New(errs.DiskFull, "%w", err).WithHint("free up disk space, or specify a file on another disk")

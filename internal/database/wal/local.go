@@ -146,8 +146,10 @@ func (l *local) path(f spool.File) string { return filepath.Join(l.dir, f.String
 func (l *local) put(f spool.File, sealed []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.load(); err != nil || l.sizes[f] > 0 && !l.hidden[f] {
+	if err := l.load(); err != nil {
 		return err
+	} else if l.sizes[f] > 0 && !l.hidden[f] {
+		return disk.SyncDir(l.dir) // an earlier process may have been killed before it did
 	}
 	if f.History() && (len(sealed) > maxHistory || l.histories()+cost(int64(len(sealed))) > maxHistories) {
 		return fmt.Errorf("timeline history %s exceeds the size limit", f.PostgresName())
