@@ -77,6 +77,9 @@ type member struct {
 	copyErr   error     // of the last copy of the primary that failed
 	failingAt time.Time // since when a running standby has not responded to SQL
 	progress  progress
+
+	// The settings of ALTER SYSTEM that were reverted for the current start, and those whose revert has not helped; see revertAlterSystem.
+	onTrial, harmless []byte
 }
 
 // damage is an error that requires the member to be replaced.

@@ -40,7 +40,7 @@ func (m *member) saveWorkingConf() error {
 	if m.server.accepted || m.serverStatus(m.server.pid) == "" {
 		return nil
 	}
-	m.server.accepted = true
+	m.server.accepted, m.onTrial, m.harmless = true, nil, nil
 	if old, err := os.ReadFile(m.inDir(workingConf)); err == nil && bytes.Equal(old, m.server.autoConf) {
 		return nil
 	}
@@ -48,8 +48,19 @@ func (m *member) saveWorkingConf() error {
 }
 
 // revertAlterSystem restores the last working settings of ALTER SYSTEM if the server has exited before it accepted the current ones.
-// It does nothing if the cause may be a deployment, a full disk or other data.
+// It does nothing if the cause may be a deployment, a full disk or other data. If the next start fails too, it undoes that.
 func (m *member) revertAlterSystem() error {
+	if tried := m.onTrial; tried != nil && m.server.status.ExitStatus() == 1 {
+		m.onTrial, m.harmless = nil, tried
+		logger.Print("the ALTER SYSTEM changes were not the cause, so they are in effect again")
+		if err := disk.Replace(m.inData(autoConf), tried); err != nil {
+			return err
+		}
+		return os.Remove(m.inDir(rejectedConf))
+	}
+	if m.harmless != nil && bytes.Equal(m.harmless, m.server.autoConf) {
+		return nil
+	}
 	if m.server.accepted || m.server.status.ExitStatus() != 1 || m.Updating || m.r.DiskFull || m.Phase == fsm.GroupAdopting {
 		return nil
 	}
@@ -62,6 +73,7 @@ func (m *member) revertAlterSystem() error {
 	if err := disk.Replace(m.inDir(rejectedConf), m.server.autoConf); err != nil {
 		return err
 	}
+	m.onTrial = m.server.autoConf
 	logger.Print(m.revertedMessage())
 	return disk.Replace(m.inData(autoConf), working)
 }
