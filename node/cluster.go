@@ -34,7 +34,7 @@ func (n *Node) openKeys() error {
 		return errs.New(errs.IdentityMismatch, "the keys in %s belong to node %q of cluster %s, but the data directory belongs to node %q", n.cfg.path("tls"),
 			bundle.ID(), bundle.ClusterID(), n.identity.NodeID).WithHint("restore the node's original tls directory, or rejoin with a new node ID")
 	}
-	if err := checkRecovered(n.cfg); err != nil {
+	if err := checkRecovered(n.cfg, n.identity); err != nil {
 		return err
 	}
 	if err := claimLog(n.cfg.path("raft"), n.identity); err != nil {

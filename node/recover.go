@@ -229,12 +229,16 @@ func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 const recoveryPending = "recovery-pending"
 
 // checkRecovered returns an error if a recovery was interrupted. The node would lead a second cluster beside the former one.
-func checkRecovered(cfg Config) error {
+func checkRecovered(cfg Config, id Identity) error {
 	_, err := os.Stat(cfg.path(recoveryPending))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
+	}
+	log, err := cluster.Inspect(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: cfg.path("raft"), Expect: true, Machine: fsm.New(), Logger: cfg.Logger})
+	if err == nil && len(log.Members) > 1 { // the recovery had not changed the log yet
+		return os.Remove(cfg.path(recoveryPending))
 	}
 	return errs.New(errs.Conflict, "the node cannot start, because kontiki recover was interrupted").WithHint("stop the service, and run it again: kontiki recover --data %s", cfg.DataDir)
 }

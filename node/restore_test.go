@@ -157,6 +157,9 @@ func TestRecoverCreatesASingleNodeCluster(t *testing.T) {
 	if err != nil || found.Projects != 1 || len(found.Leave) != 2 || found.Index == 0 {
 		t.Fatalf("there is %+v: %v", found, err)
 	}
+	if err := errors.Join(os.WriteFile(cfg.path(recoveryPending), nil, 0o600), checkRecovered(cfg, first.identity)); err != nil {
+		t.Fatalf("a recovery that has changed nothing keeps the node from starting: %v", err)
+	}
 	for _, point := range []string{"recover.copy.before", "recover.copy.after", "recover.alone"} {
 		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 			t.Fatal(err)
