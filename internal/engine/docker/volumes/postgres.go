@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"path"
+	"slices"
 	"strings"
 
 	cerrdefs "github.com/containerd/errdefs"
@@ -114,7 +115,8 @@ func (vm *Manager) ReleaseCopy(ctx context.Context, project, name, dir string) e
 		return err
 	}
 	users, err := vm.ListContainers(ctx, "the containers that use volume "+data.Name, container.ListOptions{Filters: filters.NewArgs(filters.Arg("volume", dataOf(*data)))})
-	if err != nil || len(users) > 0 {
+	// The snapshot that follows a restore may still be reading the volume.
+	if err != nil || slices.ContainsFunc(users, func(c container.Summary) bool { return c.Labels[daemon.LabelRole] != daemon.RoleCopy }) {
 		return err
 	}
 	return vm.runRelease(ctx, project, dataOf(*data), "release-copy", dir)
