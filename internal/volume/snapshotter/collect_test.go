@@ -55,6 +55,8 @@ func TestOverdueGarbageCollectionDelaysScheduledSnapshots(t *testing.T) {
 		overlap(time.Minute)
 		want("")
 		overlap(time.Minute)
+		want("plain") // a failover could not use the last snapshot yet
+		log.Must(t, fsm.SnapshotCopy{Ref: log.State().VolumeSnapshot("failover", 1).Ref(), Node: "n2"})
 		want("plain failover")
 		overlap(time.Minute)
 		want("plain")

@@ -97,7 +97,7 @@ func (m *Snapshotter) waitsForCollection(s *fsm.State, p *fsm.Project, now fsm.T
 	}
 	if failover := s.FailoverPolicy(p); failover.Enabled() { // the other half is left for copying the snapshot
 		budget := fsm.Time(failover.MaxLoss-s.WantedLeases(m.Node)[p.Name]-fsm.LeaseMargin) - (last.FinishedAt - last.CreatedAt)
-		return now >= last.FinishedAt && now < last.Instant()+budget/2
+		return len(last.Copies) > 1 && now >= last.FinishedAt && now < last.Instant()+budget/2
 	}
 	return true
 }

@@ -7,15 +7,11 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/backoff"
 )
 
-const (
-	// stallAfter is how long a failed download must have taken for its source to count as stalled. A quick failure delays nothing.
-	stallAfter = 10 * time.Second
-	// maxStallBackoff limits how long a stalled source is avoided. That time starts at copyRetry, and doubles with each stall.
-	maxStallBackoff = 4 * time.Minute
-)
+// stallAfter is how long a failed download must have taken for its source to count as stalled. A quick failure delays nothing.
+// The source is then avoided for copyRetry, and no longer, because a late copy can exceed a project's max_loss.
+const stallAfter = 10 * time.Second
 
 // stalls records the sources of snapshot files that have stalled. The zero value is ready to use.
 type stalls struct {
@@ -25,7 +21,6 @@ type stalls struct {
 
 type stall struct {
 	err     error
-	count   int // since the last successful download
 	until   time.Time
 	stateAt fsm.Time // of the source's node
 }
@@ -60,8 +55,7 @@ func (x *stalls) watch(ctx context.Context, s *fsm.State, source string, downloa
 		if x.bySource == nil {
 			x.bySource = map[string]stall{}
 		}
-		count := x.bySource[source].count + 1
-		x.bySource[source] = stall{err, count, time.Now().Add(backoff.Exponential(copyRetry, count, maxStallBackoff)), stateAt(s, source)}
+		x.bySource[source] = stall{err, time.Now().Add(copyRetry), stateAt(s, source)}
 	}
 	return err
 }

@@ -37,7 +37,7 @@ func TestCopiesSkipAStalledSourceAndRestoresDoNot(t *testing.T) {
 						t.Errorf("the download took %s, want %s: %v", time.Since(start), delay, err)
 					}
 				}
-				for _, wait := range []time.Duration{time.Minute, 2 * time.Minute, 4 * time.Minute, 4 * time.Minute} {
+				for _, wait := range []time.Duration{time.Minute, time.Minute} {
 					want(false, time.Minute)
 					<-time.After(wait - time.Second)
 					want(false, 0)
