@@ -65,7 +65,7 @@ func (p *project) findDjangoData(root string, files []string) {
 		p.addStore(store{what: uploadData, dir: root, setting: "MEDIA_ROOT"})
 	} else if dir, unless := djangoPath(base, value); dir != "" {
 		p.addStore(store{what: uploadData, dir: dir, setting: "MEDIA_ROOT", unless: unless})
-	} else if len(mountedPaths(p.spec)) == 0 && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh && find(`^(DEFAULT_FILE_STORAGE)\b`, settings) == "" {
+	} else if p.possibleVolumes(nil) == nil && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh && find(`^(DEFAULT_FILE_STORAGE)\b`, settings) == "" {
 		p.warn("cannot determine the directory in MEDIA_ROOT, so no volume keeps the uploaded files, and they are lost when the container is replaced. Unless production uses object storage, "+
 			"add %s and set MEDIA_ROOT to /data/uploads. If the project is live, first save the files with kontiki exec", p.volumesFix(p.newVolume("/data")))
 	}
@@ -147,7 +147,7 @@ func (p *project) findLaravelData() {
 			s.unless = ""
 		}
 		p.addStore(s)
-	} else if find(`^\s*["']default["']\s*=>.*["'](mysql|pgsql)["']`, config) != "" && len(mountedPaths(p.spec)) == 0 &&
+	} else if find(`^\s*["']default["']\s*=>.*["'](mysql|pgsql)["']`, config) != "" && p.possibleVolumes(nil) == nil &&
 		find(`^DB_CONNECTION=["']?(sqlite)`, p.read(".env.example")) != "" {
 		p.warn(".env.example selects SQLite, whose file is lost when the container is replaced. Unless production uses another database, "+
 			"add %s, and make DB_DATABASE name a file there. If the project is live, first save the file with kontiki exec", p.volumesFix(p.newVolume("/data")))

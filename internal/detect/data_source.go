@@ -166,9 +166,9 @@ func (p *project) reportSQLite(sources []sourceFile) {
 		lines := findAll(`^(.*\.(?:db|sqlite3?)(?:["'\x60?].*)?)$`, s.text)
 		for _, line := range lines[:min(len(lines), 20)] {
 			if file := find(sqliteFile, line); file != "" && !elsewhere && !strings.Contains(file, ".backends.") { // Django's engine is not a file
-				if isTestName(file) && !p.mayBeKept(file, line) {
+				if isTestName(file) && !p.mayBeKeptBy(sources, file, line) {
 					tests = append(tests, file+" ("+s.name+")")
-				} else if named = true; !p.mayBeKept(file, line) {
+				} else if named = true; !p.mayBeKeptBy(sources, file, line) {
 					found = append(found, file+" ("+s.name+")")
 				}
 			}
@@ -177,7 +177,7 @@ func (p *project) reportSQLite(sources []sourceFile) {
 			opens = cmp.Or(opens, s.name)
 		}
 	}
-	if (opens != "" || tests != nil) && !named && len(mountedPaths(p.spec)) == 0 && find(`(?i)(postgres|psycopg|\bpgx?\b|lib/pq|mysql|libsql)`, manifests) == "" {
+	if (opens != "" || tests != nil) && !named && p.possibleVolumes(sources) == nil && find(`(?i)(postgres|psycopg|\bpgx?\b|lib/pq|mysql|libsql)`, manifests) == "" {
 		if found = tests; tests == nil { // a name such as test.db is not for tests if the application has no other database
 			found = []string{"the database that " + opens + " opens"}
 		}
@@ -185,7 +185,7 @@ func (p *project) reportSQLite(sources []sourceFile) {
 	// The libSQL client also reaches servers, but Drizzle's settings for those have a driver, a token or another dialect.
 	if i := slices.IndexFunc(sources, func(s sourceFile) bool {
 		return strings.HasPrefix(s.name, "drizzle.config.") && find(`(dialect: ["']sqlite)`, s.text) != "" && find(`(?i)(driver|token|turso|d1)`, s.text) == ""
-	}); i >= 0 && found == nil && !elsewhere && len(mountedPaths(p.spec)) == 0 {
+	}); i >= 0 && found == nil && !elsewhere && p.possibleVolumes(sources) == nil {
 		found = []string{"the database that " + sources[i].name + " describes"}
 	}
 	example := ""
@@ -202,7 +202,7 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 	for _, s := range sources {
 		if _, elsewhere := p.spec.Env["SPRING_DATASOURCE_URL"]; !elsewhere && strings.Contains(s.text, "jdbc:") {
 			text := regexp.MustCompile(`(jdbc:\w+:file:)\$\{[\w.-]+:`).ReplaceAllString(s.text, "$1") // use a placeholder's default
-			if m := regexp.MustCompile(jdbcFile).FindStringSubmatch(strings.ReplaceAll(text, "${user.dir}", ".")); m != nil && !p.mayBeKept(m[1]+m[2], "") {
+			if m := regexp.MustCompile(jdbcFile).FindStringSubmatch(strings.ReplaceAll(text, "${user.dir}", ".")); m != nil && !p.mayBeKept(m[1]+m[2]) {
 				found = append(found, m[1]+m[2]+" ("+s.name+")")
 			}
 		}
@@ -216,7 +216,7 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 				line, reread = find(`\b`+variable+`["']?\s*(?::?=|,)(.*`+dataFile+`)`, s.text), reread || len(findAll(`\b(`+variable+`)\b`, s.text)) > 2
 			}
 			file, uses := find(dataFile, line), 0
-			if file == "" || isTestName(file) || find(`(?i)(\blogs?\b|_log|error|debug|cache|te?mp|package|sitemap|swagger|openapi)`, file) != "" || p.mayBeKept(file, line) {
+			if file == "" || isTestName(file) || find(`(?i)(\blogs?\b|_log|error|debug|cache|te?mp|package|sitemap|swagger|openapi)`, file) != "" || p.mayBeKeptBy(sources, file, line) {
 				continue
 			}
 			if slices.ContainsFunc(p.stores, func(s store) bool { return !s.hasCode && within(path.Join(appDir, file), s.dir) }) { // it has its own warning
@@ -318,7 +318,11 @@ func (p *project) reportTemporaryStorage(sources []sourceFile, file, line, dir s
 // mayUseMount reports whether the code, a settings file, the commands or a variable may refer to one of the project's mounts.
 // root is the application's directory in the container.
 func (p *project) mayUseMount(sources []sourceFile, root, commands string) bool {
-	mounted := mountedPaths(p.spec)
+	return p.mayReferTo(mountedPaths(p.spec), sources, root, commands)
+}
+
+// mayReferTo is like mayUseMount for the given mounts.
+func (p *project) mayReferTo(mounted []string, sources []sourceFile, root, commands string) bool {
 	if len(mounted) == 0 {
 		return false
 	}
@@ -369,7 +373,7 @@ func (p *project) findWrittenDirectories(sources []sourceFile) {
 
 // reportHiddenData warns about data whose path the code does not spell out: in memory, in the home directory, or in an embedded database.
 func (p *project) reportHiddenData(sources []sourceFile) {
-	if len(p.stores) > 0 || len(mountedPaths(p.spec)) > 0 {
+	if len(p.stores) > 0 {
 		return
 	}
 	const save = "If the project is live, first save the files with kontiki exec"
@@ -383,6 +387,8 @@ func (p *project) reportHiddenData(sources []sourceFile) {
 	if inMemory >= 0 && !elsewhere && first(`(jdbc:(?:[^h]|\w+:[^m])|url ?[=:] ?["']?\$)`) < 0 {
 		p.warn("%s keeps the database in memory, so its data is lost on each restart. Set SPRING_DATASOURCE_URL to a database server, or add volumes: [\"data:/data\"] to kontiki.yaml "+
 			"and replace mem: in the URL with file:/data/. With JPA, also set spring.jpa.hibernate.ddl-auto to update", sources[inMemory].name)
+	} else if p.possibleVolumes(sources) != nil {
+		return
 	} else if i := first(`\b(os\.(?:homedir|UserHomeDir|UserConfigDir)\(\)|Path\.home\(\)|dirs::(?:home|data)_dir\(\))`); i >= 0 {
 		p.warn("%s uses the home directory, which is lost when the container is replaced. If it stores data there, add volumes: [\"home:/home/app\"] to kontiki.yaml. %s", sources[i].name, save)
 	} else if slices.Contains(p.names, "Spring Boot") && !elsewhere && first(`(jdbc:|datasource)`) < 0 &&
@@ -413,16 +419,6 @@ func (p *project) manifestText() (text string) {
 		text += p.read(name) + "\n"
 	}
 	return text
-}
-
-// mayBeKept reports whether a database that a line of source names is temporary, or may be on one of the project's volumes.
-func (p *project) mayBeKept(file, line string) bool {
-	mounted := mountedPaths(p.spec)
-	computed := find(`(?i)(env|join|resolve|\bdir|\+|[%}]/)`, line) != "" // the literal is only a part of the path, or a default
-	if !path.IsAbs(file) {
-		file = path.Join(appDir, file)
-	}
-	return within(file, "/tmp") || len(mounted) > 0 && computed || slices.ContainsFunc(mounted, func(dir string) bool { return within(file, dir) })
 }
 
 // isTestName reports whether a file's name has a word such as test.

@@ -64,7 +64,10 @@ func (p *project) findUploads(sources []sourceFile) {
 			}
 		}
 	}
-	if saves != "" && !known && len(mountedPaths(p.spec)) == 0 && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
+	forUploads := func(dir string) bool {
+		return find(`(?i)^(db|databases?|sqlite|config|cache|logs?)$`, path.Base(dir)) == ""
+	}
+	if saves != "" && !known && !slices.ContainsFunc(p.possibleVolumes(sources), forUploads) && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
 		hint := ""
 		if dirs := findAll(`^/?((?:[\w-]+/)*?(?:uploads?|attachments))(?:/.*)?$`, p.read(".gitignore")); dirs != nil {
 			hint = ". The .gitignore file suggests " + errs.ClipTo(strings.Join(slices.Compact(slices.Sorted(slices.Values(dirs))), ", "), 200)

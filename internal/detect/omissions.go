@@ -238,7 +238,7 @@ func (p *project) reportIgnoredSettings(sources []sourceFile, scripts string) {
 			case writer < 0 || dir == "." || scripts != "" || p.workspace != "" || p.holdsCode(dir):
 				p.warn("%s names %s, which Git ignores and the source lacks. If the application requires the file, create it without secrets and remove it from .gitignore, "+
 					"or keep it on a volume. If the application writes it, it is lost without a volume when the container is replaced", s.name, file)
-			case !p.mayBeKept(file, ""):
+			case !p.mayBeKept(file):
 				p.warn("%s writes %s, which is lost when the container is replaced, so an installer would be open to visitors again. Add %s. "+
 					"If the project is live, first save the files with kontiki exec", sources[writer].name, file, p.volumesFix(p.newVolume(path.Join(appDir, dir))))
 			}

@@ -95,7 +95,7 @@ func (p *project) reportRustDataFiles(sources []sourceFile) {
 	for _, s := range sources {
 		for _, m := range regexp.MustCompile(lookup).FindAllStringSubmatch(s.text, 10) {
 			variable, file := cmp.Or(m[1], constants[s.name+":"+m[2]], constants[m[2]]), m[3]
-			if _, set := p.spec.Env[variable]; !set && variable != "" && !p.has(file) && !p.mayBeKept(file, "") && !strings.Contains(p.start, variable+"=") &&
+			if _, set := p.spec.Env[variable]; !set && variable != "" && !p.has(file) && !p.mayBeKept(file) && !strings.Contains(p.start, variable+"=") &&
 				find(`(?i)(conf|settings|secret|credential|key|cache|te?mp|(?:\b|_)logs?(?:\b|_))`, variable+" "+file) == "" {
 				found, assignments = append(found, file+" ("+s.name+")"), append(assignments, variable+"=/data/"+path.Base(file))
 			}

@@ -1,0 +1,23 @@
+package detect
+
+import "testing"
+
+func volumeAt(dir string) string { return files("kontiki.yaml", `volumes: ["a:`+dir+`"]`) }
+
+func TestOnlyARelatedVolumeClearsAWarning(t *testing.T) {
+	const database, uploads = "SQLite data", "saves uploaded files"
+	php := files("index.php", "define('STATE', BASE.'db/');\nnew PDO('sqlite:'.STATE.'/shop.db');\nmove_uploaded_file($a, $b);")
+	variable := flaskWith("sqlite3.connect(os.getenv('DB', 'shop.db'))\nUPLOAD_FOLDER = 'photos'")
+	checkCases(t, map[string]productionCase{
+		"unrelated":         {php + volumeAt("/unrelated"), []string{database, uploads}},
+		"unused":            {php + volumeAt("/data"), []string{database}},
+		"for the database":  {php + volumeAt("/app/db"), []string{"!" + database, uploads}},
+		"for uploads":       {php + volumeAt("/app/photos"), []string{database, "!" + uploads}},
+		"moved":             {php + files("config.php", "define('STATE', '/state');") + volumeAt("/state"), []string{"!" + database}},
+		"variable":          {variable + volumeAt("/data"), []string{"!" + database}},
+		"variable, uploads": {variable + volumeAt("/app/photos"), []string{database}},
+		"tmpfs":             {variable + files("kontiki.yaml", "tmpfs: [/tmp]"), []string{database}},
+		"home":              {expressWith("join(os.homedir(), name)") + volumeAt("/unrelated"), []string{"uses the home directory"}},
+		"in memory":         {springWith("spring.datasource.url=jdbc:h2:mem:shop") + volumeAt("/data"), []string{"database in memory"}},
+	})
+}
