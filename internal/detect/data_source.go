@@ -75,7 +75,7 @@ func (p *project) searchSources() {
 	p.noteDefaultModes(sources, strings.Join(p.env, " ")+" "+p.commands())
 	p.noteFixedSecrets(sources)
 	p.reportMissingSettings(sources, names)
-	p.reportIgnoredSettings(sources, "")
+	p.reportIgnoredSettings(sources, Stage{workdir: appDir}, "")
 	p.reportIgnoredSpringSettings()
 	p.reportIgnoredModule(sources)
 	p.reportProxyDownloads(sources)

@@ -217,7 +217,8 @@ func (p *project) reportMissingSettings(sources []sourceFile, names []string) {
 
 // reportIgnoredSettings warns about a settings file that the code names, Git ignores and the source lacks. Files for one machine, such
 // as config.local.json, are usually optional. So are those that the text of a build or a start script mentions.
-func (p *project) reportIgnoredSettings(sources []sourceFile, scripts string) {
+// stage has the application's directory and the image's volumes.
+func (p *project) reportIgnoredSettings(sources []sourceFile, stage Stage, scripts string) {
 	const settings = `^/?((?:[\w-]+/)*(?:\w[\w.-]*\.(?:toml|ini|conf|cfg)|(?:config|settings|secrets|credentials)\.(?:json|ya?ml|js)))[ \t]*$`
 	ignored := findAll(settings, p.read(".gitignore"))
 	for _, file := range ignored[:min(len(ignored), 10)] {
@@ -225,7 +226,7 @@ func (p *project) reportIgnoredSettings(sources []sourceFile, scripts string) {
 			slices.ContainsFunc(sources, func(s sourceFile) bool { return s.hasAny(path.Join(path.Dir(example), file)) }) {
 			file = path.Join(path.Dir(example), file) // Git ignores the name in every folder
 		}
-		if p.has(file) || isTestName(file) || find(`(?i)(local|dev|override)`, file) != "" || strings.Contains(scripts, path.Base(file)) {
+		if p.has(file) || isTestName(file) || find(`(?i)(local|dev|override)`, file) != "" || strings.Contains(scripts, path.Base(file)) || p.mayMount(stage, file) {
 			continue
 		}
 		for _, s := range sources {
@@ -238,13 +239,21 @@ func (p *project) reportIgnoredSettings(sources []sourceFile, scripts string) {
 			case writer < 0 || dir == "." || scripts != "" || p.workspace != "" || p.holdsCode(dir):
 				p.warn("%s names %s, which Git ignores and the source lacks. If the application requires the file, create it without secrets and remove it from .gitignore, "+
 					"or keep it on a volume. If the application writes it, it is lost without a volume when the container is replaced", s.name, file)
-			case !p.mayBeKept(file):
+			default:
 				p.warn("%s writes %s, which is lost when the container is replaced, so an installer would be open to visitors again. Add %s. "+
 					"If the project is live, first save the files with kontiki exec", sources[writer].name, file, p.volumesFix(p.newVolume(path.Join(appDir, dir))))
 			}
 			return
 		}
 	}
+}
+
+// mayMount reports whether a volume or mount may provide a file of the application. The application's directory in an image is
+// uncertain, so the name of the file or of its folder is enough.
+func (p *project) mayMount(stage Stage, file string) bool {
+	return slices.ContainsFunc(slices.Concat(stage.volumes, mountedPaths(p.spec)), func(dir string) bool {
+		return within(stage.abs(file), dir) || slices.Contains(strings.Split(file, "/"), path.Base(dir)) || strings.Contains(dir, "$")
+	})
 }
 
 // reportIgnoredSpringSettings warns about Spring Boot's settings if Git ignores them and the source lacks them. No code names that file.

@@ -190,8 +190,8 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string
 		p.reportServedFiles(dockerfile, stage)
 		p.reportMountedSettings(dockerfile, stage)
 		p.reportOtherTargets(dockerfile)
-		if bareImage.MatchString(stage.base) && len(stage.volumes)+len(mountedPaths(spec)) == 0 && p.has(".gitignore") {
-			p.reportIgnoredSettings(p.readSources(p.nearestFiles()), dockerfile+p.scriptsOf(stage)+strings.Join(p.warnings, "\n"))
+		if bareImage.MatchString(stage.base) && p.has(".gitignore") {
+			p.reportIgnoredSettings(p.readSources(p.nearestFiles()), stage, dockerfile+p.scriptsOf(stage)+stage.with(env).settings()+strings.Join(spec.Container.Command, " ")+strings.Join(p.warnings, "\n"))
 		}
 	}
 	p.reportAppJSON()

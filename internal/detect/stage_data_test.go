@@ -96,3 +96,14 @@ func TestOnlyTheFirstModesAndDumpsAreChecked(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestOnlyAVolumeWithTheSettingsFileClearsItsWarning(t *testing.T) {
+	tree := treeOf(files(".gitignore", "config/shop.toml", "app.js", "load('./config/shop.toml')"))
+	for dir, want := range map[string]int{"/srv/photos": 1, "/srv/config": 0} {
+		spec := specWithPort()
+		spec.Container.Volumes = []fsm.Volume{{Name: "a", Path: dir}}
+		if got := SourceWarnings("FROM node\nWORKDIR /srv\nCOPY . .\nCMD node app.js", tree, spec, nil); len(got) != want {
+			t.Errorf("%s: got %q", dir, got)
+		}
+	}
+}
