@@ -47,19 +47,17 @@ func (p *project) sourceOf(stage Stage, file string) (name string, known bool) {
 
 // reportDevelopmentImage warns about an image that starts a development server, or selects a development mode.
 func (p *project) reportDevelopmentImage(dockerfile string, stage Stage) {
-	if len(p.spec.Container.Command)+len(p.spec.Container.Runtime.Entrypoint) > 0 {
-		return
-	}
+	c := p.spec.Container
 	command, env := stage.Entrypoint+" "+stage.Command, map[string]string{}
+	override := strings.Join(slices.Concat(c.Runtime.Entrypoint, c.Command), " ")
 	var manifest string
 	if name, _ := p.sourceOf(stage, stage.abs("package.json")); name != "" && find(`(?:^|\s)(cd|--prefix|--cwd|--filter|--workspace)[ =]`, command) == "" {
 		manifest = p.read(name)
 	}
-	// A condition may select another command, and only its text shows whether a script named serve is for development.
-	if server := DevelopmentServer(command, manifest); server != "" && find(`(\b(?:if|case) |\|\|)`, command) == "" && (server != "run serve" || manifest != "") {
-		p.warn("the Dockerfile's command starts a development server (%s). Set \"command\" in kontiki.yaml to a production command, or %s", server, useAuto)
-	} else if server := ScriptServer(p.tree, p.dir, stage.Entrypoint, stage.Command); server != "" {
-		p.warn("the image's start script runs a development server (%s). Replace it there with a production server, or %s", server, useAuto)
+	if override == "" {
+		p.reportDevelopmentCommand(stage, manifest)
+	} else {
+		command = override
 	}
 	_, hasRackEnv := p.spec.Env["RACK_ENV"]
 	scripts := command + " " + p.scriptsOf(stage)
@@ -78,9 +76,25 @@ func (p *project) reportDevelopmentImage(dockerfile string, stage Stage) {
 	if len(modes) > 0 {
 		p.warn("the image runs in a development or debug mode, which can reveal code and secrets. If you have not done so, set a production value for %s with kontiki env set",
 			errs.ClipTo(strings.Join(modes, ", "), 200))
-		if file := find(`^/?((?:\w+/)+prod(?:uction)?\.py)[ \t]*$`, p.read(".gitignore")); file != "" && !p.has(file) && p.hasDir(path.Dir(file)) && !strings.Contains(dockerfile+scripts, path.Base(file)) {
+	}
+	// The module is required once a variable selects production.
+	names := slices.AppendSeq(slices.Collect(maps.Keys(env)), maps.Keys(p.spec.Env))
+	if len(DevelopmentModes(env)) > 0 || find(`(?:^|_)(ENV|ENVIRONMENT)$`, strings.Join(slices.DeleteFunc(names, func(name string) bool { return name == "VIRTUAL_ENV" }), "\n")) != "" {
+		if file := find(`^/?((?:\w+/)+prod(?:uction)?\.py)[ \t]*$`, p.read(".gitignore")); file != "" && !p.has(file) && p.hasDir(path.Dir(file)) && !strings.Contains(dockerfile+scripts, path.Base(file)) &&
+			!p.mayMount(stage, file) {
 			p.warn("Git ignores %s and the source lacks it, so the application may not start in production mode. Create it, read its secrets from variables, and remove it from .gitignore", errs.Clip(file))
 		}
+	}
+}
+
+// reportDevelopmentCommand warns about an image that starts a development server. manifest is the text of its package.json.
+func (p *project) reportDevelopmentCommand(stage Stage, manifest string) {
+	command := stage.Entrypoint + " " + stage.Command
+	// A condition may select another command, and only its text shows whether a script named serve is for development.
+	if server := DevelopmentServer(command, manifest); server != "" && find(`(\b(?:if|case) |\|\|)`, command) == "" && (server != "run serve" || manifest != "") {
+		p.warn("the Dockerfile's command starts a development server (%s). Set \"command\" in kontiki.yaml to a production command, or %s", server, useAuto)
+	} else if server := ScriptServer(p.tree, p.dir, stage.Entrypoint, stage.Command); server != "" {
+		p.warn("the image's start script runs a development server (%s). Replace it there with a production server, or %s", server, useAuto)
 	}
 }
 

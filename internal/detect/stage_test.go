@@ -355,3 +355,19 @@ func TestIgnoredDjangoSettingsOfADockerfileAreReported(t *testing.T) {
 		}
 	}
 }
+
+func TestOtherSettingsDoNotClearWarningsAboutTheMode(t *testing.T) {
+	const image = "FROM python\nCOPY . .\nCMD gunicorn app:app\nENV FLASK_ENV="
+	tree := treeOf(files(".gitignore", "conf/production.py", "conf/base.py", ""))
+	variable, command := specWithPort(), specWithPort()
+	variable.Env, command.Container.Command = map[string]fsm.Sealed{"FLASK_ENV": {}}, []string{"gunicorn", "shop:app"}
+	for _, c := range []struct {
+		mode string
+		spec fsm.Spec
+		want int
+	}{{"development", variable, 1}, {"production", specWithPort(), 1}, {"development", command, 2}} {
+		if got := SourceWarnings(image+c.mode, tree, c.spec, nil); len(got) != c.want || !strings.Contains(got[c.want-1], "conf/production.py") {
+			t.Errorf("%s: got %q, want %d warnings", c.mode, got, c.want)
+		}
+	}
+}
