@@ -30,6 +30,9 @@ func (p *project) mayBeKept(file string) bool {
 // mayBeKeptBy is like mayBeKept for a literal in a line of source, which may be only a part of the path, or a default.
 func (p *project) mayBeKeptBy(sources []sourceFile, file, line string) bool {
 	prefix := pathPrefix(file, line)
+	if prefix != "" {
+		file = strings.TrimPrefix(file, "/")
+	}
 	if kept := p.mayBeKept(file); kept || prefix == "" && find(`(?i)(env|join|resolve|\bdir|\+|[%}]/)`, line) == "" {
 		return kept
 	}
@@ -44,6 +47,20 @@ func (p *project) mayBeKeptBy(sources []sourceFile, file, line string) bool {
 		forUploads := slices.ContainsFunc(p.stores, func(s store) bool { return s.what == uploadData && s.dir == dir })
 		return named == nil && !forUploads || slices.Contains(parts, path.Base(dir))
 	})
+}
+
+const unknownDirectory = "in an unknown directory"
+
+// describePath names a file that a line of a source file has. After a prefix, a leading slash does not make the path absolute.
+func describePath(file, line, source string) string {
+	switch prefix := pathPrefix(file, line); {
+	case prefix == "" || !path.IsAbs(file):
+	case prefix == "__DIR__" || prefix == "__dirname":
+		file = path.Join(path.Dir(source), file)
+	default:
+		return file[1:] + " " + unknownDirectory + " (" + find(`^([\w$]+)`, prefix) + " in " + source + ")"
+	}
+	return file + " (" + source + ")"
 }
 
 // pathPrefix returns the name or the call that a line of source joins a file to, or "".

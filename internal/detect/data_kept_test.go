@@ -21,3 +21,14 @@ func TestOnlyARelatedVolumeClearsAWarning(t *testing.T) {
 		"in memory":         {springWith("spring.datasource.url=jdbc:h2:mem:shop") + volumeAt("/data"), []string{"database in memory"}},
 	})
 }
+
+func TestPathAfterAPrefixIsNotAbsolute(t *testing.T) {
+	joined := files("index.php", "$home = getenv('STATE') ?: BASE . '/data';\n$sqlite = $home . '/data.db';")
+	checkCases(t, map[string]productionCase{
+		"unknown":         {joined, []string{"in data.db in an unknown directory ($home in index.php)", "!/data.db"}},
+		"its volume":      {joined + volumeAt("/app/data"), []string{"!SQLite"}},
+		"variable":        {joined + volumeAt("/data"), []string{"!SQLite"}},
+		"script's folder": {files("index.php", "", "lib/a.php", "$sqlite = __DIR__ . '/../db/a.db';"), []string{"in db/a.db (lib/a.php)"}},
+		"absolute":        {files("index.php", "new PDO('sqlite:' . '/srv/a.db');"), []string{"in /srv/a.db (index.php)"}},
+	})
+}

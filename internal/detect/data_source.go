@@ -167,9 +167,9 @@ func (p *project) reportSQLite(sources []sourceFile) {
 		for _, line := range lines[:min(len(lines), 20)] {
 			if file := find(sqliteFile, line); file != "" && !elsewhere && !strings.Contains(file, ".backends.") { // Django's engine is not a file
 				if isTestName(file) && !p.mayBeKeptBy(sources, file, line) {
-					tests = append(tests, file+" ("+s.name+")")
+					tests = append(tests, describePath(file, line, s.name))
 				} else if named = true; !p.mayBeKeptBy(sources, file, line) {
-					found = append(found, file+" ("+s.name+")")
+					found = append(found, describePath(file, line, s.name))
 				}
 			}
 		}
@@ -226,7 +226,7 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 				uses += strings.Count(other.text, path.Base(file))
 			}
 			if reread || uses > 1 {
-				found = append(found, file+" ("+s.name+")")
+				found = append(found, describePath(file, line, s.name))
 			}
 		}
 	}
@@ -406,6 +406,9 @@ func (p *project) reportUnkept(what string, files []string, add, more string) {
 	fix := add + " " + p.volumesFix(p.newVolume("/data")) + " and move each path to /data"
 	if slices.Contains(mountedPaths(p.spec), "/data") {
 		fix = strings.TrimSuffix(add, "add") + "move each path to the volume at /data"
+	}
+	if strings.Contains(strings.Join(files, ""), unknownDirectory) {
+		more += ". You can also add a volume at the current directory of the data"
 	}
 	if files != nil {
 		p.warn("no volume keeps the %s in %s, so it is lost when the container is replaced. %s%s. "+
