@@ -24,13 +24,14 @@ var (
 type Stage struct {
 	Name, Entrypoint, Command string
 
-	base         string // the image that the chain of stages starts from
-	workdir      string // absolute, or "" for the base image's
-	user         string
-	env, volumes []string
-	ports        []string
-	copies       []copyStep
-	variables    map[string]string // the project's own; a message must not show their values
+	base            string // the image that the chain of stages starts from
+	workdir         string // absolute, or "" for the base image's
+	user            string
+	env, volumes    []string
+	ports           []string
+	copies          []copyStep
+	shellEntrypoint bool              // the ENTRYPOINT is in the shell form
+	variables       map[string]string // the project's own; a message must not show their values
 }
 
 // copyStep is a COPY or ADD instruction.
@@ -83,7 +84,7 @@ func ParseStage(dockerfile, target string) Stage {
 		case keyword == "CMD":
 			current.Command = strings.Join(words, " ")
 		case keyword == "ENTRYPOINT":
-			current.Entrypoint = strings.Join(words, " ")
+			current.Entrypoint, current.shellEntrypoint = strings.Join(words, " "), !strings.HasPrefix(m[3], "[")
 		case keyword == "ENV":
 			words = splitArguments(strings.ReplaceAll(m[3], `="`, "=")) // keep a quoted value with its name
 			if len(words) > 1 && !strings.Contains(words[0], "=") {     // ENV NAME VALUE

@@ -49,15 +49,14 @@ func (p *project) sourceOf(stage Stage, file string) (name string, known bool) {
 func (p *project) reportDevelopmentImage(dockerfile string, stage Stage) {
 	c := p.spec.Container
 	command, env := stage.Entrypoint+" "+stage.Command, map[string]string{}
-	override := strings.Join(slices.Concat(c.Runtime.Entrypoint, c.Command), " ")
 	var manifest string
 	if name, _ := p.sourceOf(stage, stage.abs("package.json")); name != "" && find(`(?:^|\s)(cd|--prefix|--cwd|--filter|--workspace)[ =]`, command) == "" {
 		manifest = p.read(name)
 	}
-	if override == "" {
+	if len(c.Runtime.Entrypoint) == 0 && (len(c.Command) == 0 || stage.commandSetting(manifest) == "entrypoint") {
 		p.reportDevelopmentCommand(stage, manifest)
 	} else {
-		command = override
+		command = strings.Join(slices.Concat(c.Runtime.Entrypoint, c.Command), " ")
 	}
 	_, hasRackEnv := p.spec.Env["RACK_ENV"]
 	scripts := command + " " + p.scriptsOf(stage)
@@ -87,12 +86,21 @@ func (p *project) reportDevelopmentImage(dockerfile string, stage Stage) {
 	}
 }
 
+// commandSetting returns the setting that replaces the stage's server. An ENTRYPOINT in the shell form ignores the command, and a
+// development server in the JSON form gets it as arguments.
+func (s Stage) commandSetting(manifest string) string {
+	if s.shellEntrypoint || DevelopmentServer(s.Entrypoint, manifest) != "" {
+		return "entrypoint"
+	}
+	return "command"
+}
+
 // reportDevelopmentCommand warns about an image that starts a development server. manifest is the text of its package.json.
 func (p *project) reportDevelopmentCommand(stage Stage, manifest string) {
 	command := stage.Entrypoint + " " + stage.Command
 	// A condition may select another command, and only its text shows whether a script named serve is for development.
 	if server := DevelopmentServer(command, manifest); server != "" && find(`(\b(?:if|case) |\|\|)`, command) == "" && (server != "run serve" || manifest != "") {
-		p.warn("the Dockerfile's command starts a development server (%s). Set \"command\" in kontiki.yaml to a production command, or %s", server, useAuto)
+		p.warn("the Dockerfile's command starts a development server (%s). Set %q in kontiki.yaml to a production command, or %s", server, stage.commandSetting(manifest), useAuto)
 	} else if server := ScriptServer(p.tree, p.dir, stage.Entrypoint, stage.Command); server != "" {
 		p.warn("the image's start script runs a development server (%s). Replace it there with a production server, or %s", server, useAuto)
 	}

@@ -371,3 +371,17 @@ func TestOtherSettingsDoNotClearWarningsAboutTheMode(t *testing.T) {
 		}
 	}
 }
+
+func TestCommandDoesNotReplaceAnEntrypoint(t *testing.T) {
+	for _, entrypoint := range []string{"jekyll serve", `["jekyll", "serve"]`} {
+		image, spec := "FROM ruby\nENTRYPOINT "+entrypoint, specWithPort()
+		spec.Container.Command = []string{"puma"}
+		if got := SourceWarnings(image, treeOf(""), spec, nil); len(got) != 1 || !strings.Contains(got[0], `Set "entrypoint"`) {
+			t.Errorf("%s with a command: got %q", entrypoint, got)
+		}
+		spec.Container.Runtime.Entrypoint = []string{"bundle", "exec"}
+		if got := SourceWarnings(image, treeOf(""), spec, nil); got != nil {
+			t.Errorf("%s with an entrypoint: got %q", entrypoint, got)
+		}
+	}
+}
