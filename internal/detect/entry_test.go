@@ -93,3 +93,18 @@ func TestAnOldComposerPlatformGetsAWarning(t *testing.T) {
 		"disabled":     {with("false", ""), []string{"PHP 8.4"}},
 	})
 }
+
+func TestPortAndLoopbackAddressAreReportedSeparately(t *testing.T) {
+	const loopback = "only on the loopback"
+	flag, local := goWith(`flag.String("port", "7100", "")`), goWith("")+files("web/web.go", `s := http.Server{Addr: "127.0.0.1:7100"}`)
+	port := files("kontiki.yaml", "port: 7100")
+	checkCases(t, map[string]productionCase{
+		"string flag":     {flag, []string{"add port: 7100"}},
+		"integer flag":    {goWith(`flag.IntVar(&n, "port", 7100, "")`), []string{"add port: 7100"}},
+		"after the fix":   {flag + port, []string{"!warning"}},
+		"flag is set":     {flag + files("kontiki.yaml", "build: {start: bin/shop -port 8080}"), []string{"!warning"}},
+		"database's port": {goWith(`flag.String("port", "5432", "")`), []string{"!warning"}},
+		"both":            {local, []string{loopback, "add port: 7100"}},
+		"only port fixed": {local + port, []string{loopback, "!add port"}},
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kontiki/errs"
@@ -127,7 +128,9 @@ func (p *project) reportListener(sources []sourceFile) {
 	sources = slices.DeleteFunc(slices.Clone(sources), func(s sourceFile) bool {
 		return extension(s.name) == ".go" && slices.Contains(p.otherPrograms, path.Dir(s.name))
 	})
-	if !p.portUnknown || !strings.HasPrefix(p.start, "bin/") && p.start != "./start-app" || strings.Contains(p.start, " ") ||
+	// A port in the settings does not make a loopback address reachable.
+	configured := p.spec.Container.Port != 0 && !slices.ContainsFunc(p.warnings, func(w string) bool { return strings.Contains(w, "receives no requests") })
+	if !p.portUnknown && !configured || !strings.HasPrefix(p.start, "bin/") && p.start != "./start-app" || strings.Contains(p.start, " ") ||
 		slices.ContainsFunc(sources, func(s sourceFile) bool { return find(mayReadPort, s.text) != "" }) {
 		return
 	}
@@ -139,11 +142,10 @@ func (p *project) reportListener(sources []sourceFile) {
 		if slices.Contains(databasePorts, port) {
 			continue
 		}
-		if host == "localhost" || host == "127.0.0.1" {
+		if (host == "localhost" || host == "127.0.0.1") && (!configured || port == strconv.Itoa(p.spec.Container.Port)) {
 			p.warn(loopbackWarning, s.name)
-			return
 		}
-		if port = cmp.Or(port, find(defaultsTo, s.text)); port != "" && !slices.Contains(databasePorts, port) {
+		if port = cmp.Or(port, find(defaultsTo, s.text)); port != "" && !configured && !slices.Contains(databasePorts, port) {
 			p.warn(portWarning, s.name, port, defaultPort, port)
 			return
 		}

@@ -136,11 +136,15 @@ func (p *project) findFixedPort() {
 	}
 }
 
-// reportAddressFlag warns about a Go program whose flag for the listen address has a default that requests do not reach.
+// reportAddressFlag warns about a Go program whose flag for the listen address or port has a default that requests do not reach.
 func (p *project) reportAddressFlag(text string) {
 	m := regexp.MustCompile(`flag\.String\w*\((?:&[\w.]+, )?"(addr|address|bind|http|(?:http|listen)[.-]addr(?:ess)?|listen)", .*?"([\w.]*:\d{2,5})"`).FindStringSubmatch(text)
 	if m != nil && !strings.Contains(p.start, "-"+m[1]) && strings.TrimPrefix(m[2], "0.0.0.0") != ":"+strconv.Itoa(defaultPort) {
 		p.warn("%s listens on %s by default, so it receives no requests. Set build.start in kontiki.yaml to: %s --%s 0.0.0.0:$PORT", p.mainFile, m[2], p.start, m[1])
+	}
+	port := find(`flag\.(?:String|Int|Uint)\w*\((?:&[\w.]+, )?"(?:(?:http|listen)[.-])?port", (?:"\w?", )?"?:?(\d{2,5})\b`, text)
+	if m == nil && port != "" && port != strconv.Itoa(defaultPort) && !slices.Contains(databasePorts, port) && find(`([.-]port)\b`, p.start) == "" {
+		p.warn(portWarning, p.mainFile, port, defaultPort, port)
 	}
 }
 
