@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"cmp"
 	"encoding/json"
 	"path"
 	"regexp"
@@ -35,6 +36,10 @@ func detectPHP(p *project) error {
 	p.runtimeImage, p.runtimeSetup = "php:"+version+"-apache", slices.Clone(phpSettings)
 	root := path.Dir(p.first("public/index.php", "web/index.php", "webroot/index.php", "public_html/index.php", "index.php", "htdocs/index.php", "www/index.php", "html/index.php"))
 	source := p.phpSource()
+	if version >= "8" && p.versionFile(".php-version").text+p.toolVersion("php").text+p.settings.Image+p.settings.RuntimeImage == "" &&
+		resolveVersion(cmp.Or(manifest.Require["php"], "7.4"), []string{"7.4"}) == "7.4" {
+		p.reportRemovedFunctions(source, version)
+	}
 	servable := func() bool {
 		return (p.has(path.Join(root, "index.php")) || p.hasPHPHandlers()) && plainWord.MatchString(root)
 	}
@@ -94,6 +99,26 @@ func detectPHP(p *project) error {
 	}
 	p.addAssets(true)
 	return nil
+}
+
+// reportRemovedFunctions warns about a call of a function that PHP 8 removed, unless the source defines it or checks for it, or the
+// preceding lines check the version.
+func (p *project) reportRemovedFunctions(source, version string) {
+	for name := range strings.FieldsSeq("get_magic_quotes_gpc get_magic_quotes_runtime create_function money_format fgetss each") {
+		parts := strings.SplitN(source, name+"(", maxMatches)
+		for i, before := range parts[:len(parts)-1] {
+			before = before[max(len(before)-300, 0):]
+			line := before[strings.LastIndex(before, "\n")+1:]
+			if find(`([\w$.>:'"]$|//|#|/\*|^\s*\*)`, line) != "" || name == "each" && !strings.HasPrefix(parts[i+1], "$") || find(`(?i)(php_?(?:major_)?version|version_compare)`, before) != "" {
+				continue
+			}
+			if find(`((?:function_exists|is_callable)\(\s*["']|function\s+)`+name+`\b`, source) != "" {
+				break
+			}
+			p.warn("the code calls %s(), which PHP 8 removed, so the call fails on PHP %s. Replace it, or add a .php-version file that contains 7.4. PHP 7.4 no longer gets security updates", name, version)
+			return
+		}
+	}
 }
 
 // composer adds the steps that install the packages, and returns the extensions that they require.
