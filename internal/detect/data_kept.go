@@ -33,7 +33,8 @@ func (p *project) mayBeKeptBy(sources []sourceFile, file, line string) bool {
 	if prefix != "" {
 		file = strings.TrimPrefix(file, "/")
 	}
-	if kept := p.mayBeKept(file); kept || prefix == "" && find(`(?i)(env|join|resolve|\bdir|\+|[%}]/)`, line) == "" {
+	inInstance := strings.Contains(line, "SQLALCHEMY_DATABASE_URI") && !path.IsAbs(file) && p.mayBeKept("instance/"+file) // as in Flask-SQLAlchemy 3
+	if kept := inInstance || p.mayBeKept(file); kept || prefix == "" && find(`(?i)(env|join|resolve|\bdir|\+|[%}]/)`, line) == "" {
 		return kept
 	}
 	definition := definitionOf(sources, prefix)

@@ -20,6 +20,7 @@ func (p *project) reportImageData(dockerfile string, stage Stage) {
 	}
 	if !p.inCompose {
 		p.reportComposeVolumes(dockerfile, stage)
+		p.reportDocumentedVolumes(stage)
 		if len(mounted) == 0 { // else a stored variable may point to a mount
 			p.reportLaravelImage(stage, stage.variables, p.suggestedVolumes())
 		}
@@ -220,10 +221,19 @@ func (p *project) reportComposeVolumes(dockerfile string, stage Stage) {
 	}
 }
 
+// systemPath matches the directories that hold no data of an application.
+const systemPath = `^/(bundle|gems|proc|sys|dev|run|etc|lib|usr|bin|tmp|go|root|var/(?:run|log|cache|tmp|lib/docker))(?:/|$)`
+
+// isDataMount reports whether a mount may be a directory with data, and not a file, a cache, the source or a part of the host.
+// A relative source is in the folder dir.
+func (p *project) isDataMount(stage Stage, dir, from, target string) bool {
+	return path.Ext(strings.TrimPrefix(path.Base(target), ".")) == "" && find(generatedDirs, path.Base(target)) == "" && !within(stage.abs("."), target) &&
+		(from[0] != '.' || !p.hasContent(path.Join(dir, from))) && find(systemPath, from) == ""
+}
+
 // composeVolumes returns the application's directories that would be managed volumes if a compose file were deployed. A service that
 // is not built from the source counts if the source or the Dockerfile has the directory, because it may run a published image of it.
 func (p *project) composeVolumes(file, dockerfile string, stage Stage) (dirs []string) {
-	const system = `^/(bundle|gems|proc|sys|dev|run|etc|lib|usr|bin|tmp|go|root|var/(?:run|log|cache|tmp|lib/docker))(?:/|$)`
 	text, root, own := p.read(file), stage.abs("."), ""
 	for _, service := range composeServices(text) {
 		if p.buildsDockerfile(file, service) {
@@ -240,10 +250,9 @@ func (p *project) composeVolumes(file, dockerfile string, stage Stage) (dirs []s
 		target = path.Clean(target)
 		dir, inside := strings.CutPrefix(target, root+"/")
 		switch {
-		case path.Ext(strings.TrimPrefix(path.Base(target), ".")) != "", find(generatedDirs, path.Base(target)) != "", within(root, target), slices.Contains(dirs, target):
-		case from[0] == '.' && p.hasContent(path.Join(path.Dir(file), from)), find(system, from) != "":
+		case !p.isDataMount(stage, path.Dir(file), from, target), slices.Contains(dirs, target):
 		case inside && !p.holdsCode(dir) && (strings.Contains(built, mount) || p.hasDir(dir) || strings.Contains(dockerfile, target)),
-			!inside && strings.Contains(own, mount) && (bareImage.MatchString(stage.base) || stage.isApache()) && find(system, target) == "": // another base may declare the volume
+			!inside && strings.Contains(own, mount) && (bareImage.MatchString(stage.base) || stage.isApache()) && find(systemPath, target) == "": // another base may declare the volume
 			dirs = append(dirs, target)
 		}
 	}

@@ -107,3 +107,28 @@ func TestOnlyAVolumeWithTheSettingsFileClearsItsWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestDocumentedVolumesGetAWarning(t *testing.T) {
+	const pages = `["pages:/pages"]`
+	for _, c := range []struct{ command, mount, want string }{
+		{"-d \\\n -e A='b c' `#optional` \\\n -v /path/to/pages:/pages \\\n example/shop:1", "", pages},
+		{"--rm --volume=${shell pwd}/state:/srv/state shop", "", `["state:/srv/state"]`},
+		{"-v a:/pages shop", "/unrelated", pages},
+		{"-v a:/pages shop", "/pages", ""},
+		{"-v a:/pages shop", "/moved", ""},
+		{"-v a:/pages:ro shop", "", ""},
+		{"-v a:/pages shop npm test", "", ""},
+		{"--name shop -v a:/data postgres", "", ""},
+		{`-v "$(pwd)":/code -v $PWD/views:/srv/views -v .:/srv shop`, "", ""},
+		{"-v /var/run/docker.sock:/docker.sock -v /etc/localtime:/etc/localtime shop", "", ""},
+	} {
+		spec := specWithPort()
+		if c.mount != "" {
+			spec.Container.Volumes = []fsm.Volume{{Name: "a", Path: c.mount}}
+		}
+		tree := treeOf(files("README.md", "# Shop", "DOCKER.md", "docker run "+c.command, "views/a.html", "", "app.js", "use('/moved')"))
+		if got := SourceWarnings("FROM node\nWORKDIR /srv\nCOPY . .\nCMD node app.js", tree, spec, nil); len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
