@@ -97,12 +97,12 @@ func UnusedProcfile(text, dockerfile string, spec fsm.Spec) []string {
 	for _, p := range processes {
 		fix := "run workers as services of a compose file"
 		switch c := spec.Container; {
-		case p.Name == Web && len(c.Command) > 0, p.Name == "release" && len(c.Release) > 0, p.Name == "console", p.Name == "rake":
+		case p.Name == Web && (len(c.Runtime.Entrypoint) > 0 || len(c.Command) > 0 && stage.commandSetting("") == "command"), p.Name == "release" && len(c.Release) > 0, p.Name == "console", p.Name == "rake":
 			continue
 		case p.Name == Web && stage.runs(p.Command):
 			continue
 		case p.Name == Web:
-			fix = `set "command" in kontiki.yaml to replace the image's command`
+			fix = fmt.Sprintf("set %q in kontiki.yaml to replace the image's command", stage.commandSetting(""))
 		case p.Name == "release":
 			fix = `set "release" in kontiki.yaml`
 		}
