@@ -408,7 +408,7 @@ func (p *project) reportUnkept(what string, files []string, add, more string) {
 		fix = strings.TrimSuffix(add, "add") + "move each path to the volume at /data"
 	}
 	if strings.Contains(strings.Join(files, ""), unknownDirectory) {
-		more += ". You can also add a volume at the current directory of the data"
+		more += ". Alternatively, find that directory in the code and add a volume there"
 	}
 	if files != nil {
 		p.warn("no volume keeps the %s in %s, so it is lost when the container is replaced. %s%s. "+
