@@ -261,7 +261,8 @@ func (p *project) findIgnoredData(sources []sourceFile) {
 			}
 			name := regexp.QuoteMeta(dir)
 			line := find(`^(.*(?i:dir|path|root|folder|file|\bdb\b).{0,60}["'](?:(?:\.{0,2}/)*`+name+`/?|(?:\./)?`+name+`/[\w./-]+)["'].*)`, s.text)
-			moved := slices.ContainsFunc(mounted, func(to string) bool { return path.Base(to) == dir || find(`(?i)(env|flag\.)`, line) != "" })
+			moved := slices.ContainsFunc(mounted, func(to string) bool { return path.Base(to) == dir }) ||
+				find(`(?i)(env|flag\.)`, line) != "" && p.possibleVolumes(sources) != nil
 			return line != "" && !moved
 		}); i >= 0 {
 			p.stores = slices.DeleteFunc(slices.Clone(p.stores), below)

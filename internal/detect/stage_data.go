@@ -129,7 +129,10 @@ func (p *project) reportUnkeptFiles(stage Stage) (found bool) {
 	remote := slices.ContainsFunc(findAll(`(?i)(\w*(?:storage|store)\w*)[= ](?:s3|redis|memcached|mongo|postgres|mysql)`, stage.settings()),
 		func(name string) bool { return find(`(?i)(session|cache|queue)`, name) == "" })
 	// A setting may move the data to a server, or to a volume that is not at one of the application's own paths.
-	elsewhere := slices.ContainsFunc(mounted, func(dir string) bool { return !within(dir, stage.abs(".")) || len(stage.workdir) < 2 })
+	elsewhere := slices.ContainsFunc(mounted, func(dir string) bool {
+		commands := stage.settings() + " " + p.scriptsOf(stage) + strings.Join(p.spec.Container.Command, " ")
+		return (!within(dir, stage.abs(".")) || len(stage.workdir) < 2) && (isFreeDirectory(dir) || p.mayReferTo([]string{dir}, sources, appDir, commands))
+	})
 	if search.findUploads(sources); len(stage.volumes) == 0 && !remote && !elsewhere {
 		search.findIgnoredData(sources)
 		search.findWrittenDirectories(sources)

@@ -22,6 +22,7 @@ func TestEachPathOfAnImageIsChecked(t *testing.T) {
 		"one of two":           {image, both, "/srv/state", "", `["uploads:/srv/uploads"]`},
 		"both":                 {image, both, "/srv/state /srv/uploads", "", ""},
 		"without compose file": {image, uploads, "/srv/state", "", `["uploads:/srv/uploads"]`},
+		"unrelated volume":     {image, files(".gitignore", "data/", "app.js", "const dir = process.env.DIR || 'data'"), "/unrelated", "", `["data:/srv/data"]`},
 		"database in a volume": {image, service("compose.yaml", "build: .", "a:/srv/state") + files("app.js", "sqlite3.Database('state/a.db')"), "", "", `["state:/srv/state"]`},
 		"part of a path":       {image, both + files("db.js", "sqlite3.Database(`${state}` + 'a.db')\nconst name = 'b.db'"), "", "", `"state:/srv/state"]`},
 		"name in use":          {image + "ENV STATE=/data", "", "/srv/data", "", `["data2:/data"]`},
