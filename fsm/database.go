@@ -150,13 +150,21 @@ func (s *State) Database(p *Project, service string, engines ...DatabaseEngine) 
 	case len(names) > 0:
 		return Database{}, errs.New(errs.NotFound, "project %q has no database %q", p.Name, clip(service)).WithField("service").
 			WithHint("list the project's databases: kontiki db list %s", p.Name)
-	case len(engines) > 0:
-		return Database{}, errs.New(errs.NotFound, "project %q has no %s database", p.Name, engines[0]).WithHint("add one: kontiki db add %s %s", p.Name, engines[0])
 	}
-	if command := s.restoredAddCommand(p); command != "" {
-		return Database{}, errs.New(errs.NotFound, "project %q has no database", p.Name).WithHint("start the restored one: %s", command)
+	engine, err := EnginePostgres, errs.New(errs.NotFound, "project %q has no database", p.Name)
+	if len(engines) > 0 {
+		engine, err = engines[0], errs.New(errs.NotFound, "project %q has no %s database", p.Name, engines[0])
 	}
-	return Database{}, errs.New(errs.NotFound, "project %q has no database", p.Name).WithHint("add one: kontiki db add %s postgres", p.Name)
+	for _, r := range p.Volumes {
+		switch w := s.restoredWriter(p, r); {
+		case w.Engine == "" || len(engines) > 0 && !slices.Contains(engines, w.Engine):
+		case w.AddCommand(p.Name, r.Name) != "":
+			return Database{}, err.WithHint("start the restored one: %s", w.AddCommand(p.Name, r.Name))
+		default:
+			return Database{}, err.WithHint("deploy the service that uses the restored volume %s; see kontiki volume list %s", r.Name, p.Name)
+		}
+	}
+	return Database{}, err.WithHint("add one: kontiki db add %s %s", p.Name, engine)
 }
 
 func (s Spec) validatePostgres() error {

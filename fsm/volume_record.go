@@ -160,7 +160,7 @@ func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
 				continue
 			}
 			if !s.staying(r.Node) && (own < 0 || d.Spec.Replicas == 1) {
-				if s.Has(feature.Recovery) && s.Recovering(p, r) {
+				if s.Has(feature.Recovery) && p.AwaitsRecovery(r) { // also after a failed attempt, which is retried
 					return VolumeMissing(p.Name, r).WithHint("try again when its restore has finished; follow it with: kontiki volume list %s", p.Name)
 				}
 				return VolumeMissing(p.Name, r)

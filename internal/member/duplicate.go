@@ -85,5 +85,5 @@ func (b *AddressBook) CheckDuplicateAtPeers(ctx context.Context, ownAddr string,
 
 func duplicateNodeError(node, addr string) error {
 	return errs.New(errs.IdentityMismatch, "another process is already running as node %q at %s", node, addr).
-		WithHint("do not run a node from a copied data directory. To add this machine, run kontiki join with an empty data directory and a new node ID")
+		WithHint("if that is this node, stop it and wait for it to exit. Do not run a node from a copied data directory; to add another machine, run kontiki join with an empty data directory and a new node ID")
 }

@@ -28,7 +28,8 @@ func (o View) fenceAlerts() (out []api.Alert) {
 		}
 		out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertFormerNode, Object: n.ID,
 			Message: fmt.Sprintf("node %s was removed by kontiki recover, but is still running at %s and %s", n.ID, n.Address, status),
-			Hint: "remove the node from DNS and load balancers, and save any data that you need. Then stop it and rejoin its machine with a new ID. " +
+			Hint: "remove the node from DNS and load balancers, and save any data that you need. Then stop it. Its containers keep running and writing " +
+				"until you run `kontiki node cleanup` on its machine, which can then rejoin with a new ID. " +
 				"Alternatively, leave it running and dismiss this alert: kontiki fence forget " + n.ID})
 	}
 	return out

@@ -29,7 +29,15 @@ func (o View) volumeAlerts() (out []api.Alert) {
 		var discard string
 		restoring := 0
 		for _, r := range p.Volumes {
-			if r.Missing == "" || !o.State.VolumeInUse(p.Name, r.Name) {
+			if r.Missing == "" {
+				continue
+			}
+			if !o.State.VolumeInUse(p.Name, r.Name) {
+				if p.AwaitsRecovery(r) && r.RestoreError != "" { // it may belong to a service that is newer than the backup
+					out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_missing", Object: p.Name + "/" + r.Name, Project: p.Name,
+						Message: fmt.Sprintf("project %s: unused volume %s is missing (%s)", p.Name, r.Name, r.RestoreError),
+						Hint:    "fix the cause, and wait for the next attempt. For other options, run: kontiki volume list " + p.Name})
+				}
 				continue
 			}
 			if len(o.State.StandbyNodes(p.Name, r.Name)) > 0 { // a standby has the data, so neither a restore nor an empty volume would be right

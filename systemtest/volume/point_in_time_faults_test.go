@@ -159,6 +159,12 @@ func restoreOlderBackup(t *testing.T, beforeBackup, create func(archived)) archi
 		})
 	}
 	await("the restore waits for the database's image", func(v api.Volume) bool { return strings.Contains(v.RestoreError, "cannot pull") })
+	harness.Await(t, "an alert", 3*time.Minute, func() error {
+		if out, _ := a.Command(t, "alerts").Output(); !strings.Contains(string(out), "cannot pull") {
+			return fmt.Errorf("the alerts are %s", out)
+		}
+		return nil
+	})
 	harness.ImportImage(t, a.Engines[0], "postgres", archivedImage)
 	await("the volume is restored", func(v api.Volume) bool { return v.Status == api.VolumeUnused })
 	return a

@@ -35,7 +35,11 @@ Deployments, restarts and rollbacks leave the database running. A preview gets i
 			if err != nil {
 				return err
 			}
-			return follow(ctx, a, c, created, detach, "Added the database "+created.Service+"."+nextStep(args[0], created.Service, in.Replicated))
+			err = follow(ctx, a, c, created, detach, "Added the database "+created.Service+"."+nextStep(args[0], created.Service, in.Replicated))
+			if cli.ExitCode(err) == cli.ExitDeployment && !in.ReuseVolume {
+				a.Notice("Adding a database runs no migration. If the application requires its tables, run kontiki stop %s, repeat this command with --reuse-volume, and deploy.", args[0])
+			}
+			return err
 		}),
 	}
 	f := c.Flags()

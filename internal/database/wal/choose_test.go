@@ -6,8 +6,8 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/database/attach"
 	"kontiki/internal/database/archiver"
+	"kontiki/internal/database/attach"
 	"kontiki/internal/secret"
 	"kontiki/internal/volume/remote"
 )
@@ -191,6 +191,9 @@ func TestADatabaseThatIsNewerThanTheBackupIsRolledForward(t *testing.T) {
 func TestAGapIsReportedWhenTheFormerDatabaseStarts(t *testing.T) {
 	c, _ := newerDatabase(t, fsm.VolumeWriter{Engine: fsm.EnginePostgres, Image: "postgres:17-bookworm", Declared: true})
 	c.recoverCRM(t, fsm.Replay{Volume: "db-data", Until: 201, Error: "the WAL archive has a gap"})
+	if _, err := c.State().Database(c.State().Project("crm"), "", fsm.EnginePostgres); err == nil || !strings.HasPrefix(errs.From(err).Hint, "deploy the service") {
+		t.Errorf("before its deployment, the database's error is %v", err)
+	}
 	db := *c.database().Workload
 	db.Project, db.Spec.Container.Volumes = "crm", []fsm.Volume{{Name: "db-data"}}
 	if v, _ := c.State().SkippedBase(&db); v == nil || v.Number != 1 {

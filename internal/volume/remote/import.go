@@ -65,7 +65,11 @@ func unusedSnapshots(s *fsm.State, p *fsm.Project, b fsm.SnapshotsImport) (warni
 				newest = v
 			}
 		}
+		current := s.VolumeSnapshot(p.Name, r.Base)
 		for _, v := range s.VolumeSnapshots(p.Name) { // the import may have renumbered it
+			if current != nil && current.Recovered != nil && current.Recovered.Base == v.Number { // the volume has that data, and later commits
+				continue
+			}
 			// Without the backup's time, the import cannot replace backup data that is waiting to be restored.
 			unused := r.Missing == "" && slices.Contains(v.Discarded, r.Name) || b.BackupAt == 0 && p.Restoring(r)
 			if unused && v.Root == newest.Root && v.CreatedAt == newest.CreatedAt {

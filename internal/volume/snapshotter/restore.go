@@ -115,7 +115,7 @@ func (w *stageWriter) stageRestore(ctx context.Context, s *fsm.State, p *fsm.Pro
 	}
 	results, err := w.stageLatest(ctx, v, planned, false)
 	if failed, ok := errors.AsType[replayError](err); ok {
-		return nil, fmt.Errorf("failed to roll the database forward (to start it without its later commits, run `kontiki volume restore %s --snapshot %d --volume %s`, or restore a newer backup): %w",
+		return nil, fmt.Errorf("failed to roll the database forward (if the retries fail too, restore a newer backup, or give up the later commits with `kontiki volume restore %s --snapshot %d --volume %s`): %w",
 			p.Name, v.Number, planned[failed.index].Volume, failed.error)
 	}
 	if errs.CodeOf(err) == errs.Digest && v.Number != 0 {
