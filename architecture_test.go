@@ -116,7 +116,7 @@ var arrows = map[string][]string{
 	"internal/engine/docker/images":       {"errs", "fsm", "internal/base/disk", "internal/base/fault", "internal/base/iofunc", "internal/base/watchdog", "internal/engine", "internal/engine/buildkit", "internal/engine/docker/daemon", "internal/engine/docker/toolbox", "internal/secret/credential", "inventory"},
 	"internal/engine/docker/networks":     {"errs", "fsm", "internal/base/backoff", "internal/base/fault", "internal/engine/docker/containers", "internal/engine/docker/daemon", "internal/engine/docker/toolbox", "internal/network"},
 	"internal/engine/docker/toolbox":      {"errs", "internal/base/backoff", "internal/base/fault", "internal/base/iofunc", "internal/base/watchdog", "internal/engine", "internal/engine/docker/daemon", "internal/volume"},
-	"internal/engine/docker/volumes":      {"errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/base/iofunc", "internal/database/supervisor", "internal/engine", "internal/engine/docker/daemon", "internal/engine/docker/toolbox", "internal/source/treemount", "internal/volume", "inventory"},
+	"internal/engine/docker/volumes":      {"errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/base/iofunc", "internal/base/lock", "internal/database/supervisor", "internal/engine", "internal/engine/docker/daemon", "internal/engine/docker/toolbox", "internal/source/treemount", "internal/volume", "inventory"},
 	"internal/engine/teardown":            {"internal/base/disk", "internal/engine", "inventory"},
 	"internal/engine/transfer":            {"errs", "fsm", "internal/engine", "internal/peer"},
 	"internal/errorrate":                  {"api", "errs", "fsm", "internal/base/loop"},

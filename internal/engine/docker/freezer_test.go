@@ -71,4 +71,19 @@ func (e *Engine) checkPauseDuringExec(t *testing.T, d *fsm.Deployment) {
 	}
 	stop()
 	execs.Wait()
+
+	// The node's own commands never start during a pause. ctx has ended, so DelayPause does not wait.
+	_, err = e.WhilePaused(t.Context(), []string{id}, time.Minute, func(context.Context, func()) error {
+		if _, err := e.DelayPause(ctx, id); err == nil {
+			t.Fatal("a command may start during a pause")
+		}
+		return nil
+	})
+	t.Logf("the pause returned %v", err)
+	e.awaitResumed(t, id)
+	release, err := e.DelayPause(ctx, id)
+	if err != nil {
+		t.Fatalf("a command may not start after a pause: %v", err)
+	}
+	release()
 }

@@ -87,6 +87,11 @@ func (gw *Gateway) StartExec(ctx context.Context, d *fsm.Deployment, cmd api.Exe
 	if err := fault.Point("docker.exec.before"); err != nil {
 		return nil, err
 	}
+	release, err := gw.volumes.DelayPause(ctx, c.ID)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	// Ignore cancellation until the process ID is known, so that Close can always end the command.
 	err = gw.Call(context.WithoutCancel(ctx), "start the command", func(ctx context.Context) error {
 		created, err := gw.API.ContainerExecCreate(ctx, c.ID, container.ExecOptions{Cmd: cmd.Args, Env: cmd.Env, User: cmd.User, WorkingDir: cmd.WorkingDir,

@@ -146,6 +146,13 @@ func (vm *Manager) WhilePaused(ctx context.Context, ids []string, duration time.
 	if len(ids) == 0 {
 		return 0, read(ctx, func() {})
 	}
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		release, err := vm.pauses.Exclusive(ctx, id, nil)
+		if err != nil {
+			return 0, err
+		}
+		defer release()
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var stdout, stderr bytes.Buffer
@@ -186,6 +193,12 @@ func (vm *Manager) WhilePaused(ctx context.Context, ids []string, duration time.
 		return 0, err
 	}
 	return time.ParseDuration(strings.TrimSpace(strings.TrimPrefix(stdout.String(), "paused")))
+}
+
+// DelayPause waits for the end of a container's pause, and delays the next one until release is called. If a container is paused
+// while Docker starts a command in it, the command fails, and the engine can stop responding about that container's commands for a while.
+func (vm *Manager) DelayPause(ctx context.Context, id string) (release func(), err error) {
+	return vm.pauses.Shared(ctx, id, nil)
 }
 
 // lockUsers locks the project's volumes, and its containers that mount one of the given ones. Nothing else on this node

@@ -17,6 +17,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/lock"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/toolbox"
@@ -27,7 +28,8 @@ import (
 type Manager struct {
 	*daemon.Client
 	toolbox   *toolbox.Toolbox
-	pauseEnds sync.Map // by project, the time when the last pause for a copy ended or the current one must end
+	pauseEnds sync.Map   // by project, the time when the last pause for a copy ended or the current one must end
+	pauses    lock.Locks // by container ID; see DelayPause
 }
 
 // New returns a Manager.
