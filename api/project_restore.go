@@ -68,6 +68,9 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 			"if there is a gap, kontiki status "+p.Name+" shows the time up to which it was recovered, and the command that recovers later commits")
 	case v.HasBase(r.Name) || s.LatestBase(p.Name, r.Name, r.Node) != nil:
 		name := strings.TrimSpace(p.Name + " " + s.PostgresServiceOf(p, r.Name))
+		if !s.VolumeInUse(p.Name, r.Name) { // without a service, the commands could select another database
+			name += " SERVICE"
+		}
 		out = append(out, "volume "+r.Name+": the WAL archive may have later commits that are not replayed. Before the database gets traffic, "+
 			"find the end of its previous range with kontiki db status "+name+", and recover it with kontiki db restore "+name+" --at TIME --switch")
 	}

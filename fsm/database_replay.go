@@ -58,7 +58,8 @@ func (p *Project) replaysFrom(snapshot uint64, now Time) bool {
 func (s *State) SkippedBase(db *Deployment) (v *VolumeSnapshot, volume string) {
 	p := s.Project(db.Project)
 	for _, r := range s.Volumes(p) {
-		if x := r.PendingReplay(s.LogTime); x != nil && x.Snapshot != 0 && db.mounts(r.Name) {
+		pending := r.PendingReplay(s.LogTime) != nil || r.Missing == "" && p.awaitsReplay(r.Name) // however late the database is started
+		if x := r.IncompleteReplay; pending && x != nil && x.Snapshot != 0 && db.mounts(r.Name) {
 			return s.VolumeSnapshot(p.Name, x.Snapshot), r.Name
 		}
 	}

@@ -27,6 +27,9 @@ func (p *project) mayBeKept(file string) bool {
 	return within(file, "/tmp") || slices.ContainsFunc(mountedPaths(p.spec), func(dir string) bool { return within(file, dir) })
 }
 
+// maxPathSearches limits how many lines cause a search of all sources. The files of later ones count as not kept.
+const maxPathSearches = 20
+
 // mayBeKeptBy is like mayBeKept for a literal in a line of source, which may be only a part of the path, or a default.
 func (p *project) mayBeKeptBy(sources []sourceFile, file, line string) bool {
 	prefix := pathPrefix(file, line)
@@ -36,6 +39,9 @@ func (p *project) mayBeKeptBy(sources []sourceFile, file, line string) bool {
 	inInstance := strings.Contains(line, "SQLALCHEMY_DATABASE_URI") && !path.IsAbs(file) && p.mayBeKept("instance/"+file) // as in Flask-SQLAlchemy 3
 	if kept := inInstance || p.mayBeKept(file); kept || prefix == "" && find(`(?i)(env|join|resolve|\bdir|\+|[%}]/)`, line) == "" {
 		return kept
+	}
+	if p.pathSearches++; len(mountedPaths(p.spec)) == 0 || p.pathSearches > maxPathSearches {
+		return false
 	}
 	definition := definitionOf(sources, prefix)
 	named := findAll(`["']([\w./-]*[a-z][\w./-]*)["']`, definition)

@@ -25,6 +25,8 @@ const maxTOMLSize = 256 << 10
 
 // project is the folder being examined, with what a detector has decided so far.
 type project struct {
+	pathSearches int // see maxPathSearches
+
 	tree     *limitedTree
 	dir      string
 	settings fsm.Build

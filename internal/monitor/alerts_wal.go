@@ -15,13 +15,15 @@ func (o View) walAlerts() (out []api.Alert) {
 		var restoredAt fsm.Time
 		for _, r := range p.Volumes {
 			add := p.VolumeWriters[r.Name].AddCommand(p.Name, r.Name)
-			if x, inUse := r.PendingReplay(o.now()), o.State.VolumeInUse(p.Name, r.Name); x != nil && (x.Snapshot == 0 || inUse || add != "") {
+			if x, inUse := r.PendingReplay(o.now()), o.State.VolumeInUse(p.Name, r.Name); x != nil {
 				incomplete = append(incomplete, fmt.Sprintf("the database in volume %s was recovered up to %s (%s)", r.Name, alertTime(x.Until), x.Error))
 				hint := api.RecoverCommitsHint(p.Name, o.State.PostgresServiceOf(p, r.Name), 0)
 				switch {
 				case x.Snapshot == 0:
 				case o.State.VolumeSnapshot(p.Name, x.Snapshot) == nil:
 					hint = fmt.Sprintf("later commits cannot be recovered, because snapshot %d was deleted", x.Snapshot)
+				case !inUse && add == "":
+					hint = "deploy the database without the services that write to it, and follow the deployment's warning"
 				case !inUse:
 					hint = "stop the project, run `" + add + "`, and follow its warning"
 				default:

@@ -3,6 +3,7 @@ package wal
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -196,7 +197,9 @@ func TestAGapIsReportedWhenTheFormerDatabaseStarts(t *testing.T) {
 	}
 	db := *c.database().Workload
 	db.Project, db.Spec.Container.Volumes = "crm", []fsm.Volume{{Name: "db-data"}}
-	if v, _ := c.State().SkippedBase(&db); v == nil || v.Number != 1 {
+	later := *c.State()
+	later.LogTime += fsm.Time(48 * time.Hour.Milliseconds())
+	if v, _ := later.SkippedBase(&db); v == nil || v.Number != 1 {
 		t.Errorf("the database's deployment would warn of the snapshot %+v", v)
 	}
 }

@@ -75,7 +75,7 @@ func unusedSnapshots(s *fsm.State, p *fsm.Project, b fsm.SnapshotsImport) (warni
 			if unused && v.Root == newest.Root && v.CreatedAt == newest.CreatedAt {
 				warnings = append(warnings, fmt.Sprintf("volume %s: not restored from its newest snapshot in S3, which was created at %s. To use that snapshot, run kontiki volume restore %s --snapshot %d --volume %[1]s",
 					r.Name, v.Instant().Std().UTC().Format(time.RFC3339), p.Name, v.Number))
-				if db, err := s.DatabaseIn(v, r.Name); err == nil {
+				if db, err := s.DatabaseIn(v, r.Name); err == nil && !db.Former() {
 					warnings[len(warnings)-1] += ". The WAL may have later commits; see kontiki db status " + strings.TrimSpace(p.Name+" "+db.Service)
 				}
 			}

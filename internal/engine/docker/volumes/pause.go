@@ -146,13 +146,11 @@ func (vm *Manager) WhilePaused(ctx context.Context, ids []string, duration time.
 	if len(ids) == 0 {
 		return 0, read(ctx, func() {})
 	}
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
-		release, err := vm.pauses.Exclusive(ctx, id, nil)
-		if err != nil {
-			return 0, err
-		}
-		defer release()
+	allowCommands, err := vm.excludeCommands(ctx, ids)
+	if err != nil {
+		return 0, err
 	}
+	defer allowCommands()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var stdout, stderr bytes.Buffer
@@ -171,7 +169,7 @@ func (vm *Manager) WhilePaused(ctx context.Context, ids []string, duration time.
 		return 0, fmt.Errorf("failed to start the process that pauses containers: %w", err)
 	}
 	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait(); cancel() }()
+	go func() { exited <- cmd.Wait(); cancel(); allowCommands() }() // read may still be blocked
 	<-paused.Done()
 	if err = ctx.Err(); err == nil {
 		var renewed time.Time
@@ -199,6 +197,27 @@ func (vm *Manager) WhilePaused(ctx context.Context, ids []string, duration time.
 // while Docker starts a command in it, the command fails, and the engine can stop responding about that container's commands for a while.
 func (vm *Manager) DelayPause(ctx context.Context, id string) (release func(), err error) {
 	return vm.pauses.Shared(ctx, id, nil)
+}
+
+// excludeCommands waits for the commands that are starting in the containers, and delays others until allow is called.
+func (vm *Manager) excludeCommands(ctx context.Context, ids []string) (allow func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*vm.Limits.Call)
+	defer cancel()
+	var held []func()
+	allow = sync.OnceFunc(func() {
+		for _, release := range held {
+			release()
+		}
+	})
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		release, err := vm.pauses.Exclusive(ctx, id, nil)
+		if err != nil {
+			allow()
+			return nil, fmt.Errorf("failed to pause container %s, in which commands are starting: %w", id, err)
+		}
+		held = append(held, release)
+	}
+	return allow, nil
 }
 
 // lockUsers locks the project's volumes, and its containers that mount one of the given ones. Nothing else on this node
