@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/fsm"
@@ -182,6 +183,8 @@ func (a *auditor) mayStop(s *fsm.State, c *container) bool {
 		return w.HasVolumes() && w.Spec.SharesFiles(d.Spec) && !w.Serves(c.node)
 	}):
 		return true // it follows a service whose volumes have moved
+	case len(c.mounts) == 0 && !d.Serves(c.node) && len(d.Instances) > 0 && strings.Contains(repairsOf(s, c.node, d.ID), "mount the same files"):
+		return true // it was started to follow one, which a deployment has since moved back
 	}
 	for next := range s.DeploymentsOf("shop", 0) {
 		if next.Number <= d.Number {
