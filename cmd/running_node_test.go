@@ -263,8 +263,8 @@ func changing(t *testing.T, l live) {
 	l.run(cli.ExitFailed, "cancel", id, "--yes")
 }
 
-// An unbuilt site whose build output is unknown is refused as a new project. A live site deploys it as is, with a warning both
-// before the upload and at the end.
+// An unbuilt site whose build output is unknown is refused as a new project. A live site deploys it as is, with a warning
+// before the upload, which is not repeated at the end.
 func unbuiltSite(t *testing.T, l live) {
 	site := siteFolder(t, map[string]string{"index.html": `<script type="module" src="/src/main.ts"></script>`, "package.json": `{"scripts": {"build": "tsc"}}`})
 	if _, messages := l.run(cli.ExitUsage, "deploy", site, "--project", "unbuilt"); !strings.Contains(messages, "--build-output FOLDER") {
@@ -272,7 +272,7 @@ func unbuiltSite(t *testing.T, l live) {
 	}
 	l.run(cli.ExitOK, "deploy", siteFolder(t, map[string]string{"index.html": "x"}), "--project", "unbuilt")
 	const warns = "index.html loads src/main.ts"
-	if _, messages := l.run(cli.ExitOK, "deploy", site, "--project", "unbuilt"); !strings.Contains(messages, "  ! "+warns) || strings.Count(messages, warns) != 2 {
+	if _, messages := l.run(cli.ExitOK, "deploy", site, "--project", "unbuilt"); !strings.Contains(messages, "  ! "+warns) || strings.Count(messages, warns) != 1 {
 		t.Errorf("for a folder it prints:\n%s", messages)
 	}
 }
