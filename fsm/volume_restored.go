@@ -52,14 +52,16 @@ func (s *State) restoredAddCommand(p *Project) string {
 }
 
 // CheckRestoredDatabases returns an error if w's deployment lacks the variable of such a database, because many applications then create
-// an empty one of their own. A compose file does not count as setting the variable, since it may pass on an empty one.
+// an empty one of their own. A compose file does not count as setting the variable, since it may pass on an empty one. It also refuses
+// to serve a database whose archived commits have not been recovered, because that recovery would discard the new ones.
 func (s *State) CheckRestoredDatabases(w *Deployment) error {
 	p, owner := s.Project(w.Project), s.Owner(w)
 	if p == nil || owner == nil || owner.Preview || w.Attached != "" {
 		return nil
 	}
-	if newCode := owner.Operation == "" && (owner.RollbackOf == "" && owner.Rebuilds == "" || s.Promotes(owner)); !newCode {
-		return nil
+	newCode := owner.Operation == "" && (owner.RollbackOf == "" && owner.Rebuilds == "" || s.Promotes(owner))
+	if err := s.checkReplayed(p.Name); err != nil || !newCode {
+		return err
 	}
 	volume, variable, command := s.unstartedDatabase(p, func(volume, variable string) bool {
 		_, set := owner.Spec.Env[variable]
@@ -71,6 +73,20 @@ func (s *State) CheckRestoredDatabases(w *Deployment) error {
 	return errs.New(errs.Conflict, "the deployment would start without the restored database in volume %s", volume).
 		WithHint("once the volume is restored, run `%s`, and deploy again. To use another database, set %s with kontiki env set. If you do not need the data, run: kontiki volume delete %s %s",
 			command, variable, p.Name, volume)
+}
+
+// checkReplayed returns an error while one of the project's added databases has a SkippedBase.
+func (s *State) checkReplayed(project string) error {
+	if p := s.Project(project); p == nil || !slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.IncompleteReplay != nil }) {
+		return nil
+	}
+	for _, db := range s.AttachedDatabases(project) {
+		if v, _ := s.SkippedBase(db); v != nil {
+			return errs.New(errs.Conflict, "database %s may lack commits that were archived after snapshot %d", db.Service, v.Number).
+				WithHint("run the command that `kontiki db status %s %s` prints, and try again", project, db.Service)
+		}
+	}
+	return nil
 }
 
 func (s *State) mountedBy(owner *Deployment, volume string) bool {

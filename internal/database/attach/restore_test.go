@@ -141,3 +141,25 @@ func TestTheHintsOfARefusedRestoreWork(t *testing.T) {
 		s.apply(b, b.ID)
 	}
 }
+
+func TestTheApplicationWaitsForTheCommitsAfterAGap(t *testing.T) {
+	s := newShop(t)
+	s.deploy()
+	s.add(attach.Options{})
+	restore := s.snapshot()
+	s.remove("")
+	s.Must(t, s.restoreOldest(), restore)
+	for r := s.State().Project("shop").Restore; r.Active(); r = s.State().Project("shop").Restore {
+		s.Must(t, fsm.RestoreReport{Project: "shop", ID: r.ID, Phase: r.Phase})
+	}
+	// This is what an automatic restore records if its replay stops at a gap.
+	s.State().Project("shop").Volumes[0].IncompleteReplay = &fsm.IncompleteReplay{Snapshot: restore.Snapshot, Error: "the WAL archive has a gap", RestoredAt: s.State().LogTime}
+
+	s.requireRefused(s.reuse(attach.Options{}), errs.Conflict, "kontiki stop shop")
+	s.Must(t, fsm.ProjectStop{Project: "shop"})
+	b := s.reuse(attach.Options{})
+	s.apply(b, b.ID)
+	if err := s.State().CheckRestoredDatabases(&fsm.Deployment{Project: "shop"}); err == nil || !strings.Contains(errs.From(err).Hint, "kontiki db status shop db") {
+		t.Errorf("a deployment of the application gets %v", err)
+	}
+}

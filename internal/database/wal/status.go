@@ -73,7 +73,7 @@ func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 func (v survey) skippedReplay(db fsm.Database, from *fsm.VolumeSnapshot, volume string) string {
 	text := fmt.Sprintf("the database was restored from snapshot %d without all of its WAL", from.Number)
 	point, _, err := v.lastArchived(db, from, from, volume)
-	if errors.Is(err, errNoCommits) && v.unread() == "" {
+	if errors.Is(err, errNoCommits) && v.unread() == "" && !db.Attached { // an added one keeps deployments from starting until it is restored again
 		return text + ", which has no later commits, so none were lost"
 	} else if err != nil {
 		return fmt.Sprintf("%s, and %s. To continue, which discards what it has written since, %s", text, errs.From(err).Message,
