@@ -57,8 +57,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.post(w, r, digest, form)
 	case r.Method == http.MethodPost && form == formStored:
 		h.turns.end(r.URL.Query().Get("turn"))
-	case r.Method == http.MethodHead: // a node is about to use the blob, so protect it from garbage collection
-		if err := h.store.touch(digest); err != nil {
+	case r.Method == http.MethodHead: // a node is about to use the blob, or to count this copy
+		if err := h.store.keep(r.Context(), digest); err != nil {
 			peer.Refuse(w, err)
 			return
 		}

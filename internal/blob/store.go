@@ -137,12 +137,24 @@ func (s *Store) Put(ctx context.Context, r io.Reader, limit int64) (Ref, error) 
 func (s *Store) PutExpect(ctx context.Context, digest string, size int64, r io.Reader) (Ref, error) {
 	ref, err := s.Stat(digest)
 	if err == nil {
-		return ref, s.touch(digest) // protect the existing blob from garbage collection
+		return ref, s.keep(ctx, digest)
 	}
 	if errs.CodeOf(err) != errs.NotFound {
 		return Ref{}, err
 	}
 	return s.put(ctx, r, want{digest: digest, size: size})
+}
+
+// keep protects an existing blob from garbage collection, and syncs its directory, which its writer may not have done yet.
+func (s *Store) keep(ctx context.Context, digest string) error {
+	path, err := s.path(digest)
+	if err == nil {
+		err = s.touch(digest)
+	}
+	if err != nil {
+		return err
+	}
+	return s.beginWrite(func() error { return disk.SyncDir(filepath.Dir(path)) })(ctx)
 }
 
 // want holds the constraints on a write.

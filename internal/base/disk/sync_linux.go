@@ -25,3 +25,6 @@ func Durably(dir string, write func() error) error {
 	}
 	return nil
 }
+
+// SyncAll writes everything on all file systems to disk. It leaves write errors for the files' own writers to receive.
+func SyncAll() { unix.Sync() }

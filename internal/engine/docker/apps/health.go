@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -179,6 +180,15 @@ func (rn *Runner) execute(ctx context.Context, p daemon.Part, c container.Inspec
 		}
 		rn.timedOutChecks.CompareAndDelete(p, id)
 	}
+	brief, cancel := context.WithTimeout(ctx, rn.Limits.Open)
+	release, err := rn.volumes.DelayPause(brief, c.ID)
+	cancel()
+	if err != nil {
+		return errs.New(errs.Unhealthy, "%s is paused while its volumes are copied", p)
+	}
+	release = sync.OnceFunc(release)
+	defer release()
+	defer time.AfterFunc(rn.Limits.Call, release).Stop() // by then, the command has started
 	made, err := daemon.Query(ctx, rn.Client, "prepare the health check of "+p.String(), func(ctx context.Context) (container.ExecCreateResponse, error) {
 		return rn.API.ContainerExecCreate(ctx, c.ID, container.ExecOptions{Cmd: command(c.Config), AttachStdout: true, AttachStderr: true})
 	})

@@ -131,5 +131,6 @@ func (gw *Gateway) ExtractArchive(ctx context.Context, d *fsm.Deployment, dir st
 	if err != nil {
 		return daemon.WrapError("write to "+dir, err)
 	}
+	gw.Flush(ctx)
 	return fault.Point("docker.extract.after")
 }

@@ -59,6 +59,7 @@ func (st *Store) Build(ctx context.Context, b engine.Build, progress engine.Prog
 	}
 	err = st.Builder.Build(ctx, buildkit.Request{Build: b, Tag: st.AppTag(b.Project, b.Deployment), Labels: labels, IdleTimeout: st.Limits.Idle}, progress)
 	if ref, there, lookErr := st.built(ctx, b, labels); lookErr == nil && there { // the build may have succeeded even if its response was lost
+		st.Flush(ctx)
 		return ref, st.removeStages(ctx, b.Project)
 	}
 	if err == nil {

@@ -200,6 +200,7 @@ func (st *Store) pull(ctx context.Context, named engine.ImageName, exact, shown 
 	if err != nil { // the engine may still finish the pull, so the marker is kept for a while; see CleanUpPulls
 		return img, errors.Join(registryError(named, err), intent.touch())
 	}
+	st.Flush(ctx)
 	if err := fault.Point("docker.pull.after"); err != nil {
 		return img, err
 	}

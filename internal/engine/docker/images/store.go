@@ -184,6 +184,7 @@ func (st *Store) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 		}
 		return errs.New(errs.Digest, "the archive contains the wrong image: expected %s, got %s", ref.ID, strings.Join(loaded, ", "))
 	}
+	st.Flush(ctx)
 	if err := fault.Point("docker.load.after"); err != nil {
 		return err
 	}
