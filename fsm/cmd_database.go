@@ -269,9 +269,10 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 			WithHint("select its database with --name, or restore it from the trash first; see kontiki volume trash list %s", p.Name)
 	}
 	running := func(w *Deployment) bool { return w.Attached == "" && !w.Stopped && !w.OneShot }
-	if p.awaitsReplay(volume) && slices.ContainsFunc(s.ActiveWorkloads(p), running) {
+	skipped := func(r VolumeRecord) bool { return r.Name == volume && s.skippedBase(p, r) != nil }
+	if slices.ContainsFunc(p.Volumes, skipped) && slices.ContainsFunc(s.ActiveWorkloads(p), running) {
 		return errs.New(errs.Conflict, "volume %s was restored without some of its archived commits, and the application would write to it before they are recovered", volume).
-			WithHint("run `kontiki stop %[1]s`, add the database, follow its warning, and then run `kontiki start %[1]s`", p.Name)
+			WithHint("run `kontiki stop %[1]s`, add the database, have an operator follow its warning, and then run `kontiki start %[1]s`", p.Name)
 	}
 	if other, _, command := s.unstartedDatabase(p, func(_, variable string) bool { return variable == db.Variable }); other != "" && !b.ReuseVolume {
 		return errs.New(errs.Exists, "%s belongs to the restored database in volume %s, and the new one would be empty", db.Variable, other).WithField("variable").

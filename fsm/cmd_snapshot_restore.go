@@ -184,6 +184,9 @@ func (t *tx) startRestore(project string, r Restore, v *VolumeSnapshot, to strin
 	if err := t.state().planRestore(project, &r, v, to); err != nil {
 		return err
 	}
+	if err := t.state().CheckRemovedLeases(t.state().Project(project), r.Volumes, t.now); err != nil && r.Preview == 0 {
+		return err
+	}
 	r.Phase, r.CreatedAt = RestoreVerifying, t.now
 	t.preemptRecovery(project)
 	t.putRestore(project, r)

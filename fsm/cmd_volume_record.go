@@ -116,7 +116,7 @@ func applyVolumeAcceptEmpty(t *tx, _ Command, b VolumeAcceptEmpty) (any, error) 
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(t.state().checkNotRestoring(t.state().Project(b.Project), lost), t.state().checkNoStandby(b.Project, lost)); err != nil {
+	if err := cmp.Or(t.state().checkNotRestoring(t.state().Project(b.Project), lost), t.state().checkNoStandby(b.Project, lost), t.checkLeases(b.Project, lost)); err != nil {
 		return nil, err
 	}
 	for _, r := range lost {
@@ -128,6 +128,15 @@ func applyVolumeAcceptEmpty(t *tx, _ Command, b VolumeAcceptEmpty) (any, error) 
 	}
 	t.retryPlacement(b.Project, lost, "a user chose to start with an empty volume")
 	return nil, nil
+}
+
+// checkLeases is like CheckRemovedLeases, for the volumes of the records.
+func (t *tx) checkLeases(project string, records []VolumeRecord) error {
+	var names []string
+	for _, r := range records {
+		names = append(names, r.Name)
+	}
+	return t.state().CheckRemovedLeases(t.state().Project(project), names, t.now)
 }
 
 // checkNotRestoring returns an error if a restore or failover keeps the records from being changed.
@@ -153,7 +162,7 @@ func applyVolumeAdopt(t *tx, _ Command, b VolumeAdopt) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.checkNotRestoring(s.Project(b.Project), missing), b.CheckTarget(s, missing), s.checkNoStandby(b.Project, missing)); err != nil {
+	if err := cmp.Or(s.checkNotRestoring(s.Project(b.Project), missing), b.CheckTarget(s, missing), s.checkNoStandby(b.Project, missing), t.checkLeases(b.Project, missing)); err != nil {
 		return nil, err
 	}
 	for _, r := range missing {

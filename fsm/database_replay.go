@@ -23,19 +23,30 @@ type Replay struct {
 type IncompleteReplay struct {
 	Until Time   `json:"until"` // the time up to which the data was recovered
 	Error string `json:"error"`
-	// RestoredAt is when the restore was completed or, with Snapshot, when a database first ran on its data.
+	// RestoredAt is when the restore was completed.
 	RestoredAt Time `json:"restored_at"`
 	// Snapshot is the base of those commits. It is set only if no service used the volume, so that they cannot be recovered yet.
 	Snapshot uint64 `json:"snapshot,omitempty"`
+	// Newer is the snapshot that was restored, if that is later than Snapshot and has no base.
+	Newer uint64 `json:"newer,omitempty"`
 }
 
 // incompleteReplayFor is how long an IncompleteReplay is reported.
 const incompleteReplayFor = Time(24 * hour)
 
-// PendingReplay returns a volume's IncompleteReplay while it is to be reported, or nil. Later, recovering its commits would discard too much.
-func (r VolumeRecord) PendingReplay(now Time) *IncompleteReplay {
-	if x := r.IncompleteReplay; x != nil && r.Missing == "" && now < x.RestoredAt+incompleteReplayFor {
+// PendingReplay returns a volume's IncompleteReplay while it is to be reported, or nil. If the application has run since, recovering its
+// commits would later discard too much. Otherwise the application waits; see CheckReplayed.
+func (s *State) PendingReplay(p *Project, r VolumeRecord, now Time) *IncompleteReplay {
+	if x := r.IncompleteReplay; x != nil && r.Missing == "" && (now < x.RestoredAt+incompleteReplayFor || s.skippedBase(p, r) != nil) {
 		return x
+	}
+	return nil
+}
+
+// skippedBase returns the snapshot that a volume's IncompleteReplay names, or nil.
+func (s *State) skippedBase(p *Project, r VolumeRecord) *VolumeSnapshot {
+	if x := r.IncompleteReplay; x != nil && x.Snapshot != 0 && r.Missing == "" {
+		return s.VolumeSnapshot(p.Name, x.Snapshot)
 	}
 	return nil
 }
@@ -47,23 +58,23 @@ func (p *Project) awaitsReplay(volume string) bool {
 	})
 }
 
-// replaysFrom reports whether a snapshot's WAL may still be replayed, because a restore has skipped it.
-func (p *Project) replaysFrom(snapshot uint64, now Time) bool {
+// replaysFrom reports whether a snapshot may be needed to recover the commits that a restore has skipped.
+func (p *Project) replaysFrom(snapshot uint64) bool {
 	return slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool {
-		return r.IncompleteReplay != nil && r.IncompleteReplay.Snapshot == snapshot && (p.awaitsReplay(r.Name) || r.PendingReplay(now) != nil)
+		return r.IncompleteReplay != nil && (r.IncompleteReplay.Snapshot == snapshot || r.IncompleteReplay.Newer == snapshot)
 	})
 }
 
-// SkippedBase returns the snapshot from which the database's data was restored without all of its WAL, and its volume; see IncompleteReplay.Snapshot.
-func (s *State) SkippedBase(db *Deployment) (v *VolumeSnapshot, volume string) {
+// SkippedBase returns the base whose WAL was not fully replayed when the database's data was restored, the snapshot that was restored,
+// and its volume; see IncompleteReplay.Snapshot.
+func (s *State) SkippedBase(db *Deployment) (base, restored *VolumeSnapshot, volume string) {
 	p := s.Project(db.Project)
 	for _, r := range s.Volumes(p) {
-		pending := r.PendingReplay(s.LogTime) != nil || r.Missing == "" && p.awaitsReplay(r.Name) // however late the database is started
-		if x := r.IncompleteReplay; pending && x != nil && x.Snapshot != 0 && db.mounts(r.Name) {
-			return s.VolumeSnapshot(p.Name, x.Snapshot), r.Name
+		if base := s.skippedBase(p, r); base != nil && db.mounts(r.Name) {
+			return base, cmp.Or(s.VolumeSnapshot(p.Name, r.IncompleteReplay.Newer), base), r.Name
 		}
 	}
-	return nil, ""
+	return nil, nil, ""
 }
 
 // incompleteReplay returns what a restore that is completing has left out of a volume, or nil.
@@ -76,15 +87,17 @@ func (t *tx) incompleteReplay(project string, r Restore, volume string) *Incompl
 			return nil
 		}
 		out := &IncompleteReplay{Until: cmp.Or(x.Until, v.Instant()), Error: x.Error, RestoredAt: t.now}
-		if unused {
-			out.Snapshot = cmp.Or(t.state().EarlierBase(v, volume), v).Number
+		if base := t.state().EarlierBase(v, volume); unused && base != nil {
+			out.Snapshot, out.Newer = base.Number, v.Number
+		} else if unused {
+			out.Snapshot = v.Number
 		}
 		return out
 	}
 	if p := t.state().Project(project); r.Recovery && p.awaitsReplay(volume) {
 		i := slices.IndexFunc(p.Volumes, func(x VolumeRecord) bool { return x.Name == volume && x.IncompleteReplay != nil })
 		// The same data is restored a second time, unless a database has run on it since the state was backed up.
-		if earlier := p.Volumes[i].IncompleteReplay; v == nil || v.Number == earlier.Snapshot || v.WrittenBy[volume].Restored {
+		if earlier := p.Volumes[i].IncompleteReplay; v == nil || v.Number == cmp.Or(earlier.Newer, earlier.Snapshot) || v.WrittenBy[volume].Restored {
 			return earlier
 		}
 	}
@@ -118,7 +131,7 @@ func (s *State) PlanAllReplays(v *VolumeSnapshot, volumes []string) []Replay {
 // EarlierBase returns the newest earlier snapshot of the same data that has a base of the database in a volume, if v has none, such as
 // because the database was stopped. Its WAL has the commits from after v, if there were any. Otherwise it returns nil.
 func (s *State) EarlierBase(v *VolumeSnapshot, volume string) *VolumeSnapshot {
-	if v.HasBase(volume) || s.replacedSince(v, volume) {
+	if s.Project(v.Project) == nil || v.HasBase(volume) || s.replacedSince(v, volume) {
 		return nil
 	}
 	for _, o := range slices.Backward(s.VolumeSnapshots(v.Project)) {

@@ -247,7 +247,7 @@ func (t *tx) setJobsStopped(project string, stopped bool, selected func(name str
 // the leader chooses another node; see JobUpdate. A node in engineDown is chosen only if no other node can run the job.
 func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback string) {
 	w := s.Deployment(j.Deployment)
-	if p := s.Project(j.Project); w == nil || s.StoppedForRestore(p) || s.awaitsBackupData(p, w) || s.checkReplayed(j.Project) != nil {
+	if p := s.Project(j.Project); w == nil || s.StoppedForRestore(p) || s.awaitsBackupData(p, w) || s.CheckReplayed(w) != nil {
 		return ""
 	}
 	usual := slices.DeleteFunc(slices.Concat(w.nodes(), w.Targets), func(id string) bool { return !s.staying(id) })

@@ -49,6 +49,9 @@ func applyRecoveryStart(t *tx, _ Command, b RecoveryStart) (any, error) {
 		return nil, err
 	}
 	r := plan.Restore
+	if err := s.CheckRemovedLeases(p, r.Volumes, t.now); err != nil {
+		return nil, err
+	}
 	if r.Node = cmp.Or(b.To, plan.Nodes[0]); !slices.Contains(plan.Nodes, r.Node) {
 		return nil, errs.New(errs.StaleReport, "volume %q of project %q cannot be restored on node %q", clip(b.Volume), p.Name, clip(b.To))
 	}

@@ -64,7 +64,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 	// While uploads fail or lag behind, the newest snapshot in S3 is the only one that survives the loss of all nodes.
 	inS3, usesS3 := map[string]bool{}, t.state().Settings().SnapshotsTo != ""
 	// Snapshots of a database that is not running have no base, and its WAL is kept only as long as a base needs it.
-	based := map[string]bool{}
+	based, unreadable := map[string]bool{}, map[string]bool{}
 	firstBases := t.state().firstBases(p.Name)
 	for _, v := range slices.Backward(t.state().VolumeSnapshots(p.Name)) {
 		if v.Node != node || v.Status == SnapshotPending {
@@ -79,10 +79,12 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 		// A copy in a bucket that is no longer configured may still be needed, but displaces no other snapshot.
 		marked, counts := t.state().WithS3Status(v), t.state().HasCopy(v)
 		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number) ||
-			p.replaysFrom(v.Number, t.now)
+			p.replaysFrom(v.Number)
 		now, usable := t.retentionTime(v), v.Restorable() || t.state().Repairable(v)
 		keep = keep || usable && (t.has(feature.SafetySnapshots) && v.held(now) ||
 			firstBases[v.Number] && now < v.FinishedAt+Time(min(policy.KeepDaily, recoveryDays))*Time(24*hour))
+		// A project is often stopped to investigate damage. Snapshots of its unchanged volumes must not displace those from before.
+		keep = keep || usable && t.has(feature.SafetySnapshots) && p.Stopped() && v.CreatedAt < p.Health.Since
 		keep = all.admit(v, now, usable, counts) || keep
 		for _, name := range v.Volumes {
 			if byVolume[name] == nil && slices.Contains(inUse, name) {
@@ -92,6 +94,12 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 				byVolume[name].perTrigger = 0
 			}
 			keep = t.has(feature.VolumeRetention) && byVolume[name].admit(v, now, usable, counts) || keep
+		}
+		if !v.Restorable() && (usable || len(v.OtherS3) > 0) { // the error may be temporary, or affect only another volume
+			for _, name := range v.Volumes {
+				keep = keep || !unreadable[name] && (!stored[name] || v.HasBase(name) && !based[name])
+				unreadable[name] = true
+			}
 		}
 		if v.Restorable() {
 			for _, b := range v.Bases {

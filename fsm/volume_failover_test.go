@@ -184,6 +184,18 @@ func TestAFailoverFromARemovedNodeWaitsForItsLease(t *testing.T) {
 	}
 }
 
+func TestReplacingARemovedNodesVolumeWaitsForItsLease(t *testing.T) {
+	restore := restoreOf(1)
+	restore.To = "n3"
+	for _, b := range []fsm.Body{restore, fsm.VolumeAcceptEmpty{Project: "db"}, fsm.VolumeAdopt{Project: "db", To: "n3"}} {
+		l := newFailoverLog(t, true, true)
+		l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"})
+		if early, late := l.tryLater(0, b), l.tryLater(testLease+fsm.LeaseMargin, b); early != errs.Conflict || late != "" {
+			t.Errorf("%s returns %q at once, and %q after the lease has expired", b.Kind(), early, late)
+		}
+	}
+}
+
 func TestAStalledFailoverDoesNotCompleteDuringTheNodesNextAbsence(t *testing.T) {
 	l := newFailoverLog(t, true, false)
 	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, manualFailover(),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/internal/base/feature"
@@ -209,4 +210,20 @@ func (t *tx) revokeLease(node, project string) {
 		l.Projects = nil
 	}
 	put(t, tableLeases, &l, &l.Indexes)
+}
+
+// CheckRemovedLeases returns an error while a removed node that had one of the volumes may still run the project's services.
+func (s *State) CheckRemovedLeases(p *Project, volumes []string, now Time) error {
+	for _, r := range p.Volumes {
+		if !s.Has(feature.RemovedLeases) || s.Node(r.Node) != nil || !slices.Contains(volumes, r.Name) {
+			continue
+		}
+		lease := s.Lease(r.Node)
+		duration, held := lease.Projects[p.Name]
+		if wait := Millis(lease.Expiry(p.Name)-now) + LeaseMargin; held && wait > 0 && s.UptimeSince(lease.Uptime) < duration+LeaseMargin {
+			return errs.New(errs.Conflict, "removed node %s may still use volume %s, because its failover lease may not have expired", r.Node, r.Name).
+				WithHint("try again in %s", wait.Std().Truncate(time.Second)+time.Second)
+		}
+	}
+	return nil
 }

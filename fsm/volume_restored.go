@@ -60,7 +60,7 @@ func (s *State) CheckRestoredDatabases(w *Deployment) error {
 		return nil
 	}
 	newCode := owner.Operation == "" && (owner.RollbackOf == "" && owner.Rebuilds == "" || s.Promotes(owner))
-	if err := s.checkReplayed(p.Name); err != nil || !newCode {
+	if err := s.CheckReplayed(w); err != nil || !newCode {
 		return err
 	}
 	volume, variable, command := s.unstartedDatabase(p, func(volume, variable string) bool {
@@ -75,16 +75,31 @@ func (s *State) CheckRestoredDatabases(w *Deployment) error {
 			command, variable, p.Name, volume)
 }
 
-// checkReplayed returns an error while one of the project's added databases has a SkippedBase.
-func (s *State) checkReplayed(project string) error {
-	if p := s.Project(project); p == nil || !slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.IncompleteReplay != nil }) {
+// CheckReplayed returns an error if starting w would let an application write to a database that has a SkippedBase. Databases
+// themselves may start, because the recovery requires them, unless their deployment keeps a running application.
+func (s *State) CheckReplayed(w *Deployment) error {
+	p := s.Project(w.Project)
+	if p == nil || w.Preview {
 		return nil
 	}
-	for _, db := range s.AttachedDatabases(project) {
-		if v, _ := s.SkippedBase(db); v != nil {
-			return errs.New(errs.Conflict, "database %s may lack commits that were archived after snapshot %d", db.Service, v.Number).
-				WithHint("run the command that `kontiki db status %s %s` prints, and try again", project, db.Service)
+	running := func(o *Deployment) bool {
+		return o.Status == StatusActive && !o.Stopped && !o.OneShot && o.DatabaseEngine() == ""
+	}
+	for _, r := range p.Volumes {
+		base := s.skippedBase(p, r)
+		if base == nil {
+			continue
 		}
+		owner, inUse := s.Owner(w), s.VolumeInUse(p.Name, r.Name)
+		if !inUse && !s.mountedBy(owner, r.Name) || w.DatabaseEngine() != "" && (inUse || !slices.ContainsFunc(s.Workloads(owner), running)) {
+			continue
+		}
+		next := "deploy the database without the services that use it, and follow that deployment's warning"
+		if inUse {
+			next = "have an operator run the command that `" + strings.TrimSpace("kontiki db status "+p.Name+" "+s.PostgresServiceOf(p, r.Name)) + "` prints"
+		}
+		return errs.New(errs.Conflict, "the database in volume %s may lack commits that were archived after snapshot %d", r.Name, base.Number).
+			WithHint("%s. Then try again. To give up those commits instead, run: kontiki volume delete-snapshot %s %d", next, p.Name, base.Number)
 	}
 	return nil
 }

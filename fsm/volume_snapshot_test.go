@@ -435,3 +435,34 @@ func TestAPromotedPreviewDoesNotReplaceTheLiveVolume(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestAStoppedProjectKeepsItsEarlierSnapshots(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	for i := range 12 {
+		if i == 2 && l.tryLater(1, fsm.ProjectStop{Project: "db"}) != "" {
+			t.Fatal("the stop was refused")
+		}
+		l.tryLater(1, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+		l.finish(l.State().LogTime+60_000, "")
+	}
+	if all := l.State().VolumeSnapshots("db"); len(all) != 7 || all[1].Number != 2 {
+		t.Errorf("%d snapshots are left, want the two from before the stop and the newest five", len(all))
+	}
+}
+
+func TestTheLastSnapshotOfAVolumeOutlivesAReadError(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+	l.Must(t, fsm.SnapshotCopy{Ref: l.finish(l.State().LogTime, ""), Node: "n1", Lost: true})
+	spec := l.State().ActiveOf(l.project()).Spec
+	spec.Container.Volumes = []fsm.Volume{{Name: "other", Path: "/other"}}
+	l.DeployImage(t, "db", "n1", spec)
+	for range 7 {
+		l.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+		l.finish(l.State().LogTime+60_000, "")
+	}
+	if l.State().VolumeSnapshot("db", 1) == nil {
+		t.Error("the only snapshot of the unused volume was deleted")
+	}
+}

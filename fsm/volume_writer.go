@@ -69,11 +69,7 @@ func (p *Project) dropWriters() {
 
 // recordMount records in p that d has mounted the volume v on a node.
 func (t *tx) recordMount(p *Project, d *Deployment, v Volume, node string) {
-	r := p.record(v.Name, node)
-	if r.Path = v.Path; r.IncompleteReplay != nil && p.awaitsReplay(v.Name) && d.DatabaseEngine() != "" && !v.ReadOnly {
-		r.IncompleteReplay = new(*r.IncompleteReplay)
-		r.IncompleteReplay.RestoredAt = t.now
-	}
+	p.record(v.Name, node).Path = v.Path
 	t.recordWriter(p, d, v)
 }
 

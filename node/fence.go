@@ -10,3 +10,6 @@ func (n *Node) openFence() (err error) {
 		}})
 	return err
 }
+
+// fenced reports whether a recovered cluster has replaced this one.
+func (n *Node) fenced() bool { return n.fence.Fence() != nil }

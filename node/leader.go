@@ -90,7 +90,7 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	uptime := leader.Uptime{Node: n.ID(), State: n.fsm.State, Propose: n.proposeCommand, Logger: n.cfg.Logger}
 	wg.Go(func() { uptime.Lead(ctx) })
 	scheduler := &jobs.Scheduler{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, EngineDown: n.engineDown,
-		Fenced: func() bool { return n.fence.Fence() != nil }, Logger: n.cfg.Logger}
+		Fenced: n.fenced, Logger: n.cfg.Logger}
 	wg.Go(func() { scheduler.Lead(ctx, term) })
 	previews := &preview.Manager{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, Credential: n.secrets.Credential,
 		Send: n.notify.SendGuarded, Logger: n.cfg.Logger}

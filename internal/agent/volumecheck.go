@@ -246,9 +246,9 @@ func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
 	if err := cmp.Or(s.CheckVolumeChange(d), s.CheckRestoredDatabases(d)); err != nil {
 		return err
 	}
-	if v, _ := s.SkippedBase(d); v != nil { // the restore could not replay all of the WAL
+	if v, _, _ := s.SkippedBase(d); v != nil { // the restore could not replay all of the WAL
 		log.warn(fsm.MetadataDatabaseWarning, fmt.Sprintf("the database may lack commits that were archived after snapshot %d. "+
-			"To recover them, stop the other services now, and run the command that this prints: %s", v.Number, strings.TrimSpace("kontiki db status "+d.Project+" "+d.Service)))
+			"Before you start the application, run the command that this prints: %s", v.Number, strings.TrimSpace("kontiki db status "+d.Project+" "+d.Service)))
 	}
 	var unmounted []string
 	for _, r := range s.UnmountedVolumes(d) {

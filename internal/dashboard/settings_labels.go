@@ -81,7 +81,7 @@ var settingTexts = map[string]settingText{
 
 	"backup_every":      {label: "Interval", help: "From 10m to 720h. Leave empty for no schedule.", example: "24h"},
 	"backup_at":         {label: "Start time (UTC)", help: "If empty, the first scheduled backup starts immediately.", example: "02:30"},
-	"backup_keep":       {label: "Backups to keep", help: "Older backups are deleted after a new backup is complete.", example: "7"},
+	"backup_keep":       {label: "Backups to keep", help: "If you lower this number, older backups are deleted immediately.", example: "7"},
 	"backup_to":         {label: "Destination", help: "A directory that exists on every node, such as a network mount, or s3://bucket/prefix.", example: "/mnt/backups/kontiki"},
 	"backup_recipients": {label: "Encryption keys", help: "Comma-separated age public keys. If you have none, select Generate key.", example: "age1…"},
 	"backup_volumes":    {label: "Include volumes", help: "Containers are paused while their volumes are backed up."},

@@ -87,6 +87,9 @@ func (r Request) Check(s *fsm.State) error {
 	if err := s.CheckHostRights(w); err != nil {
 		return err
 	}
+	if err := s.CheckReplayed(w); err != nil {
+		return err
+	}
 	for _, v := range p.Volumes {
 		if v.Node == r.Node && v.Missing != "" && slices.ContainsFunc(w.Spec.Container.Volumes, func(m fsm.Volume) bool { return m.Name == v.Name }) {
 			return fsm.VolumeMissing(p.Name, v)

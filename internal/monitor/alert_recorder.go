@@ -41,7 +41,9 @@ func (r *Recorder) Lead(ctx context.Context, term uint64) {
 		if !leads {
 			continue // leadership has just started or has ended
 		}
-		for notes := range slices.Chunk(watch.Evaluate(view, time.Now()), maxAlertsPerCommand) {
+		var changes []fsm.AlertNote
+		loop.Contain(r.Logger, "evaluate alerts", func() { changes = watch.Evaluate(view, time.Now()) })
+		for notes := range slices.Chunk(changes, maxAlertsPerCommand) {
 			r.commit(ctx, term, notes)
 		}
 	}

@@ -15,7 +15,7 @@ func (o View) walAlerts() (out []api.Alert) {
 		var restoredAt fsm.Time
 		for _, r := range p.Volumes {
 			add := p.VolumeWriters[r.Name].AddCommand(p.Name, r.Name)
-			if x, inUse := r.PendingReplay(o.now()), o.State.VolumeInUse(p.Name, r.Name); x != nil {
+			if x, inUse := o.State.PendingReplay(p, r, o.now()), o.State.VolumeInUse(p.Name, r.Name); x != nil {
 				incomplete = append(incomplete, fmt.Sprintf("the database in volume %s was recovered up to %s (%s)", r.Name, alertTime(x.Until), x.Error))
 				hint := api.RecoverCommitsHint(p.Name, o.State.PostgresServiceOf(p, r.Name), 0)
 				switch {

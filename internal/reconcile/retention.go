@@ -59,12 +59,14 @@ func (p *planner) preferredNode(d *fsm.Deployment) string {
 // collectable returns the project's deployments that exceed the retention limit. Settings.Keep applies separately to
 // three groups: successful deployments, previews, and restart or scale operations. Previews and operations therefore
 // never displace rollback targets. The active deployment, the targets of rollbacks in progress and the target of a
-// possible automatic rollback are always kept.
+// possible automatic rollback are always kept. So is the last deployment of other code, which attempts to repair the live code with
+// new settings would otherwise displace.
 func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect) {
 	if project.NextNumber <= uint64(p.settings.Keep)+1 {
 		return nil // the project has never had more deployments than the limit
 	}
 	kept, previews, operations := 0, 0, 0
+	live, hasOther := p.s.ActiveOf(project), p.settings.Keep == 1
 	for d := range p.s.DeploymentsOf(project.Name, 0) {
 		counter, what := &kept, "deployments"
 		switch {
@@ -80,12 +82,18 @@ func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect
 		if counter == &operations && kept >= p.settings.Keep { // it runs the code of a deployment that is not kept
 			counter, what = &kept, "deployments"
 		}
-		if *counter++; *counter > p.settings.Keep && !p.exempt(project, d) {
+		lastOther := !hasOther && counter == &kept && live != nil && !sameCode(live.Source, d.Source)
+		hasOther = hasOther || lastOther
+		if *counter++; *counter > p.settings.Keep && !lastOther && !p.exempt(project, d) {
 			out = append(out, fsm.DeploymentCollect{ID: d.ID, Reason: fmt.Sprintf("only the newest %d %s are kept", p.settings.Keep, what)})
 		}
 	}
 	slices.SortFunc(out, func(a, b fsm.DeploymentCollect) int { return cmp.Compare(a.ID, b.ID) }) // collect the oldest deployments first
 	return out
+}
+
+func sameCode(a, b fsm.Source) bool {
+	return a.Digest == b.Digest && (a.Image == nil || b.Image == nil || a.Image.Reference == b.Image.Reference)
 }
 
 // exempt reports whether a deployment is kept regardless of its age.

@@ -27,6 +27,12 @@ func (s *script) appVerbs() map[string]func(args []string) error {
 		"git":   func(a []string) error { return s.queueApp(fsm.SourceGit, a) },
 		// dockerfile <deployment>: its source turns out to have a Dockerfile
 		"dockerfile": func(a []string) error { w.images[a[0]] = true; return nil },
+		"redeploy": func(a []string) error { // redeploy <deployment> <earlier one>: the same source, as for new variables
+			old := w.f.State().Deployment(w.id(a[1]))
+			b := w.creation(a[0], old.Project, old.Spec.Replicas)
+			b.Source, b.Nodes = old.Source, []string{"n1"}
+			return w.try(b)
+		},
 		"rollback": func(a []string) error { // rollback <deployment> <project> <target>
 			return w.try(fsm.DeploymentRollback{ID: w.id(a[0]), Project: a[1], Target: w.id(a[2])})
 		},

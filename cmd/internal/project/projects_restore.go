@@ -104,7 +104,10 @@ func (p *projectRestoreCmd) showPlan(a *projectbackup.Archive) {
 		p.app.Warn("the backup does not contain the files or image of the live deployment, so you must redeploy")
 	}
 	if a.LostAccess {
-		p.app.Warn("the access rules are not restored, so set them again when you deploy. The webhook is not restored either, because a push would make the project public")
+		p.app.Warn("the access rules are not restored, so set them again when you deploy")
+	}
+	if a.LostHook {
+		p.app.Warn("the webhook is not restored, because a push would deploy without the former settings, such as volumes and access rules. Deploy with those settings, then run kontiki webhook set and, for previews, kontiki pr enable")
 	}
 	if len(a.Databases) > 0 {
 		p.app.Notice("+ databases: %s", strings.Join(a.Databases, ", "))

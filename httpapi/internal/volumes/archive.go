@@ -67,6 +67,11 @@ func (s *Handlers) ImportVolume(c *rest.Call) error {
 	if err := b.Check(state); err != nil && !c.Repeated() {
 		return err
 	}
+	if p := state.Project(b.Project); p != nil && !c.Repeated() {
+		if err := state.CheckRemovedLeases(p, []string{b.Volume}, fsm.Now()); err != nil {
+			return err
+		}
+	}
 	body, sum := c.DataBody(), sha256.New()
 	err := s.VolumeArchives.Import(c.Request.Context(), b.Project, b.Volume, strip, io.TeeReader(body, sum), func(root string) error {
 		c.Uploaded()

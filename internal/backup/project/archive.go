@@ -63,9 +63,10 @@ type Archive struct {
 	Project  fsm.Project
 	// Live is the live deployment, or nil if there is none or the backup lacks its content.
 	Live *fsm.Deployment
-	// LostAccess is set if the access rules are lost with the live deployment. The webhook is then omitted, because the next push
-	// would make the project public.
+	// LostAccess is set if the access rules are lost with the live deployment.
 	LostAccess bool
+	// LostHook is set if the webhook is omitted, because a push would deploy without the settings of the live deployment.
+	LostHook bool
 	// Databases are the services that were added with kontiki db add. They are restored even if Live is nil.
 	Databases []string
 	// Data is the project's volume data.
@@ -93,7 +94,8 @@ func Open(ctx context.Context, o Options) (*Archive, error) {
 	}
 	complete := hasContent(m, b)
 	lostAccess := !complete && b.Deployments[0].Spec.Edge.Access.Restricted()
-	if lostAccess {
+	lostHook := !complete && !b.Deployments[0].OnlyDatabases() && b.Project.Hook != nil
+	if lostHook {
 		b.Project.Hook = nil
 	}
 	if !complete {
@@ -137,7 +139,7 @@ func Open(ctx context.Context, o Options) (*Archive, error) {
 		return nil, err
 	}
 	definition := b.Encode()
-	a := &Archive{Manifest: m, Project: b.Project, LostAccess: lostAccess, Data: c.Data, Size: entrySize(int64(len(list))) + entrySize(int64(len(definition)))}
+	a := &Archive{Manifest: m, Project: b.Project, LostAccess: lostAccess, LostHook: lostHook, Data: c.Data, Size: entrySize(int64(len(list))) + entrySize(int64(len(definition)))}
 	for _, x := range c.Blobs {
 		a.Size += entrySize(x.Size)
 	}

@@ -204,7 +204,7 @@ func FuzzArchive(f *testing.F) {
 	})
 }
 
-func TestAWebhookIsNotRestoredWithoutTheAccessRules(t *testing.T) {
+func TestAWebhookIsNotRestoredWithoutTheLiveDeployment(t *testing.T) {
 	for _, networks := range [][]string{nil, {"10.0.0.0/8"}} {
 		source, keys, sealer := newCluster(t)
 		secrettest.Plant(t, sealer, secrettest.Planted{Env: "variable", Credential: "credential", Hook: "webhook"}, func(bodies ...fsm.Body) { source.Must(t, bodies...) })
@@ -223,7 +223,7 @@ func TestAWebhookIsNotRestoredWithoutTheAccessRules(t *testing.T) {
 		a, err := Open(t.Context(), o)
 		must(t, err)
 		a.Stop()
-		if restricted := networks != nil; a.Live != nil || a.LostAccess != restricted || (a.Project.Hook == nil) != restricted {
+		if restricted := networks != nil; a.Live != nil || a.LostAccess != restricted || a.Project.Hook != nil || !a.LostHook {
 			t.Errorf("networks %v: live %t, lost access %t, webhook %v", networks, a.Live != nil, a.LostAccess, a.Project.Hook)
 		}
 	}

@@ -111,7 +111,11 @@ func removal(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.Ba
 		}
 	}
 	slices.SortFunc(kept, func(a, b *fsm.Backup) int { return int(a.CreateIndex) - int(b.CreateIndex) })
-	for _, old := range expired(kept, settings.KeepsBackups()) {
+	reserved := 0
+	if settings.BackupEvery > 0 {
+		reserved = settings.KeepsBackups() / 2
+	}
+	for _, old := range expired(kept, settings.KeepsBackups(), reserved) {
 		if order := remove(s, old); order != nil && (old.Failures == 0 || shouldRetry(s, old, now)) {
 			return order
 		}

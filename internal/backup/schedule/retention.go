@@ -34,8 +34,9 @@ func missingVolumes(b *fsm.Backup) (missing []volumes) {
 }
 
 // expired returns the oldest of the sorted backups, as many as exceed the limit. It never returns the newest backup, the
-// newest complete backup, or the newest backup that contains a volume which later backups lack.
-func expired(sorted []*fsm.Backup, limit int) []*fsm.Backup {
+// newest complete backup, or the newest backup that contains a volume which later backups lack. Part of the limit is
+// reserved for scheduled backups, because a burst of manual ones may all have the same damage.
+func expired(sorted []*fsm.Backup, limit, reserved int) []*fsm.Backup {
 	if len(sorted) <= limit {
 		return nil
 	}
@@ -50,7 +51,12 @@ func expired(sorted []*fsm.Backup, limit int) []*fsm.Backup {
 	}
 	keepNewest(func(*fsm.Backup) bool { return true })
 	keepNewest(func(b *fsm.Backup) bool { return b.Missing == 0 })
+	keepNewest(func(b *fsm.Backup) bool { return b.Missing == 0 && !omitsVolumes(b) })
 	keepNewest(listsAllVolumes)
+	scheduled := slices.DeleteFunc(slices.Clone(sorted), func(b *fsm.Backup) bool { return b.Asked != "" })
+	for _, b := range scheduled[max(0, len(scheduled)-reserved):] {
+		keep[b] = true
+	}
 	missing, lacked := map[*fsm.Backup][]volumes{}, map[volumes]bool{}
 	for _, b := range sorted {
 		missing[b] = missingVolumes(b)

@@ -1,6 +1,7 @@
 package schedule_test
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -170,6 +171,27 @@ func TestRetentionKeepsTheBackupFromBeforeALoss(t *testing.T) {
 		}
 		if kept := retain(); !slices.Equal(kept, []int{len(ids) - 1}) {
 			t.Errorf("%s: after 30 days, kept backups %v", name, kept)
+		}
+	}
+}
+
+func TestUselessBackupsDoNotDisplaceAllOthers(t *testing.T) {
+	for name, tt := range map[string]struct {
+		manual bool
+		lacks  string
+	}{"a burst of manual backups": {manual: true}, "backups without volumes": {lacks: "the data of the volumes of shop"}} {
+		r, now := newRig(t, func(s *fsm.Settings) { s.BackupKeep = 3 }), fsm.Now()
+		r.backUp(t, "n1", now)
+		var first string
+		for range 3 {
+			id := fsm.NewID()
+			if first = cmp.Or(first, id); tt.manual {
+				r.Must(t, fsm.BackupAsk{ID: id, At: now})
+			}
+			r.Must(t, fsm.BackupOrder{ID: id, At: now, Node: "n1", Attempt: 1}, fsm.BackupReport{ID: id, Attempt: 1, At: now, Size: 10, Digest: digest, Lacks: tt.lacks})
+		}
+		if o := schedule.Plan(r.State(), now, never); o == nil || !o.Remove || o.ID != first {
+			t.Errorf("%s: the order is %+v, want the removal of the first of them", name, o)
 		}
 	}
 }

@@ -99,6 +99,6 @@ const (
 	ProcfileServices   Feature = 9 // a Procfile's web process keeps a single container's replica count, its services can be previewed with volumes, and hints name kontiki.yaml
 	BackupHolds        Feature = 9 // the last backup before a volume lost most of its content is kept
 	PartialRenewals    Feature = 9 // a node can renew leases before it has stopped the containers of a revoked one
-	RemovedLeases      Feature = 9 // a failover from a removed node waits for its lease
+	RemovedLeases      Feature = 9 // a failover or restore of a removed node's volume waits for its lease
 	ResumingReplicas   Feature = 9 // a replica's volume stays current until the replica has started again after a move
 )

@@ -6,11 +6,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -106,6 +108,9 @@ func decode[T any](out *T) func(io.Reader) error {
 // Status returns the server's status.
 func (c Client) Status(ctx context.Context) (s Status, err error) {
 	err = c.call(ctx, callTimeout, http.MethodGet, "/wal", decode(&s))
+	if slices.Contains(s.Files, spool.File{}) { // a JSON null is not parsed
+		return Status{}, errors.New("the supervisor listed an invalid WAL file")
+	}
 	s.Archive, s.Identity = errs.Clip(s.Archive), errs.ClipTo(errs.Line(s.Identity), 300)
 	s.Error = errs.ClipTo(errs.Line(s.Error), 300)
 	return s, err

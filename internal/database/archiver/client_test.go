@@ -34,3 +34,12 @@ func TestOnlyTheStartOfABaseBackupTimesOut(t *testing.T) {
 		}
 	})
 }
+
+func TestANullFileIsRefused(t *testing.T) {
+	s, err := Client{Do: func(context.Context, string, string, io.Reader) (*http.Response, error) {
+		return &http.Response{Body: io.NopCloser(strings.NewReader(`{"files":[null]}`))}, nil
+	}}.Status(t.Context())
+	if err == nil || len(s.Files) > 0 {
+		t.Errorf("got %+v, %v", s, err)
+	}
+}

@@ -3,6 +3,7 @@ package attach_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -159,7 +160,13 @@ func TestTheApplicationWaitsForTheCommitsAfterAGap(t *testing.T) {
 	s.Must(t, fsm.ProjectStop{Project: "shop"})
 	b := s.reuse(attach.Options{})
 	s.apply(b, b.ID)
-	if err := s.State().CheckRestoredDatabases(&fsm.Deployment{Project: "shop"}); err == nil || !strings.Contains(errs.From(err).Hint, "kontiki db status shop db") {
+	later, app := *s.State(), &fsm.Deployment{Project: "shop"}
+	later.LogTime += fsm.Time(72 * time.Hour.Milliseconds())
+	if err := later.CheckRestoredDatabases(app); err == nil || !strings.Contains(errs.From(err).Hint, "kontiki db status shop db") {
 		t.Errorf("a deployment of the application gets %v", err)
+	}
+	s.Must(t, fsm.SnapshotDelete{Project: "shop", Number: restore.Snapshot})
+	if err := s.State().CheckRestoredDatabases(app); err != nil {
+		t.Errorf("after the commits were given up: %v", err)
 	}
 }

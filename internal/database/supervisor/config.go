@@ -34,6 +34,4 @@ const (
 	StopGraceVariable = "KONTIKI_POSTGRES_STOP_GRACE"
 	// StateDirVariable overrides StateDir.
 	StateDirVariable = "KONTIKI_POSTGRES_STATE"
-	// ListenVariable overrides the API's address.
-	ListenVariable = "KONTIKI_POSTGRES_LISTEN"
 )

@@ -71,7 +71,7 @@ type supervisor struct {
 	upstream *upstream
 }
 
-func listenAddress() string { return cmp.Or(os.Getenv(ListenVariable), ":"+strconv.Itoa(Port)) }
+func listenAddress() string { return ":" + strconv.Itoa(Port) }
 
 func run(command []string) error {
 	debug.SetMemoryLimit(16 << 20)

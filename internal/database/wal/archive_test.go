@@ -686,3 +686,15 @@ func TestWALIsWantedWhileItsOnlyBaseIsWithdrawn(t *testing.T) {
 		t.Error("the WAL is dropped, or the schedule is still on")
 	}
 }
+
+func TestAFencedClusterExpiresNoWALInS3(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.useS3()
+	c.write(1, 2)
+	c.finishSnapshot(base(first, 1, 2))
+	for pass, want := range []string{"S3: 2", "S3: 1"} {
+		c.nodes["n1"].S3.Fenced = func() bool { return pass == 0 }
+		must(t, c.nodes["n1"].collect(t.Context(), dirName(c.project())))
+		c.want("n1", "[{200 201}] gaps [], node n1: 1, "+want)
+	}
+}

@@ -3,7 +3,6 @@ package wal
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -85,12 +84,10 @@ func (v survey) lastArchived(db fsm.Database, from, newest *fsm.VolumeSnapshot, 
 	case r.broken:
 		return point, base, errs.New(errs.Conflict, "the last archived commits cannot be recovered, because the WAL has a gap%s", v.unread()).WithHint("%s", instead)
 	case !later:
-		return point, base, errs.New(errs.Conflict, "%w that follow snapshot %d%s", errNoCommits, newest.Number, v.unread()).WithHint("%s", instead)
+		return point, base, errs.New(errs.Conflict, "the archive has no commits that follow snapshot %d%s", newest.Number, v.unread()).WithHint("%s", instead)
 	}
 	return fsm.PointInTime{Service: db.Service, Base: r.Snapshot, Time: r.until}, r.DatabaseBase, nil
 }
-
-var errNoCommits = errors.New("the archive has no commits")
 
 // exactTime is the format of a time that users pass to --at.
 const exactTime = "2006-01-02T15:04:05.000Z"

@@ -199,7 +199,7 @@ func TestAGapIsReportedWhenTheFormerDatabaseStarts(t *testing.T) {
 	db.Project, db.Spec.Container.Volumes = "crm", []fsm.Volume{{Name: "db-data"}}
 	later := *c.State()
 	later.LogTime += fsm.Time(48 * time.Hour.Milliseconds())
-	if v, _ := later.SkippedBase(&db); v == nil || v.Number != 1 {
+	if v, _, _ := later.SkippedBase(&db); v == nil || v.Number != 1 {
 		t.Errorf("the database's deployment would warn of the snapshot %+v", v)
 	}
 }
@@ -208,12 +208,16 @@ func TestARestoreRecordsTheSkippedWALOfADatabaseWithABuiltImage(t *testing.T) {
 	c, imported := newerDatabase(t, fsm.VolumeWriter{Engine: fsm.EnginePostgres, Declared: true})
 	crm, v := func() *fsm.Project { return c.State().Project("crm") }, imported.Snapshots[0]
 	c.recoverCRM(t)
-	if x := crm().Volumes[0].PendingReplay(c.State().LogTime); x == nil || x.Snapshot != 1 {
+	if x := c.State().PendingReplay(crm(), crm().Volumes[0], c.State().LogTime+fsm.Time(48*time.Hour.Milliseconds())); x == nil || x.Snapshot != 1 {
 		t.Fatalf("the skipped WAL is recorded as %+v", x)
 	}
 
 	db := *c.database().Workload
 	db.Project, db.Service, db.Spec.Container.Volumes = "crm", "db", []fsm.Volume{{Name: "db-data"}}
+	app := fsm.Deployment{Project: "crm", Spec: fsm.Spec{Container: fsm.Container{Volumes: db.Spec.Container.Volumes}}}
+	if alone, refused := c.State().CheckReplayed(&db), c.State().CheckReplayed(&app); alone != nil || errs.CodeOf(refused) != errs.Conflict {
+		t.Errorf("starting the database returns %v, and starting another service returns %v", alone, refused)
+	}
 	status := c.nodes["n1"].Status(t.Context(), c.State(), crm(), fsm.Database{Service: "db", Workload: &db})
 	if want := "kontiki db restore crm db --at 1970-01-01T00:00:00.301Z --switch"; !strings.Contains(strings.Join(status.Warnings, "; "), want) {
 		t.Errorf("the warnings are %q", status.Warnings)

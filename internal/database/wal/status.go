@@ -2,7 +2,6 @@ package wal
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -62,20 +61,18 @@ func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 	slices.SortFunc(out.Copies, func(x, y api.WALCopy) int {
 		return strings.Compare(strings.ToLower(x.Location), strings.ToLower(y.Location))
 	})
-	if from, volume := s.SkippedBase(db.Workload); from != nil {
-		out.Warnings = append(out.Warnings, v.skippedReplay(db, from, volume))
+	if from, restored, volume := s.SkippedBase(db.Workload); from != nil {
+		out.Warnings = append(out.Warnings, v.skippedReplay(db, from, restored, volume))
 	}
 	out.Warnings = append(out.Warnings, warnings(s, p, len(out.Ranges) == 0)...)
 	return out
 }
 
 // skippedReplay says how to recover the commits that follow a snapshot which was restored without its WAL.
-func (v survey) skippedReplay(db fsm.Database, from *fsm.VolumeSnapshot, volume string) string {
-	text := fmt.Sprintf("the database was restored from snapshot %d without all of its WAL", from.Number)
-	point, _, err := v.lastArchived(db, from, from, volume)
-	if errors.Is(err, errNoCommits) && v.unread() == "" && !db.Attached { // an added one keeps deployments from starting until it is restored again
-		return text + ", which has no later commits, so none were lost"
-	} else if err != nil {
+func (v survey) skippedReplay(db fsm.Database, from, restored *fsm.VolumeSnapshot, volume string) string {
+	text := fmt.Sprintf("the database was restored from snapshot %d without all of its WAL", restored.Number)
+	point, _, err := v.lastArchived(db, from, restored, volume)
+	if err != nil {
 		return fmt.Sprintf("%s, and %s. To continue, which discards what it has written since, %s", text, errs.From(err).Message,
 			strings.Replace(errs.From(err).Hint, "--at ", "kontiki db restore "+strings.TrimSpace(from.Project+" "+db.Service)+" --switch --at ", 1))
 	}

@@ -41,7 +41,9 @@ func nextRecovery(scheduler *placement.Scheduler, p *fsm.Project, tried map[stri
 		return b
 	}
 	key := func(name, node string) string { return projectDir(p) + "/" + node + "/" + name }
-	pending := s.PendingRecoveries(p)
+	pending := slices.DeleteFunc(s.PendingRecoveries(p), func(r fsm.VolumeRecord) bool {
+		return s.CheckRemovedLeases(p, s.VolumeGroup(p, r.Node, []string{r.Name}), fsm.TimeOf(now)) != nil
+	})
 	i := slices.IndexFunc(pending, func(r fsm.VolumeRecord) bool { return r.RestoreError == "" })
 	for j, r := range pending {
 		switch at, known := tried[key(r.Name, r.Node)]; {

@@ -44,6 +44,9 @@ type Storage struct {
 	State   func() *fsm.State
 	Secrets Secrets
 	Key     layout.ClusterKey
+	// Fenced reports whether a recovered cluster has replaced this one. That cluster still reads this one's files, so none is
+	// removed. It may be nil.
+	Fenced func() bool
 
 	mu      sync.Mutex
 	service [3]string               // the endpoint and credential of buckets
@@ -67,6 +70,7 @@ func projectDir(p *fsm.Project) string { return fmt.Sprintf("%s.%013d", p.Name, 
 type directory struct {
 	bucket store.Bucket
 	url    string
+	fenced bool // see Storage.Fenced
 }
 
 // open returns the directory at an s3:// URL.
@@ -89,10 +93,12 @@ func (r *Storage) open(ctx context.Context, url string) (directory, error) {
 	if r.buckets[name] == nil {
 		r.buckets[name], err = store.OpenBucket(store.Destination{Endpoint: s.S3Endpoint(), AccessKey: key.Username, Secret: key.Secret}, name)
 	}
-	return directory{r.buckets[name], url}, err
+	return directory{r.buckets[name], url, r.Fenced != nil && r.Fenced()}, err
 }
 
-func (d directory) sub(name string) directory { return directory{d.bucket, d.url + "/" + name} }
+func (d directory) sub(name string) directory {
+	return directory{d.bucket, d.url + "/" + name, d.fenced}
+}
 
 // key returns the object key of name, or of the directory itself for "".
 func (d directory) key(name string) string {
@@ -141,6 +147,9 @@ func (d directory) putBytes(ctx context.Context, name string, content []byte) er
 }
 
 func (d directory) remove(ctx context.Context, name string) error {
+	if d.fenced {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return d.bucket.Remove(ctx, d.key(name))
