@@ -12,6 +12,8 @@ const (
 	// safetyMinAge is the minimum lifetime of the snapshots that are taken around a deployment, restore, import or move.
 	safetyMinAge = Time(48 * hour)
 	recoveryDays = 7 // how long the WAL is kept
+	// maxFirstBases limits the snapshots that are kept for a database that keeps starting new WAL archives.
+	maxFirstBases = 50
 )
 
 // quota tracks how many more snapshots of one history retention keeps.
@@ -82,7 +84,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 			p.replaysFrom(v.Number)
 		now, usable := t.retentionTime(v), v.Restorable() || t.state().Repairable(v)
 		keep = keep || usable && (t.has(feature.SafetySnapshots) && v.held(now) ||
-			firstBases[v.Number] && now < v.FinishedAt+Time(min(policy.KeepDaily, recoveryDays))*Time(24*hour))
+			slices.Contains(firstBases, v.Number) && now < v.FinishedAt+Time(min(policy.KeepDaily, recoveryDays))*Time(24*hour))
 		// A project is often stopped to investigate damage. Snapshots of its unchanged volumes must not displace those from before.
 		keep = keep || usable && t.has(feature.SafetySnapshots) && p.Stopped() && v.CreatedAt < p.Health.Since
 		keep = all.admit(v, now, usable, counts) || keep
@@ -126,16 +128,17 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 
 // firstBases returns the number of the oldest snapshot with a base in each WAL archive. A move or a restore starts a new archive, which
 // earlier bases do not cover.
-func (s *State) firstBases(project string) map[uint64]bool {
-	first, seen := map[uint64]bool{}, map[string]bool{}
+func (s *State) firstBases(project string) []uint64 {
+	var first []uint64
+	seen := map[string]bool{}
 	for _, v := range s.VolumeSnapshots(project) {
 		for _, b := range v.Bases {
 			if !seen[b.Archive] && v.Restorable() {
-				first[v.Number], seen[b.Archive] = true, true
+				first, seen[b.Archive] = append(first, v.Number), true
 			}
 		}
 	}
-	return first
+	return first[max(0, len(first)-maxFirstBases):]
 }
 
 // Repairable reports whether a member has a copy of the snapshot that it could not read. The error may be temporary.

@@ -40,12 +40,16 @@ func (s *State) CurrentTime(now Time) Time {
 	return max(now, s.LogTime)
 }
 
-// MarshalJSON writes RFC 3339 with milliseconds.
+// RFC 3339 has only the years 0 to 9999.
+const minTime, maxTime = Time(-62167219200000), Time(253402300799999)
+
+// MarshalJSON writes RFC 3339 with milliseconds. It writes the nearest valid time for one that is out of range, such as from a
+// damaged database, because the whole document could not be decoded otherwise.
 func (t Time) MarshalJSON() ([]byte, error) {
 	if t == 0 {
 		return []byte("null"), nil
 	}
-	return []byte(t.Std().Format(`"2006-01-02T15:04:05.000Z07:00"`)), nil
+	return []byte(min(max(t, minTime), maxTime).Std().Format(`"2006-01-02T15:04:05.000Z07:00"`)), nil
 }
 
 // UnmarshalJSON parses an RFC 3339 string or null.

@@ -176,11 +176,11 @@ func (s Server) Import(ctx context.Context, replace bool, open func() (io.Reader
 }
 
 func (s Server) checkProtect(ctx context.Context) error {
-	var directory strings.Builder
-	if err := s.run(ctx, step{name: "directory", what: "find the data directory", output: &directory}); err != nil {
+	directory, err := s.query(ctx, step{name: "directory", what: "find the data directory"})
+	if err != nil {
 		return err
 	}
-	return s.CheckProtect(strings.TrimSpace(directory.String()))
+	return s.CheckProtect(strings.TrimSpace(directory))
 }
 
 // cleanUp removes the loaded data after a failure, or the replaced data after a success.

@@ -3,6 +3,7 @@ package failover
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -156,7 +157,7 @@ func (m *Monitor) Decide(g *fsm.DatabaseGroup, w Wishes, now time.Time) fsm.Body
 }
 
 func (v view) adopt() fsm.Body {
-	if r := v.primary.report; r.Role == Primary && r.Ready {
+	if r := v.primary.report; r.Role == Primary && r.Ready && r.SystemID != 0 && r.Position.Timeline >= 1 && r.Position.Timeline <= math.MaxInt32 {
 		return fsm.DatabaseAdopt{Group: v.Ref(), SystemID: r.SystemID, Platform: r.Platform, Timeline: r.Position.Timeline}
 	}
 	return nil
@@ -337,7 +338,7 @@ func (v view) updateStandbys() fsm.Body {
 			suspend.Ahead = suspend.Discard && r.Position.Timeline == v.Alone.Timeline
 			suspend.Reason = fmt.Sprintf("diverged from the primary, at or before %s", r.Position)
 			return suspend
-		case p.State != fsm.MemberEligible && v.Synchronous && primary.Barrier != 0 && r.Ready && r.Position.Timeline == v.Epoch && r.Position.LSN >= primary.Barrier:
+		case p.State != fsm.MemberEligible && v.Synchronous && primary.Barrier != 0 && r.Ready && !r.Diverged && r.Position.Timeline == v.Epoch && r.Position.LSN >= primary.Barrier:
 			return fsm.DatabaseAdmit{Group: v.Ref(), Member: p.Name, Position: r.Position, Barrier: primary.Barrier}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -187,7 +188,14 @@ func (w *stageWriter) replay(ctx context.Context, database *fsm.Deployment, r wa
 		return err
 	}
 	var stderr tail
-	code, err := process.Wait(ctx, io.Discard, &stderr)
+	// A pending recovery keeps the node from deleting expired data. One record can copy a whole database, so the limit is generous.
+	limit := 6*time.Hour + time.Duration(len(r.Files))*time.Minute
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	code, err := process.Wait(limited, io.Discard, &stderr)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		return errs.New(errs.Invalid, "PostgreSQL did not finish replaying the WAL within %s: %s", limit, stderr.masked(nil)).WithHint("recover an earlier time, or restore the snapshot")
+	}
 	if err == nil && code != 0 {
 		return errs.New(errs.Invalid, "failed to replay the WAL (exit code %d): %s", code, strings.TrimPrefix(stderr.masked(nil), "kontiki: "))
 	}
