@@ -88,6 +88,17 @@ func TestTheDatabasePostgresIsRestored(t *testing.T) {
 			p.lockOut("alter database postgres allow_connections false")
 			awaitAccess()
 		}},
+		{"its connections are limited", func(_ *cluster, _ uint32, p, _, _ *host) {
+			p.sqlIn("template1", "alter database postgres connection limit 0")
+			awaitAccess()
+		}},
+		{"an event trigger rejects DDL", func(c *cluster, epoch uint32, p, _, _ *host) {
+			p.sqlIn("postgres", "create function frozen() returns event_trigger language plpgsql as $$ begin raise 'no DDL'; end $$",
+				"create event trigger frozen on ddl_command_start execute function frozen()")
+			c.kill(p)
+			c.awaitFailover(epoch)
+			awaitAccess()
+		}},
 		{"the primary fails before it is restored", func(c *cluster, epoch uint32, p, _, _ *host) {
 			p.sqlIn("template1", drop)
 			c.kill(p)

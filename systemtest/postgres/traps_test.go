@@ -165,6 +165,14 @@ func TestTraps(t *testing.T) {
 			}
 			falseAlarm.run(c, epoch, p, a, b)
 		}},
+		{"a subscription does not wait for a standby", func(_ *cluster, _ uint32, p, _, _ *host) {
+			p.sql("create subscription feed connection 'host=/nowhere' publication x with (connect = false)")
+			p.sql("alter subscription feed enable")
+			p.awaitReport("the subscription is reported", func(r failover.Report) bool { return strings.Contains(r.Unsupported, "ALTER SUBSCRIPTION feed") })
+			p.sql("alter subscription feed set (synchronous_commit = on)")
+			p.awaitReport("the report ends", func(r failover.Report) bool { return r.Ready && r.Unsupported == "" })
+			p.sql("alter subscription feed disable; alter subscription feed set (slot_name = none); drop subscription feed")
+		}},
 		{"a slot is created later", func(_ *cluster, _ uint32, p, _, _ *host) {
 			p.sql("select pg_create_physical_replication_slot('own')")
 			p.awaitReport("the slot is reported", func(r failover.Report) bool { return r.Ready && strings.Contains(r.Unsupported, `slot "own"`) })

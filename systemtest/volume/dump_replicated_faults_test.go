@@ -31,6 +31,10 @@ func TestReplicatedDatabaseIsDumpedAndImported(t *testing.T) {
 	sql("CREATE TABLE t AS SELECT 'original' AS v")
 	u.Launch(t, nil, "db dump bank -o "+file).Exits(t, 0, "Dumped")
 	sql("UPDATE t SET v = 'changed'")
+	sql("CREATE SUBSCRIPTION feed CONNECTION 'host=/nowhere' PUBLICATION x WITH (connect = false)")
+	const remedy = "ALTER SUBSCRIPTION feed DISABLE; ALTER SUBSCRIPTION feed SET (slot_name = NONE); DROP SUBSCRIPTION feed"
+	u.Launch(t, nil, "db import bank --yes "+file).Exits(t, 1, remedy)
+	sql(remedy)
 	u.Launch(t, nil, "db import bank --yes "+file).Exits(t, 0, "has the previous data")
 	if now := c.AwaitProtected(t); now != first {
 		t.Errorf("the import has moved the primary from %s to %s", first.Name, now.Name)

@@ -16,10 +16,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
+	"kontiki/internal/base/loop"
 	"kontiki/internal/database/spool"
 )
 
@@ -56,10 +58,18 @@ func (a *Archiver) serveBackup(w http.ResponseWriter, r *http.Request) {
 	}
 	a.backups[name] = b
 	a.mu.Unlock()
-	if json.NewEncoder(w).Encode(name) == nil && http.NewResponseController(w).Flush() == nil {
-		<-r.Context().Done()
+	if json.NewEncoder(w).Encode(name) != nil || http.NewResponseController(w).Flush() != nil {
+		return
+	}
+	for range loop.AfterEvery(r.Context(), keepAliveInterval) {
+		b.Lock()
+		_, _ = query(r.Context(), b.conn, "SELECT 1") // if the session has ended, stopBackup reports that
+		b.Unlock()
 	}
 }
+
+// keepAliveInterval is how often a backup's session runs a query, because administrators' scripts terminate sessions that have long been idle.
+const keepAliveInterval = 5 * time.Second
 
 func (a *Archiver) startBackup(ctx context.Context, conn *pgconn.PgConn, name string) error {
 	row, err := query(ctx, conn, "SELECT pg_is_in_recovery(), (SELECT count(*) FROM pg_tablespace WHERE pg_tablespace_location(oid) <> '')")

@@ -61,9 +61,11 @@ func Run(ctx context.Context, root, request string, program []string, stdin io.R
 	return 0, os.Rename(filepath.Join(root, r.Volume), filepath.Join(root, r.Rename))
 }
 
-// removePasswords clears the roles' passwords and disables subscriptions. It also removes the old rows and the WAL, which have the hashes.
+// removePasswords clears the roles' passwords, and detaches subscriptions, because dropping one would drop the source's slot. It also removes the old rows and the WAL, which have the hashes.
 func (s *server) removePasswords(ctx context.Context) error {
-	err := s.execute(ctx, "UPDATE pg_catalog.pg_authid SET rolpassword = NULL\nUPDATE pg_catalog.pg_subscription SET subenabled = false\nVACUUM FULL pg_catalog.pg_authid\n")
+	err := s.execute(ctx, "UPDATE pg_catalog.pg_authid SET rolpassword = NULL\n"+
+		"UPDATE pg_catalog.pg_subscription SET subenabled = false, subslotname = NULL, subconninfo = 'host=/nonexistent'\n"+
+		"VACUUM FULL pg_catalog.pg_authid, pg_catalog.pg_subscription\n")
 	if err != nil {
 		return err
 	}

@@ -168,6 +168,8 @@ func (m *member) lead(ctx context.Context) error {
 		m.r.Unsupported = err.Error()
 	} else if exists(m.inDir(rejectedConf)) {
 		m.r.Unsupported = m.revertedMessage()
+	} else if name := server.asyncSubscription; name != "" {
+		m.r.Unsupported = fmt.Sprintf("a failover would lose the last changes that subscription %s has received: run ALTER SUBSCRIPTION %[1]s SET (synchronous_commit = on)", name)
 	}
 	m.checkConfig(ctx)
 	m.r.InvalidConfig = server.invalidConfig

@@ -55,6 +55,8 @@ type server struct {
 	slotsAt     time.Time
 	replicated  uint64 // the highest LSN that a synchronous standby has flushed, or 0
 	baseBacklog int64  // bytes of WAL that a running base backup needs
+	// asyncSubscription is the quoted name of a subscription that confirms changes to its publisher before a standby has them, or "".
+	asyncSubscription string
 
 	lockedOutAt time.Time // since when the database postgres has been missing or has refused connections, or zero
 
@@ -135,8 +137,8 @@ func (s *supervisor) checkpoint(ctx context.Context, limit time.Duration) {
 	}
 }
 
-// sessionOptions override the user's defaults. They also keep passwords out of logs and statistics.
-const sessionOptions = "-c role=none -c search_path=pg_catalog -c jit=off -c synchronous_commit=local -c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed " +
+// sessionOptions override the user's defaults. They also keep passwords out of logs and statistics, and keep the user's event triggers from failing statements.
+const sessionOptions = "-c role=none -c session_replication_role=replica -c search_path=pg_catalog -c jit=off -c synchronous_commit=local -c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed " +
 	"-c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 -c client_min_messages=warning -c password_encryption=scram-sha-256 " +
 	"-c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1 -c log_min_duration_sample=-1 " +
 	"-c log_transaction_sample_rate=0 -c pg_stat_statements.track_utility=off"
@@ -158,7 +160,7 @@ func (s *supervisor) connect(ctx context.Context, options string) (*pgconn.PgCon
 	}
 	session := sessionOptions
 	if s.major >= 17 {
-		session += " -c transaction_timeout=0"
+		session += " -c transaction_timeout=0 -c event_triggers=off"
 	}
 	return pgconn.Connect(ctx, fmt.Sprintf("host=%s port=%s user=%s dbname=postgres sslmode=disable application_name=kontiki options=%s %s",
 		quoteOption(s.dir), port, quoteOption(s.superuser), quoteOption(session), options))
@@ -233,7 +235,7 @@ func literal(text string) string { return "E" + quoteSetting(text) }
 // setUpReplicationRole creates or resets the replication role. It is one transaction, so the digest includes no later change.
 func (s *supervisor) setUpReplicationRole(ctx context.Context, password string, create bool) error {
 	sql := fmt.Sprintf(`alter role %[1]s login replication valid until 'infinity' connection limit -1 password %[2]s;
-		grant pg_checkpoint, pg_read_all_stats to %[1]s; grant connect on database postgres to %[1]s;
+		grant pg_checkpoint, pg_read_all_stats to %[1]s; grant connect on database postgres to %[1]s; grant select on pg_database to %[1]s;
 		grant execute on function pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_read_binary_file(text),
 			pg_read_binary_file(text, bigint, bigint, boolean) to %[1]s; `, replicationRole, literal(password))
 	if create {
@@ -295,7 +297,9 @@ func (s *supervisor) observePrimary(ctx context.Context, replicationPassword str
 		(select system_identifier from pg_control_system()),
 		(select rolcanlogin and datallowconn from pg_roles, pg_database where rolname = session_user and datname = current_database()),
 		(select max(flush_lsn) from pg_stat_replication where sync_priority > 0), (`+roleDigestQuery+`),
-		(select min(restart_lsn) from pg_replication_slots where temporary and starts_with(slot_name, '`+archiver.OverlayPrefix+`')) where not pg_is_in_recovery()`)
+		(select min(restart_lsn) from pg_replication_slots where temporary and starts_with(slot_name, '`+archiver.OverlayPrefix+`')),
+		(select datconnlimit between 0 and 9 from pg_database where datname = current_database()),
+		(select min(quote_ident(subname)) from pg_subscription where subenabled and subsynccommit in ('off', 'local')) where not pg_is_in_recovery()`)
 	failure, failed := errors.AsType[*pgconn.PgError](err)
 	if failed && (failure.Code == "3D000" || failure.Code == "55000") { // the database is missing, or refuses connections
 		return "", cmp.Or(s.restoreDatabase(ctx, failure.Code == "3D000"), err)
@@ -314,6 +318,13 @@ func (s *supervisor) observePrimary(ctx context.Context, replicationPassword str
 			return "", err
 		}
 	}
+	if v[8] == "t" && replicationPassword != "" { // the limit does not apply to this session, but to the members' rewinds and checks
+		logger.Printf("removing the connection limit of the database postgres: the members must be able to connect")
+		if _, err := s.query(ctx, "alter database postgres connection limit -1"); err != nil {
+			return "", err
+		}
+	}
+	s.server.asyncSubscription = v[9]
 	if !s.server.setUp {
 		if err := s.setUpRoles(ctx, replicationPassword != ""); err != nil {
 			return "", fmt.Errorf("set up roles: %w", err)

@@ -381,8 +381,8 @@ func TestRecoveryReturnsExactlyTheCommitsUntilATime(t *testing.T) {
 	if got := l.inspect(root, "postgres", listRows) + l.inspect(root, "doomed", "SELECT count(*) > 0 FROM pg_class"); got != "{[1,9002)}t" {
 		t.Errorf("before DROP DATABASE: %s", got)
 	}
-	const ties = "SELECT count(rolpassword), (SELECT subenabled FROM pg_subscription), current_setting('synchronous_standby_names') FROM pg_authid"
-	if got := l.inspect(root, "postgres", ties); got != "1|t|" {
+	const ties = "SELECT count(rolpassword), (SELECT concat(subenabled, ' ', subslotname, ' ', subconninfo) FROM pg_subscription), current_setting('synchronous_standby_names') FROM pg_authid"
+	if got := l.inspect(root, "postgres", ties); got != "1|t feed host=/nowhere|" {
 		t.Errorf("the recovered data has passwords, subscriptions and standbys %s", got)
 	}
 	clone, _ := l.recoverTo(idle, true)
@@ -390,7 +390,7 @@ func TestRecoveryReturnsExactlyTheCommitsUntilATime(t *testing.T) {
 	if files, _ := exec.Command("grep", "-rlF", hash, root, clone).Output(); !bytes.Contains(files, []byte(root)) || bytes.Contains(files, []byte(clone)) {
 		t.Errorf("the password hash must be in %s and not in %s, but is in %s", root, clone, files)
 	}
-	if got := l.inspect(clone, "postgres", ties); got != "0|f|" {
+	if got := l.inspect(clone, "postgres", ties); got != "0|f  host=/nonexistent|" {
 		t.Errorf("the clone has passwords, subscriptions and standbys %s", got)
 	}
 
