@@ -47,6 +47,7 @@ func applyStaleVolumeSnapshot(t *tx, _ Command, b StaleVolumeSnapshot) (any, err
 	for _, x := range p.StaleVolumes {
 		if !x.Deleting && x.SetAsideWith(p.StaleVolumes[i]) {
 			v.Volumes, v.Generations[x.Name] = with(v.Volumes, x.Name), x.Generation
+			v.setWriter(x.Name, x.WrittenBy)
 		}
 	}
 	v.Generations[b.Name], v.Discarded = b.Generation, v.Volumes

@@ -16,6 +16,8 @@ type StaleVolume struct {
 	Reason     string `json:"reason"`
 	Since      Time   `json:"since"`
 	Deleting   bool   `json:"deleting,omitempty"` // a user has deleted it, and its node has yet to remove the data
+	// WrittenBy is set if it holds the data of a database.
+	WrittenBy VolumeWriter `json:"-" cbor:"written_by,omitzero" level:"9,optional"`
 }
 
 // StaleVolumeDelete orders a node to remove a stale volume.

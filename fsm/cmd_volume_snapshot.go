@@ -236,6 +236,17 @@ func applySnapshotOrder(t *tx, _ Command, b SnapshotOrder) (any, error) {
 	return out, nil
 }
 
+// setWriter records the database that wrote a volume, if there was one.
+func (v *VolumeSnapshot) setWriter(volume string, w VolumeWriter) {
+	if w.Engine == "" {
+		return
+	}
+	if v.WrittenBy == nil {
+		v.WrittenBy = map[string]VolumeWriter{}
+	}
+	v.WrittenBy[volume] = w
+}
+
 // addSnapshot stores a pending snapshot and returns its number.
 func (t *tx) addSnapshot(v VolumeSnapshot) uint64 {
 	p := *t.state().Project(v.Project)
@@ -250,11 +261,8 @@ func (t *tx) addSnapshot(v VolumeSnapshot) uint64 {
 	}
 	clone := v.Recovered != nil && v.Recovered.Clone // its volume is named after the target's
 	for _, name := range v.Volumes {
-		if w := p.VolumeWriters[name]; w.Engine != "" && v.Trigger != SnapshotStale && !clone {
-			if v.WrittenBy == nil {
-				v.WrittenBy = map[string]VolumeWriter{}
-			}
-			v.WrittenBy[name] = w
+		if v.Trigger != SnapshotStale && !clone {
+			v.setWriter(name, p.VolumeWriters[name])
 		}
 	}
 	put(t, tableProjects, &p, &p.Indexes)

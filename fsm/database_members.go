@@ -413,6 +413,9 @@ func (t *tx) prepareMember(g *DatabaseGroup, m *DatabaseMember, replaced bool) {
 // releaseMember sets aside the volume of a standby that leaves its group, and stops its container if retire is set.
 func (t *tx) releaseMember(g *DatabaseGroup, m DatabaseMember, retire bool, reason string) {
 	t.editVolumes(g.Project, func(p *Project) { p.record(g.Volume, m.Node) })
+	if m.State == MemberDiscarded && m.Reason != "" { // it may be the only copy of some commits
+		reason += "; " + m.Reason
+	}
 	t.setAside(g.Project, g.Volume, m.Node, reason)
 	for _, w := range collect(t.state().WorkloadsOf(g.Project)) {
 		if w.Service != g.Service || !w.Replicated() || w.Status != StatusActive {

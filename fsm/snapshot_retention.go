@@ -161,5 +161,8 @@ func (v *VolumeSnapshot) held(now Time) bool {
 	if v.Trigger != SnapshotSchedule && now < v.FinishedAt+safetyMinAge {
 		return true
 	}
+	if v.Trigger == SnapshotRestore && v.Recovered == nil && now < v.FinishedAt+Time(TrashRetention.Milliseconds()) { // it has the data that a restore replaced
+		return true
+	}
 	return slices.ContainsFunc(v.Shrunk, func(x VolumeShrink) bool { return x.holds(now) })
 }

@@ -193,7 +193,7 @@ func (t *tx) trashProject(p *Project) {
 		}
 	}
 	for _, v := range p.StaleVolumes {
-		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: TrashedStale + v.Reason, Purging: v.Deleting, Recorded: true})
+		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: TrashedStale + v.Reason, Purging: v.Deleting, Recorded: true, WrittenBy: v.WrittenBy})
 	}
 	for _, old := range t.state().trashOf(p.Name) {
 		if e := *old; e.ProjectIndex == p.CreateIndex && !e.Purging {

@@ -118,7 +118,7 @@ func (t *tx) setAside(project, name, node, reason string) {
 	generation := p.VolumeGeneration(name, node)
 	if i := p.volume(name, node); i >= 0 {
 		if t.state().staying(node) {
-			p.StaleVolumes = append(slices.Clip(p.StaleVolumes), StaleVolume{Name: name, Node: node, Generation: generation, ID: p.Volumes[i].ID, Reason: reason, Since: t.now})
+			p.StaleVolumes = append(slices.Clip(p.StaleVolumes), StaleVolume{Name: name, Node: node, Generation: generation, ID: p.Volumes[i].ID, Reason: reason, Since: t.now, WrittenBy: p.VolumeWriters[name]})
 		}
 		p.Volumes = slices.Delete(slices.Clone(p.Volumes), i, i+1)
 	}

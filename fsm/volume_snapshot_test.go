@@ -466,3 +466,19 @@ func TestTheLastSnapshotOfAVolumeOutlivesAReadError(t *testing.T) {
 		t.Error("the only snapshot of the unused volume was deleted")
 	}
 }
+
+func TestReplacedDataOutlivesFurtherAttemptsForAWeek(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.SnapshotCreate{Project: "db"})
+	l.finish(0, "")
+	for range 6 {
+		l.replaceData(restoreOf(1))
+	}
+	for _, days := range []fsm.Time{3, 8} {
+		l.Must(t, fsm.ClusterUptime{Uptime: fsm.Millis(days * 24 * oneHour)}, fsm.SnapshotCreate{Project: "db"})
+		l.finish(fsm.Now()+days*24*oneHour, "")
+		if kept := l.State().VolumeSnapshot("db", 2) != nil; kept != (days == 3) {
+			t.Errorf("after %d days, the data that the first restore replaced is kept: %t", days, kept)
+		}
+	}
+}

@@ -92,7 +92,7 @@ func (i *importCmd) run(ctx context.Context, c *client.Client, args []string) er
 	}
 	text := fmt.Sprintf("Imported %s from %s", api.CountContents(result.Engine, result.Count), result.Format)
 	if result.Snapshot != 0 {
-		text += fmt.Sprintf("\nSnapshot %d has the previous data. To return the whole server to that time:", result.Snapshot)
+		text += fmt.Sprintf("\nSnapshot %d has the previous data, up to shortly before the switch. To return the whole server to that time:", result.Snapshot)
 	}
 	for _, volume := range result.Volumes {
 		text += fmt.Sprintf("\n  kontiki volume restore %s --snapshot %d --volume %s", i.target.Project, result.Snapshot, volume)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/api"
 	"kontiki/client"
 	"kontiki/cmd/internal/backup"
 	"kontiki/cmd/internal/cli"
@@ -83,13 +84,19 @@ func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, p
 	if err != nil && errs.CodeOf(err) != errs.NotFound { // versions before 0.4.0 have no trash
 		return err
 	}
-	for _, e := range trash.Items {
+	skipped := slices.DeleteFunc(trash.Items, func(e api.TrashEntry) bool {
 		// A volume that was deleted with the project may be newer than the backup.
 		relevant := e.Reason == fsm.TrashedWithProject || slices.ContainsFunc(project.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name })
-		if !e.Purging && !e.Missing && !strings.HasPrefix(e.Reason, fsm.TrashedStale) && relevant {
-			p.app.Notice("warning: the restore skips the data of volume %s in the trash, which may be newer (node %s, deleted %s, expires %s)\n"+
-				"  to use that data, wait for the restore to finish, then run: kontiki stop %[5]s && kontiki volume trash restore %[6]s && kontiki start %[5]s",
-				e.Name, e.Node, e.DeletedAt.Std().UTC().Format(time.RFC3339), e.ExpiresAt.Std().UTC().Format(time.RFC3339), project.Name, e.ID)
+		return e.Purging || e.Missing || strings.HasPrefix(e.Reason, fsm.TrashedStale) || !relevant
+	})
+	var ids []string
+	for i, e := range skipped {
+		p.app.Notice("warning: the restore skips the data of volume %s in the trash, which may be newer (node %s, deleted %s, expires %s)",
+			e.Name, e.Node, e.DeletedAt.Std().UTC().Format(time.RFC3339), e.ExpiresAt.Std().UTC().Format(time.RFC3339))
+		// The volumes of one deletion are restored together, so that the application never starts on a mix.
+		if ids = append(ids, e.ID); i == len(skipped)-1 || skipped[i+1].CreateIndex != e.CreateIndex {
+			p.app.Notice("  to use that data, wait for the restore to finish, then run: kontiki stop %s && kontiki volume trash restore %s && kontiki start %[1]s", project.Name, strings.Join(ids, " "))
+			ids = nil
 		}
 	}
 	return nil

@@ -125,7 +125,25 @@ func FollowRestore(ctx context.Context, a *cli.App, c *client.Client, project st
 	if r.SetAside != "" {
 		a.Notice("warning: the replaced data could not be snapshotted (%s). It was kept as a stale volume; see kontiki volume list %s", r.SetAside, project)
 	}
-	return followRestart(ctx, a, c, project, r)
+	err = followRestart(ctx, a, c, project, r)
+	if err == nil && r.Preview == 0 && !a.JSON {
+		noteStopped(ctx, a, c, project)
+	}
+	return err
+}
+
+// noteStopped names the services that are still stopped, because a restore starts only those that it has stopped itself.
+func noteStopped(ctx context.Context, a *cli.App, c *client.Client, project string) {
+	replicas, _ := c.Replicas(client.WithConsistentReads(ctx), project) // the restore has succeeded anyway
+	var stopped []string
+	for _, r := range replicas.Items {
+		if r.Health == fsm.HealthStopped {
+			stopped = append(stopped, cmp.Or(r.Service, project))
+		}
+	}
+	if len(stopped) > 0 {
+		a.Notice("  still stopped: %s. To start all services, run: kontiki start %s", strings.Join(slices.Compact(stopped), ", "), project)
+	}
 }
 
 // followRestart follows the deployment that starts the services of a restore that has ended.

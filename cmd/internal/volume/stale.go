@@ -117,6 +117,7 @@ func (v *volumeRestoreCmd) fromStale(ctx context.Context, project string, file [
 type volumeDeleteStaleCmd struct {
 	app        *cli.App
 	name, node string
+	generation int64
 	yes        bool
 }
 
@@ -133,6 +134,8 @@ If the node is down, the data is deleted when the node comes back online.`,
 	}
 	c.Flags().Var((*nameFlag)(&v.name), "volume", "apply only to the volume with this `name`")
 	c.Flags().StringVar(&v.node, "node", "", "apply only to stale volumes on this `node`")
+	c.Flags().Int64Var(&v.generation, "generation", -1, "apply only to stale volumes with this generation `number`")
+	c.Flags().Lookup("generation").DefValue = "0" // hides the default in the help
 	cli.AddYesFlag(c, &v.yes)
 	return c
 }
@@ -144,13 +147,13 @@ func (v *volumeDeleteStaleCmd) run(ctx context.Context, c *client.Client, args [
 		return err
 	}
 	selected := slices.DeleteFunc(volumes.Stale, func(s api.StaleVolume) bool {
-		return s.Deleting || v.name != "" && s.Name != v.name || v.node != "" && s.Node != v.node
+		return s.Deleting || v.name != "" && s.Name != v.name || v.node != "" && s.Node != v.node || v.generation >= 0 && s.Generation != uint64(v.generation)
 	})
 	if len(selected) == 0 {
 		return errs.New(errs.NotFound, "project %q has no matching stale volume", project).WithHint("list its volumes: kontiki volume list %s", project)
 	}
 	for _, s := range selected {
-		v.app.Notice("- delete stale volume %s on node %s (%s, %s)", s.Name, s.Node, s.Reason, cli.Age(s.Since))
+		v.app.Notice("- delete stale volume %s on node %s (generation %d, %s, %s)", s.Name, s.Node, s.Generation, s.Reason, cli.Age(s.Since))
 	}
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Permanently delete these stale volumes of project %s?", project)); err != nil {
 		return err

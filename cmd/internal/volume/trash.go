@@ -124,14 +124,17 @@ func (t *trashCmd) selected(ctx context.Context, c *client.Client, ids []string)
 	return entries, nil
 }
 
-// lastDeletion returns the entries of the volumes that the project had when it was last deleted.
-func lastDeletion(entries []api.TrashEntry) []api.TrashEntry {
+// lastDeletion returns the entries of the volumes that the project had when it was last deleted, and those of earlier deletions.
+func lastDeletion(entries []api.TrashEntry) (last, earlier []api.TrashEntry) {
 	entries = slices.DeleteFunc(entries, func(e api.TrashEntry) bool { return e.Reason != fsm.TrashedWithProject || e.Purging })
-	if len(entries) == 0 {
-		return nil
+	for _, e := range entries {
+		if e.CreateIndex == entries[len(entries)-1].CreateIndex {
+			last = append(last, e)
+		} else {
+			earlier = append(earlier, e)
+		}
 	}
-	last := entries[len(entries)-1].CreateIndex
-	return slices.DeleteFunc(entries, func(e api.TrashEntry) bool { return e.CreateIndex != last })
+	return last, earlier
 }
 
 // trashVariables splits the names of the entries' variables into those that a restore adds to env, and those that env has.
@@ -157,7 +160,12 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		return err
 	}
 	if len(args) == 0 {
-		if entries = lastDeletion(entries); len(entries) == 0 {
+		var earlier []api.TrashEntry
+		if entries, earlier = lastDeletion(entries); len(earlier) > 0 {
+			t.app.Notice("warning: the project was deleted more than once, and this restores the last deletion. To restore the data that was deleted %s, or before, give the IDs from: kontiki volume trash list %s",
+				cli.Age(earlier[len(earlier)-1].DeletedAt), t.project)
+		}
+		if len(entries) == 0 {
 			return errs.New(errs.NotFound, "the trash has no volumes from a deletion of project %q", t.project).
 				WithHint("restore other entries by ID; list them with: kontiki volume trash list %s", t.project)
 		}
@@ -180,7 +188,7 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	var ids []string
 	for _, e := range entries {
 		ids = append(ids, e.ID)
-		t.app.Notice("- restore volume %s on %s (%s)", cli.Visible(e.Name), e.Node, trashSize(e))
+		t.app.Notice("- restore volume %s on %s (%s, deleted %s)", cli.Visible(e.Name), e.Node, trashSize(e), cli.Age(e.DeletedAt))
 	}
 	restored, kept := trashVariables(entries, current.Env)
 	if len(restored) > 0 {
