@@ -19,6 +19,7 @@ import (
 	"kontiki/internal/base/feature"
 	"kontiki/internal/blob"
 	"kontiki/internal/member"
+	"kontiki/internal/volume/remote/layout"
 	"kontiki/pki"
 )
 
@@ -33,6 +34,9 @@ type RestoreOptions struct {
 	Generation  string
 	// S3AccessKey and S3Secret, if set, replace the key of the backup_credential before that import.
 	S3AccessKey, S3Secret string
+	// Drill, if not nil, makes the cluster a copy that runs beside the original; see drillCommands. It is called with the s3:// URL of the
+	// directory to which the copy writes its snapshots, or "".
+	Drill func(snapshots string)
 	// Imported, if not nil, is called with the result of that import.
 	Imported func(api.ImportedSnapshots)
 	// Stopped, if not nil, is called with the services that are stopped because no backup has their data.
@@ -126,6 +130,12 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 		}
 		if o.Stopped != nil {
 			o.Stopped(stopped)
+		}
+		if o.Drill != nil {
+			if err := proposeAll(ctx, c.Propose, id, drillCommands(machine.State())); err != nil {
+				return fmt.Errorf("failed to disconnect the drill from outside services: %w", err)
+			}
+			o.Drill(layout.OwnGeneration(machine.State()))
 		}
 		return o.importSnapshots(ctx, c, machine, id, bundle, m)
 	})

@@ -68,3 +68,26 @@ func TestARestoreNamesTheVolumesThatStayMissing(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestADrillReportsToNoOutsideService(t *testing.T) {
+	log, sealed := fsmtest.NewReplicated(t, 1), fsm.Sealed{Key: "k1", Box: []byte("sealed")}
+	log.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+	log.Must(t, fsm.CredentialSet{Name: "s3", Type: fsm.CredentialS3, Server: "s3.example.org", Username: "key", Secret: sealed},
+		fsm.CredentialSet{Name: "forge", Type: fsm.CredentialGit, Server: "git.example.org", Username: "bot", Secret: sealed},
+		fsm.ProjectHook{Project: "shop", Hook: &fsm.Hook{Secret: sealed, Git: fsm.Git{URL: "https://git.example.org/a/b.git"}, StatusCredential: "forge"}},
+		fsm.ChannelSet{Name: "ops", Type: fsm.ChannelChat, Secrets: map[string]fsm.Sealed{"url": sealed}, Host: "chat.example.org", Events: []string{fsm.EventsAlerts}})
+	settings := log.State().Settings()
+	settings.ACMEEmail = "admin@example.org"
+	settings.BackupSettings = fsm.BackupSettings{BackupEvery: 86_400_000, BackupTo: "s3://bucket/backups", BackupCredential: "s3", SnapshotsTo: "s3://bucket/snapshots",
+		BackupRecipients: []string{"age1qqqqqqqqqqqqqqqqqqqqqqqqq"}}
+	log.Must(t, fsm.SettingsPut{From: log.State().Cluster().ModifyIndex, Settings: settings})
+
+	log.Must(t, drillCommands(log.State())...)
+	s := log.State()
+	if got := s.Settings(); s.NextBackup(fsm.Now()) != 0 || got.BackupTo != "" || got.ACMEEmail != "" || got.SnapshotsTo != settings.SnapshotsTo {
+		t.Errorf("the settings are %+v", got)
+	}
+	if s.Channel("ops") != nil || s.Project("shop").Hook.StatusCredential != "" {
+		t.Errorf("the channel is %+v, and the webhook is %+v", s.Channel("ops"), s.Project("shop").Hook)
+	}
+}

@@ -29,6 +29,7 @@ type restoreCmd struct {
 	node *nodeConfig
 	key  backup.KeyFlags
 
+	drill       bool
 	noSnapshots bool
 	generation  string
 
@@ -57,6 +58,7 @@ a password are not saved; the command lists those that you must pass to kontiki 
 	}
 	r.node = addNodeFlags(a, c)
 	r.key.Add(c)
+	c.Flags().BoolVar(&r.drill, "drill", false, "test the backup while the original cluster runs: turn off notifications, commit statuses, certificate orders and scheduled backups")
 	c.Flags().BoolVar(&r.noSnapshots, "no-snapshots", false, "do not import volume snapshots from S3")
 	c.Flags().StringVar(&r.generation, "generation", "", volume.GenerationUsage)
 	c.Flags().StringVar(&r.s3AccessKey, "s3-access-key", "", "`ID` of an S3 access key that replaces the one in the backup")
@@ -75,6 +77,9 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 	if err != nil {
 		return err
 	}
+	if r.drill && r.node.Text("postgres") != "" {
+		return cli.Usage("unset postgres in the node's settings", "a drill would take over the original cluster's mirror")
+	}
 	with, err := backup.Openers(r.app, r.key)
 	if err != nil {
 		return err
@@ -89,7 +94,12 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 	var imported *api.ImportedSnapshots
 	var stopped []node.UnmanagedService
 	var missing []node.LostVolumes
-	m, err := node.Restore(ctx, node.RestoreOptions{Config: cfg, NodeID: r.node.Text("node"), With: with, Open: func() (io.ReadCloser, error) { return os.Open(file) },
+	var drill func(string)
+	var drillSnapshots string
+	if r.drill {
+		drill = func(url string) { drillSnapshots = url }
+	}
+	m, err := node.Restore(ctx, node.RestoreOptions{Config: cfg, Drill: drill, NodeID: r.node.Text("node"), With: with, Open: func() (io.ReadCloser, error) { return os.Open(file) },
 		S3AccessKey: r.s3AccessKey, S3Secret: strings.TrimSpace(s3Secret), NoSnapshots: r.noSnapshots, Generation: r.generation, Imported: func(x api.ImportedSnapshots) { imported = &x },
 		Stopped: func(x []node.UnmanagedService) { stopped = x }, Missing: func(x []node.LostVolumes) { missing = x }})
 	if err != nil {
@@ -108,6 +118,12 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 		r.app.Notice("warning: cannot check this machine for newer volumes of the former nodes: %s", errs.From(unchecked).Message)
 	}
 	warnOfFormerResources(r.app, m.Cluster, cfg.DockerHost, former)
+	if r.drill {
+		r.app.Warn("applications and their jobs run with the original variables. Before you start the node, block its access to outside databases and services")
+	}
+	if drillSnapshots != "" {
+		r.app.Notice("The drill writes its snapshots to %s. When you have finished, stop the node and delete only that directory.", drillSnapshots)
+	}
 	if r.app.JSON {
 		out := map[string]any{"backup": m, "node": id.NodeID, "server": server, "fingerprint": id.Fingerprint}
 		if imported != nil {

@@ -362,7 +362,7 @@ func chooseGeneration(ctx context.Context, all directory, c *fsm.Cluster, wanted
 			first = at
 		}
 		ambiguous = ambiguous || i > 0 && !at.Before(first)
-		choices = append(choices, describeGeneration(name, at))
+		choices = append(choices, describeGeneration(c, name, at))
 	}
 	// The backup may have been a drill's, which ran beside the generation that it was restored from.
 	for _, e := range entries {
@@ -374,16 +374,26 @@ func chooseGeneration(ctx context.Context, all directory, c *fsm.Cluster, wanted
 			return "", err
 		}
 		if (at.UTC().Format(fsm.GenerationTime) > c.FormerGeneration || at.After(first) && !first.IsZero()) && first.Sub(at) < 24*time.Hour {
-			ambiguous, choices = true, append(choices, describeGeneration(e.Name, at))
+			ambiguous, choices = true, append(choices, describeGeneration(c, e.Name, at))
 		}
 	}
 	if ambiguous {
 		return "", errs.New(errs.Conflict, "cannot choose which snapshots to import: the bucket has several generations (sets of snapshots) from earlier cluster restores: %s", strings.Join(choices, ", ")).
-			WithField("generation").WithHint("use --generation to select the set that has the current data")
+			WithField("generation").WithHint("use --generation to select the set that production wrote last")
 	}
 	return names[0], nil
 }
 
-func describeGeneration(name string, written time.Time) string {
-	return fmt.Sprintf("%s (last written %s)", name, written.UTC().Format("2006-01-02 15:04 UTC"))
+func describeGeneration(c *fsm.Cluster, name string, written time.Time) string {
+	var origin string
+	switch {
+	case c.FormerGeneration == "":
+	case name == c.FormerGeneration:
+		origin = "; used by the backup's cluster"
+	case name > c.FormerGeneration:
+		origin = "; started by a later restore, which may have been a drill"
+	default:
+		origin = "; used before the backup's cluster was itself restored, which may have been a drill"
+	}
+	return fmt.Sprintf("%s (last written %s%s)", name, written.UTC().Format("2006-01-02 15:04 UTC"), origin)
 }
