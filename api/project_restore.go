@@ -66,6 +66,8 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 	case !source.Backup && v.Number == source.Snapshot && len(s.PlanReplays(v, []string{r.Name})) > 0:
 		out = append(out, "volume "+r.Name+": its database is rolled forward to the last archived commit or the first gap, so it can be newer than the other volumes; "+
 			"if there is a gap, kontiki status "+p.Name+" shows the time up to which it was recovered, and the command that recovers later commits")
+	case !source.Backup && v.Number == source.Snapshot && s.UnreplayableBase(v, r.Name) != nil:
+		out = append(out, "volume "+r.Name+": its WAL is not replayed yet, because the project had built the database's image. Before the application, "+fsm.DatabaseFirst(p.Name))
 	case v.HasBase(r.Name) || s.LatestBase(p.Name, r.Name, r.Node) != nil:
 		name := strings.TrimSpace(p.Name + " " + s.PostgresServiceOf(p, r.Name))
 		if !s.VolumeInUse(p.Name, r.Name) { // without a service, the commands could select another database

@@ -79,6 +79,15 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 	if len(names) == 0 && len(jobs) > 0 {
 		return nil, nil
 	}
+	if t.has(feature.SafetySnapshots) && !old.Stopped() { // retention spares the snapshots from before a stop, so it must also run between stops
+		var nodes []string
+		for _, v := range s.VolumeSnapshots(old.Name) {
+			nodes = with(nodes, v.Node)
+		}
+		for _, node := range slices.DeleteFunc(nodes, func(id string) bool { return s.Node(id) == nil }) {
+			t.pruneSnapshots(old, node)
+		}
+	}
 	for _, w := range s.ActiveWorkloads(old) {
 		if !w.Stopped && (len(names) == 0 || slices.Contains(names, w.Service)) {
 			t.stop(w, "stopped by "+cmd.Actor)

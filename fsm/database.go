@@ -160,6 +160,8 @@ func (s *State) Database(p *Project, service string, engines ...DatabaseEngine) 
 		case w.Engine == "" || len(engines) > 0 && !slices.Contains(engines, w.Engine):
 		case w.AddCommand(p.Name, r.Name) != "":
 			return Database{}, err.WithHint("start the restored one: %s", w.AddCommand(p.Name, r.Name))
+		case s.skippedBase(p, r) != nil:
+			return Database{}, err.WithHint("%s", DatabaseFirst(p.Name))
 		default:
 			return Database{}, err.WithHint("deploy the service that uses the restored volume %s; see kontiki volume list %s", r.Name, p.Name)
 		}

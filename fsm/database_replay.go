@@ -79,32 +79,50 @@ func (s *State) SkippedBase(db *Deployment) (base, restored *VolumeSnapshot, vol
 
 // incompleteReplay returns what a restore that is completing has left out of a volume, or nil.
 func (t *tx) incompleteReplay(project string, r Restore, volume string) *IncompleteReplay {
-	v := t.state().VolumeSnapshot(project, r.Snapshot)
-	unused := !t.state().VolumeInUse(project, volume)
-	if i := slices.IndexFunc(r.Replays, func(x Replay) bool { return x.Volume == volume }); i >= 0 {
-		x := r.Replays[i]
-		if x.Error == "" || v == nil {
-			return nil
+	s := t.state()
+	p, v := s.Project(project), s.VolumeSnapshot(project, r.Snapshot)
+	skipped := func(base *VolumeSnapshot, until Time, why string) *IncompleteReplay {
+		out := &IncompleteReplay{Until: cmp.Or(until, v.Instant()), Error: why, RestoredAt: t.now}
+		if s.VolumeInUse(project, volume) {
+			return out
 		}
-		out := &IncompleteReplay{Until: cmp.Or(x.Until, v.Instant()), Error: x.Error, RestoredAt: t.now}
-		if base := t.state().EarlierBase(v, volume); unused && base != nil {
-			out.Snapshot, out.Newer = base.Number, v.Number
-		} else if unused {
-			out.Snapshot = v.Number
+		if out.Snapshot = base.Number; base != v {
+			out.Newer = v.Number
 		}
 		return out
 	}
-	if p := t.state().Project(project); r.Recovery && p.awaitsReplay(volume) {
-		i := slices.IndexFunc(p.Volumes, func(x VolumeRecord) bool { return x.Name == volume && x.IncompleteReplay != nil })
+	if i := slices.IndexFunc(r.Replays, func(x Replay) bool { return x.Volume == volume }); i >= 0 {
+		if x := r.Replays[i]; x.Error != "" && v != nil {
+			return skipped(cmp.Or(s.EarlierBase(v, volume), v), x.Until, x.Error)
+		}
+		return nil
+	}
+	if i := slices.IndexFunc(p.Volumes, func(x VolumeRecord) bool { return x.Name == volume && x.IncompleteReplay != nil }); i >= 0 {
+		switch earlier := p.Volumes[i].IncompleteReplay; {
 		// The same data is restored a second time, unless a database has run on it since the state was backed up.
-		if earlier := p.Volumes[i].IncompleteReplay; v == nil || v.Number == cmp.Or(earlier.Newer, earlier.Snapshot) || v.WrittenBy[volume].Restored {
+		case r.Recovery && p.awaitsReplay(volume) && (v == nil || v.Number == cmp.Or(earlier.Newer, earlier.Snapshot) || v.WrittenBy[volume].Restored):
+			return earlier
+		// A snapshot from since then, such as the one before a refused deployment, lacks the same commits.
+		case !r.Recovery && r.Source == "" && earlier.Snapshot != 0 && v != nil && v.Recovered == nil && v.Trigger != SnapshotStale && v.CreatedAt >= earlier.RestoredAt:
 			return earlier
 		}
 	}
-	if r.Recovery && v != nil && v.HasBase(volume) && !v.sharesBase(volume) && unused && !t.state().replacedSince(v, volume) {
-		return &IncompleteReplay{Until: v.Instant(), Error: "its WAL was not replayed, because the image that the project had built was lost", RestoredAt: t.now, Snapshot: v.Number}
+	if base := s.UnreplayableBase(v, volume); r.Recovery && base != nil {
+		return skipped(base, 0, "its WAL was not replayed, because the image that the project had built was lost")
 	}
 	return nil
+}
+
+// UnreplayableBase returns the base whose WAL a recovery from v skips because no image can replay it, or nil. v may be nil.
+func (s *State) UnreplayableBase(v *VolumeSnapshot, volume string) *VolumeSnapshot {
+	if v == nil || s.VolumeInUse(v.Project, volume) || s.replacedSince(v, volume) {
+		return nil
+	}
+	base := cmp.Or(s.previousBase(v, volume), v)
+	if _, err := s.DatabaseIn(base, volume); err == nil || !base.HasBase(volume) || base.sharesBase(volume) {
+		return nil
+	}
+	return base
 }
 
 // PlanReplays returns the databases among the volumes that a recovery from v rolls forward.
@@ -131,6 +149,16 @@ func (s *State) PlanAllReplays(v *VolumeSnapshot, volumes []string) []Replay {
 // EarlierBase returns the newest earlier snapshot of the same data that has a base of the database in a volume, if v has none, such as
 // because the database was stopped. Its WAL has the commits from after v, if there were any. Otherwise it returns nil.
 func (s *State) EarlierBase(v *VolumeSnapshot, volume string) *VolumeSnapshot {
+	if base := s.previousBase(v, volume); base != nil {
+		if _, err := s.DatabaseIn(base, volume); err == nil {
+			return base
+		}
+	}
+	return nil
+}
+
+// previousBase is like EarlierBase, but does not require an image that can replay the WAL.
+func (s *State) previousBase(v *VolumeSnapshot, volume string) *VolumeSnapshot {
 	if s.Project(v.Project) == nil || v.HasBase(volume) || s.replacedSince(v, volume) {
 		return nil
 	}
@@ -140,7 +168,7 @@ func (s *State) EarlierBase(v *VolumeSnapshot, volume string) *VolumeSnapshot {
 		}
 		// Restored data has another archive.
 		restored := slices.ContainsFunc(s.Project(v.Project).Volumes, func(r VolumeRecord) bool { return r.Name == volume && o.Number <= r.Base && r.Base < v.Number })
-		if _, err := s.DatabaseIn(o, volume); err != nil || restored || o.sharesBase(volume) || slices.Contains(o.Forked, volume) || slices.Contains(o.Discarded, volume) {
+		if restored || o.sharesBase(volume) || slices.Contains(o.Forked, volume) || slices.Contains(o.Discarded, volume) {
 			return nil
 		}
 		return o

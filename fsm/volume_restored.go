@@ -94,7 +94,7 @@ func (s *State) CheckReplayed(w *Deployment) error {
 		if !inUse && !s.mountedBy(owner, r.Name) || w.DatabaseEngine() != "" && (inUse || !slices.ContainsFunc(s.Workloads(owner), running)) {
 			continue
 		}
-		next := "deploy the database without the services that use it, and follow that deployment's warning"
+		next := DatabaseFirst(p.Name)
 		if inUse {
 			next = "have an operator run the command that `" + strings.TrimSpace("kontiki db status "+p.Name+" "+s.PostgresServiceOf(p, r.Name)) + "` prints"
 		}
@@ -102,6 +102,11 @@ func (s *State) CheckReplayed(w *Deployment) error {
 			WithHint("%s. Then try again. To give up those commits instead, run: kontiki volume delete-snapshot %s %d", next, p.Name, base.Number)
 	}
 	return nil
+}
+
+// DatabaseFirst says how to start a database that is part of the deployment and has a SkippedBase.
+func DatabaseFirst(project string) string {
+	return "deploy only the database, such as from a copy of the compose file (kontiki deploy -f FILE --project " + project + "), and follow that deployment's warning"
 }
 
 func (s *State) mountedBy(owner *Deployment, volume string) bool {

@@ -451,6 +451,21 @@ func TestAStoppedProjectKeepsItsEarlierSnapshots(t *testing.T) {
 	}
 }
 
+func TestRetentionAppliesIfEverySnapshotFallsInAStop(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	spec := l.State().ActiveOf(l.project()).Spec
+	for range 12 {
+		l.tryLater(1, fsm.ProjectStop{Project: "db"})
+		l.tryLater(1, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+		l.finish(l.State().LogTime+60_000, "")
+		l.DeployImage(t, "db", "n1", spec)
+	}
+	if all := l.State().VolumeSnapshots("db"); len(all) != 6 || l.project().LastSnapshot != 12 {
+		t.Errorf("%d of %d snapshots are left, want the five from before the last stop and one more", len(all), l.project().LastSnapshot)
+	}
+}
+
 func TestTheLastSnapshotOfAVolumeOutlivesAReadError(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)
 	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.SnapshotOrder{Project: "db", Node: "n1"})

@@ -19,15 +19,16 @@ func (o View) walAlerts() (out []api.Alert) {
 				incomplete = append(incomplete, fmt.Sprintf("the database in volume %s was recovered up to %s (%s)", r.Name, alertTime(x.Until), x.Error))
 				hint := api.RecoverCommitsHint(p.Name, o.State.PostgresServiceOf(p, r.Name), 0)
 				switch {
-				case x.Snapshot == 0:
-				case o.State.VolumeSnapshot(p.Name, x.Snapshot) == nil:
-					hint = fmt.Sprintf("later commits cannot be recovered, because snapshot %d was deleted", x.Snapshot)
+				case o.State.VolumeSnapshot(p.Name, x.Snapshot) == nil: // an earlier base may still reach them
 				case !inUse && add == "":
-					hint = "deploy the database without the services that write to it, and follow the deployment's warning"
+					hint = fsm.DatabaseFirst(p.Name)
 				case !inUse:
 					hint = "stop the project, run `" + add + "`, and follow its warning"
 				default:
 					hint = "to see whether there are later commits, and how to recover them, run: " + strings.TrimSpace("kontiki db status "+p.Name+" "+o.State.PostgresServiceOf(p, r.Name))
+				}
+				if !inUse && o.State.VolumeSnapshot(p.Name, x.Snapshot) != nil {
+					hint += fmt.Sprintf(". To give up those commits instead, run: kontiki volume delete-snapshot %s %d", p.Name, x.Snapshot)
 				}
 				hints = append(hints, hint)
 				restoredAt = max(restoredAt, x.RestoredAt)

@@ -93,7 +93,10 @@ func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect
 }
 
 func sameCode(a, b fsm.Source) bool {
-	return a.Digest == b.Digest && (a.Image == nil || b.Image == nil || a.Image.Reference == b.Image.Reference)
+	if x, y := a.Image, b.Image; x != nil && y != nil {
+		return x.Reference == y.Reference && (x.Digest == "" || y.Digest == "" || x.Digest == y.Digest)
+	}
+	return a.Digest == b.Digest
 }
 
 // exempt reports whether a deployment is kept regardless of its age.

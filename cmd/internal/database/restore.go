@@ -96,7 +96,7 @@ func (r *restoreCmd) run(ctx context.Context, args []string) (err error) {
 	if err := r.app.Confirm(r.yes, question); err != nil {
 		return err
 	}
-	r.app.Notice("Switching to the data of %s; it has no later commits", zonedTime(v.Recovered.Time))
+	r.app.Notice("Switching to the data as of %s", zonedTime(v.Recovered.Time))
 	started, err := c.RestoreSnapshot(ctx, project, v.Number, api.RestoreSnapshot{Confirm: project})
 	if err != nil {
 		return err

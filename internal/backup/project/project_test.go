@@ -204,7 +204,7 @@ func FuzzArchive(f *testing.F) {
 	})
 }
 
-func TestAWebhookIsNotRestoredWithoutTheLiveDeployment(t *testing.T) {
+func TestAWebhookIsNotRestoredWithoutTheAccessRules(t *testing.T) {
 	for _, networks := range [][]string{nil, {"10.0.0.0/8"}} {
 		source, keys, sealer := newCluster(t)
 		secrettest.Plant(t, sealer, secrettest.Planted{Env: "variable", Credential: "credential", Hook: "webhook"}, func(bodies ...fsm.Body) { source.Must(t, bodies...) })
@@ -223,9 +223,30 @@ func TestAWebhookIsNotRestoredWithoutTheLiveDeployment(t *testing.T) {
 		a, err := Open(t.Context(), o)
 		must(t, err)
 		a.Stop()
-		if restricted := networks != nil; a.Live != nil || a.LostAccess != restricted || a.Project.Hook != nil || !a.LostHook {
+		if restricted := networks != nil; a.Live != nil || a.LostAccess != restricted || (a.Project.Hook == nil) != restricted || a.LostHook != restricted {
 			t.Errorf("networks %v: live %t, lost access %t, webhook %v", networks, a.Live != nil, a.LostAccess, a.Project.Hook)
 		}
+	}
+}
+
+func TestAWebhookIsNotRestoredWithoutTheVolumes(t *testing.T) {
+	source, keys, sealer := newCluster(t)
+	secrettest.Plant(t, sealer, secrettest.Planted{Env: "variable", Credential: "credential", Hook: "webhook"}, func(bodies ...fsm.Body) { source.Must(t, bodies...) })
+	spec, id := fsm.DefaultSpec(), fsm.NewID()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	source.Must(t, fsm.DeploymentCreate{ID: id, Project: "hello", Spec: spec, Nodes: []string{"n1"},
+		Source: fsm.Source{Type: fsm.SourceUpload, Digest: digestOf([]byte("app")), Size: 3, Format: "tar"}})
+	source.Run(t, id, "n1", func(d *fsm.Deployment, r *fsm.StepReport) {
+		if r.Artifact != nil {
+			r.Artifact.Content, r.Artifact.Format = d.Source.Digest, fsm.FormatImage // the backup lacks it
+		}
+	})
+	o := backUp(t, source, keys, nil)
+	o.Project = "hello"
+	a, err := Open(t.Context(), o)
+	must(t, err)
+	if a.Stop(); a.Live != nil || a.LostAccess || !a.LostHook || a.Project.Hook != nil {
+		t.Errorf("live %t, lost access %t, webhook %v", a.Live != nil, a.LostAccess, a.Project.Hook)
 	}
 }
 

@@ -150,9 +150,12 @@ func TestTheApplicationWaitsForTheCommitsAfterAGap(t *testing.T) {
 	restore := s.snapshot()
 	s.remove("")
 	s.Must(t, s.restoreOldest(), restore)
-	for r := s.State().Project("shop").Restore; r.Active(); r = s.State().Project("shop").Restore {
-		s.Must(t, fsm.RestoreReport{Project: "shop", ID: r.ID, Phase: r.Phase})
+	finish := func() {
+		for r := s.State().Project("shop").Restore; r.Active(); r = s.State().Project("shop").Restore {
+			s.Must(t, fsm.RestoreReport{Project: "shop", ID: r.ID, Phase: r.Phase})
+		}
 	}
+	finish()
 	// This is what an automatic restore records if its replay stops at a gap.
 	s.State().Project("shop").Volumes[0].IncompleteReplay = &fsm.IncompleteReplay{Snapshot: restore.Snapshot, Error: "the WAL archive has a gap", RestoredAt: s.State().LogTime}
 
@@ -164,6 +167,11 @@ func TestTheApplicationWaitsForTheCommitsAfterAGap(t *testing.T) {
 	later.LogTime += fsm.Time(72 * time.Hour.Milliseconds())
 	if err := later.CheckRestoredDatabases(app); err == nil || !strings.Contains(errs.From(err).Hint, "kontiki db status shop db") {
 		t.Errorf("a deployment of the application gets %v", err)
+	}
+	s.Must(t, s.snapshot()) // a later snapshot lacks the same commits
+	finish()
+	if s.State().CheckRestoredDatabases(app) == nil {
+		t.Error("restoring a later snapshot has ended the check")
 	}
 	s.Must(t, fsm.SnapshotDelete{Project: "shop", Number: restore.Snapshot})
 	if err := s.State().CheckRestoredDatabases(app); err != nil {

@@ -299,7 +299,7 @@ func (s *supervisor) observePrimary(ctx context.Context, replicationPassword str
 		(select max(flush_lsn) from pg_stat_replication where sync_priority > 0), (`+roleDigestQuery+`),
 		(select min(restart_lsn) from pg_replication_slots where temporary and starts_with(slot_name, '`+archiver.OverlayPrefix+`')),
 		(select datconnlimit between 0 and 9 from pg_database where datname = current_database()),
-		(select min(quote_ident(subname)) from pg_subscription where subenabled and subsynccommit in ('off', 'local')) where not pg_is_in_recovery()`)
+		(select min(quote_ident(subname)) from pg_subscription where subenabled and lower(subsynccommit) in ('off', 'local', 'false', 'no', '0')) where not pg_is_in_recovery()`)
 	failure, failed := errors.AsType[*pgconn.PgError](err)
 	if failed && (failure.Code == "3D000" || failure.Code == "55000") { // the database is missing, or refuses connections
 		return "", cmp.Or(s.restoreDatabase(ctx, failure.Code == "3D000"), err)

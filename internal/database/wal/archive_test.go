@@ -578,7 +578,7 @@ func TestAnImportSaysThatTheWALIsNotReplayed(t *testing.T) {
 	key, err := c.sealer().SealSecret(t.Context(), secret.ScopeSnapshots("copy"), "key")
 	must(t, err)
 	c.Must(t, fsm.SnapshotsImport{Project: "copy", Key: key, Last: 1, Snapshots: []fsm.VolumeSnapshot{v}, Volumes: []fsm.VolumeRecord{{Name: "data", Node: "n1"}}, Recover: true})
-	if got := api.ImportedProjectOf(c.State(), c.State().Project("copy")).Warnings; len(got) != 1 || !strings.Contains(got[0], "kontiki db status copy") {
+	if got := api.ImportedProjectOf(c.State(), c.State().Project("copy")).Warnings; len(got) != 1 || !strings.Contains(got[0], fsm.DatabaseFirst("copy")) {
 		t.Errorf("the warnings are %q", got)
 	}
 }

@@ -192,7 +192,7 @@ func TestADatabaseThatIsNewerThanTheBackupIsRolledForward(t *testing.T) {
 func TestAGapIsReportedWhenTheFormerDatabaseStarts(t *testing.T) {
 	c, _ := newerDatabase(t, fsm.VolumeWriter{Engine: fsm.EnginePostgres, Image: "postgres:17-bookworm", Declared: true})
 	c.recoverCRM(t, fsm.Replay{Volume: "db-data", Until: 201, Error: "the WAL archive has a gap"})
-	if _, err := c.State().Database(c.State().Project("crm"), "", fsm.EnginePostgres); err == nil || !strings.HasPrefix(errs.From(err).Hint, "deploy the service") {
+	if _, err := c.State().Database(c.State().Project("crm"), "", fsm.EnginePostgres); err == nil || errs.From(err).Hint != fsm.DatabaseFirst("crm") {
 		t.Errorf("before its deployment, the database's error is %v", err)
 	}
 	db := *c.database().Workload
@@ -231,5 +231,17 @@ func TestARestoreRecordsTheSkippedWALOfADatabaseWithABuiltImage(t *testing.T) {
 	c.recoverCRM(t)
 	if x := crm().Volumes[0].IncompleteReplay; crm().Restore.Snapshot != v.Number || x == nil || x.Snapshot != v.Number {
 		t.Errorf("after the restore of snapshot %d, the skipped WAL is recorded as %+v", crm().Restore.Snapshot, x)
+	}
+}
+
+func TestSkippedWALIsRecordedBehindTheSnapshotOfAStoppedDatabase(t *testing.T) {
+	c, imported := newerDatabase(t, fsm.VolumeWriter{Engine: fsm.EnginePostgres, Declared: true})
+	stopped := imported.Snapshots[0]
+	stopped.Number, stopped.Bases, stopped.CreatedAt, stopped.TakenAt = 2, nil, stopped.CreatedAt+1, stopped.Instant()+1
+	imported.Last, imported.Snapshots = 2, append(imported.Snapshots, stopped)
+	c.Must(t, imported)
+	p := c.recoverCRM(t)
+	if x := p.Volumes[0].IncompleteReplay; p.Restore.Snapshot != 2 || x == nil || x.Snapshot != 1 || x.Newer != 2 {
+		t.Errorf("after the restore of snapshot %d, the skipped WAL is recorded as %+v", p.Restore.Snapshot, x)
 	}
 }

@@ -10,7 +10,6 @@ import (
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -114,10 +113,7 @@ func (sv *Supervisor) CreateContainer(ctx context.Context, want daemon.Blueprint
 	if err := sv.CheckMounted(ctx, want.Host.Mounts); err != nil {
 		return "", errors.Join(err, sv.RemoveContainer(context.WithoutCancel(ctx), want.Part, made.ID, 0))
 	}
-	// The engine has copied the image's files into each empty volume.
-	if slices.ContainsFunc(want.Host.Mounts, func(m mount.Mount) bool { return m.Type == mount.TypeVolume }) {
-		sv.Flush(ctx)
-	}
+	sv.FlushNewVolumes(ctx, want.Host.Mounts)
 	sv.Config.Logger.Info("container created", want.Part.Attrs("container", want.Name)...)
 	return made.ID, fault.Point("docker.create.after")
 }

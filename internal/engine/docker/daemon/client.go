@@ -27,6 +27,8 @@ type Client struct {
 	Limits Limits
 	Opened time.Time
 
+	mounted sync.Map // has the name of each volume; see FlushNewVolumes
+
 	mu    sync.Mutex // guards locks
 	locks map[Part]*partLock
 }

@@ -3,6 +3,8 @@ package daemon
 import (
 	"context"
 
+	"github.com/docker/docker/api/types/mount"
+
 	"kontiki/internal/base/coalesce"
 	"kontiki/internal/base/disk"
 )
@@ -14,10 +16,28 @@ var flushes coalesce.Group[struct{}, struct{}]
 //
 // Only root can open the engine's directory, so Flush syncs all file systems. One of them may hang, so it waits for a limited time.
 func (cli *Client) Flush(ctx context.Context) {
+	if !IsLocal(cli.Host()) {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, cli.Limits.Flush)
 	defer cancel()
 	_, _ = flushes.Do(ctx, struct{}{}, func() (struct{}, error) { // after a timeout, the sync continues
 		disk.SyncAll()
 		return struct{}{}, nil
 	})
+}
+
+// FlushNewVolumes calls Flush if a new container has a volume that this process has not mounted before, into which the engine may have
+// copied the image's files. Other containers do not wait, because their predecessor has already stopped.
+func (cli *Client) FlushNewVolumes(ctx context.Context, mounts []mount.Mount) {
+	flush := false
+	for _, m := range mounts {
+		if m.Type == mount.TypeVolume {
+			_, known := cli.mounted.LoadOrStore(m.Source, true)
+			flush = flush || !known
+		}
+	}
+	if flush {
+		cli.Flush(ctx)
+	}
 }
