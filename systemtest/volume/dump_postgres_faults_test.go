@@ -24,7 +24,7 @@ import (
 func startPostgres(t *testing.T, image string) *dumpServer {
 	t.Helper()
 	s := startDumpServer(t, fsm.EnginePostgres, image, "pg_isready -h 127.0.0.1 -p 5433", []string{"POSTGRES_PASSWORD=hunter2", "POSTGRES_INITDB_ARGS=--no-sync",
-		"KONTIKI_DATABASE_USER=app", "KONTIKI_DATABASE_PASSWORD=secret", "KONTIKI_DATABASE_NAME=the shop"}, "postgres", "-p", "5433", "-c", "fsync=off")
+		"KONTIKI_DATABASE_USER=app", "KONTIKI_DATABASE_PASSWORD=secret", "KONTIKI_DATABASE_NAME=the shop"}, "postgres", "-p", "5433", "-c", "fsync=off", "-c", "wal_level=logical")
 	s.ask(t, `CREATE ROLE app LOGIN; CREATE DATABASE "the shop" OWNER app; ALTER DATABASE "the shop" SET work_mem = '7MB'; REVOKE ALL ON DATABASE "the shop" FROM PUBLIC;
 		CREATE ROLE former; CREATE ROLE reader; CREATE DATABASE source OWNER former;
 		\connect source
@@ -95,6 +95,11 @@ func testPostgresFormats(t *testing.T, s *dumpServer) {
 		s.imports(t, own, 2)
 		s.sh(t, "rm /tmp/connect")
 		wantSource(t, s)
+	})
+	t.Run("a replication slot is refused", func(t *testing.T) {
+		s.ask(t, "SELECT pg_create_logical_replication_slot('changes', 'pgoutput')", "-U", "postgres")
+		s.refuses(t, plain, "pg_drop_replication_slot('changes')")
+		s.ask(t, "SELECT pg_drop_replication_slot('changes')", "-U", "postgres")
 	})
 	t.Run("the locale provider is kept, and the owner's search path is ignored", func(t *testing.T) {
 		s.ask(t, "CREATE DATABASE icu OWNER app TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-u-kn'", asSuperuser("postgres")...)

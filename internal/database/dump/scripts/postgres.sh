@@ -66,6 +66,10 @@ step_prepare() {
 	subscription=$(echo "SELECT min(quote_ident(subname)) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = :'live'" | admin)
 	[ -z "$subscription" ] || fail "the database has a subscription. Remove it first, which leaves its slot on the publisher:" \
 		"ALTER SUBSCRIPTION $subscription DISABLE; ALTER SUBSCRIPTION $subscription SET (slot_name = NONE); DROP SUBSCRIPTION $subscription"
+	# Dropping the replaced database would delete its slots.
+	slot=$(echo "SELECT min(slot_name::text) FROM pg_replication_slots WHERE database = :'live' AND NOT temporary" | admin)
+	[ -z "$slot" ] || fail "the database has a logical replication slot, which the import would delete. Stop its consumer, and remove it first:" \
+		"SELECT pg_drop_replication_slot('$slot')"
 	step_clean
 	warn_of_others "$(other_databases)"
 	admin <<'SQL'
