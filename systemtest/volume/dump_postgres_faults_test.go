@@ -41,7 +41,9 @@ GRANT SELECT ON orders TO PUBLIC;
 SELECT current_user::text $body$;
 		CREATE FUNCTION twice(n int) RETURNS int BEGIN ATOMIC SELECT 1; SELECT n * 2; END;
 		CREATE MATERIALIZED VIEW totals AS SELECT count(*) FROM orders; SELECT lo_from_bytea(4711, 'large');
-		GRANT SELECT ON orders TO reader; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reader;`, asSuperuser("postgres")...)
+		GRANT SELECT ON orders TO reader; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reader;
+		RESET ROLE; CREATE PROCEDURE "it's $$"(INOUT n int) LANGUAGE sql AS 'SELECT 1'; REVOKE ALL ON PROCEDURE "it's $$" FROM PUBLIC;
+		REVOKE ALL ON FUNCTION share, dblink_get_connections, pg_sleep_for FROM PUBLIC; GRANT ALL ON FUNCTION share, pg_sleep_for TO reader;`, asSuperuser("postgres")...)
 	return s
 }
 
@@ -61,6 +63,9 @@ func wantSource(t *testing.T, s *dumpServer) {
 		SELECT evtname FROM pg_event_trigger; SELECT count(*) FROM pg_database WHERE datname LIKE 'kontiki%'; SELECT count(*) FROM pg_roles WHERE rolname LIKE 'kontiki%';
 		BEGIN; ALTER TABLE orders ADD paid bool; INSERT INTO orders DEFAULT VALUES RETURNING id > 3000; CREATE EXTENSION hstore; REFRESH MATERIALIZED VIEW totals; ROLLBACK;`,
 		`app|f 7MB f 7 3000 app|4|large GRANT ALL ON x TO y; \. it's REVOKE ALL; \connect other äö€ citext|app dblink|postgres plpgsql|postgres postgres note 0 0 t`)
+	s.want(t, `SELECT DISTINCT proname, has_function_privilege('public', oid, 'EXECUTE'), has_function_privilege(oid, 'EXECUTE') FROM pg_proc
+		WHERE proname IN ('dblink_connect_u', 'dblink_get_connections', 'it''s $$', 'pg_read_file', 'pg_sleep_for', 'share', 'twice') ORDER BY 1`,
+		"dblink_connect_u|f|f dblink_get_connections|f|t it's $$|f|t pg_read_file|f|f pg_sleep_for|f|t share|f|t twice|t|t")
 }
 
 func TestPostgresImportsEveryFormat(t *testing.T) {
@@ -100,6 +105,11 @@ func testPostgresFormats(t *testing.T, s *dumpServer) {
 		s.ask(t, "SELECT pg_create_logical_replication_slot('changes', 'pgoutput')", "-U", "postgres")
 		s.refuses(t, plain, "pg_drop_replication_slot('changes')")
 		s.ask(t, "SELECT pg_drop_replication_slot('changes')", "-U", "postgres")
+	})
+	t.Run("revocations that name another server's objects", func(t *testing.T) {
+		s.imports(t, `CREATE FUNCTION f() RETURNS int RETURN 1; REVOKE EXECUTE ON FUNCTION f FROM anon, public; REVOKE ALL ON FUNCTION f() FROM rdsadmin;
+			REVOKE ALL ON FUNCTION pg_catalog.missing() FROM PUBLIC; REVOKE ALL ON FUNCTION auth.uid() FROM PUBLIC; REVOKE ALL ON FUNCTION f(missing) FROM PUBLIC;`, 0)
+		s.want(t, "SELECT f(), has_function_privilege('public', 'f()', 'EXECUTE')", "1|f")
 	})
 	t.Run("the locale provider is kept, and the owner's search path is ignored", func(t *testing.T) {
 		s.ask(t, "CREATE DATABASE icu OWNER app TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-u-kn'", asSuperuser("postgres")...)

@@ -3,6 +3,7 @@ package dump
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -95,6 +96,9 @@ var (
 		`SET (default_tablespace|transaction_timeout)\b`, // the latter is unknown before version 17
 		`(CREATE|ALTER|COMMENT ON) EVENT TRIGGER [^']*\b_heroku"?\.`,
 	)
+	// The groups are the statement up to its list of roles, and the rest.
+	postgresRevokePublic = statementPattern(`(REVOKE (?:ALL|ALL PRIVILEGES|EXECUTE) ON (?:ALL )?(?:FUNCTION|PROCEDURE|ROUTINE)S?\b(?:"[^"]*"|[^"])+\bFROM )` +
+		`((?:` + postgresName + `\s*,\s*)*(?:PUBLIC|"public")[\s,;].*)`)
 	postgresUserMapping = statementPattern(`\w+ USER MAPPING `)
 	postgresCleanup     = statementPattern(`(DROP |ALTER |CREATE OR REPLACE VIEW |SELECT pg_catalog\.lo_unlink\()`)
 	postgresSchema      = statementPattern(`CREATE SCHEMA (?:IF NOT EXISTS )?(` + postgresName + `)(?: AUTHORIZATION ` + postgresName + `)?\s*;$`)
@@ -116,9 +120,15 @@ const (
 func (*postgresDialect) comment([]byte) error { return nil }
 
 func (d *postgresDialect) statement(text string) (string, error) {
-	switch {
-	case strings.HasPrefix(text, "INSERT "):
+	if strings.HasPrefix(text, "INSERT ") {
 		return text, nil
+	}
+	if m := postgresRevokePublic.FindStringSubmatch(text); m != nil {
+		// The function, its schema or an argument's type may exist only on the other server. No name can contain the random quote.
+		return fmt.Sprintf("DO $_%s$ BEGIN %sPUBLIC; EXCEPTION WHEN undefined_function OR invalid_schema_name OR undefined_object THEN END $_%[1]s$;%[3]s",
+			rand.Text(), m[1], lineBreaks(m[2])), nil
+	}
+	switch {
 	case postgresOmitted.MatchString(text) && !postgresUserMapping.MatchString(text):
 		return "", nil
 	case d.cleaning && postgresCleanup.MatchString(text): // from pg_dump --clean; it would fail in the new database
@@ -131,7 +141,7 @@ func (d *postgresDialect) statement(text string) (string, error) {
 		d.copier.escapes = strings.EqualFold(m[1], "off")
 	}
 	if m := postgresSchema.FindStringSubmatch(text); m != nil {
-		return "CREATE SCHEMA IF NOT EXISTS " + m[1] + ";" + strings.Repeat("\n", strings.Count(text, "\n")), nil
+		return "CREATE SCHEMA IF NOT EXISTS " + m[1] + ";" + lineBreaks(text), nil
 	}
 	if m := postgresExtension.FindStringSubmatch(text); m != nil {
 		// The owner gets a trusted extension, as if it had created it. Any other stays the superuser's, with its functions.
@@ -148,7 +158,7 @@ func (d *postgresDialect) command(line string) (string, error) {
 		return "", d.database.use(m[1])
 	}
 	if m := psqlEncoding.FindStringSubmatch(line); m != nil {
-		return "SET client_encoding = '" + m[1] + "';" + strings.Repeat("\n", strings.Count(line, "\n")), nil
+		return "SET client_encoding = '" + m[1] + "';" + lineBreaks(line), nil
 	}
 	if !psqlHarmless.MatchString(line) {
 		return "", errs.New(errs.InvalidArchive, "the file contains the psql command %s", errs.Clip(strings.Fields(line)[0])).WithHint("remove it from the file")

@@ -98,9 +98,12 @@ func (c *sqlCopier) rewrite(f func(string) (string, error)) error {
 	}
 	old := string(c.held)
 	text, err := f(old)
-	c.held = append(c.held[:0], cmp.Or(text, strings.Repeat("\n", strings.Count(old, "\n")))...)
+	c.held = append(c.held[:0], cmp.Or(text, lineBreaks(old))...)
 	return err
 }
+
+// lineBreaks returns only the line breaks of a text.
+func lineBreaks(text string) string { return strings.Repeat("\n", strings.Count(text, "\n")) }
 
 // statement takes everything up to and including the delimiter.
 func (c *sqlCopier) statement() error {
