@@ -85,7 +85,10 @@ func statementPattern(alternatives ...string) *regexp.Regexp {
 	return regexp.MustCompile(`^(?is:` + strings.ReplaceAll(strings.Join(alternatives, "|"), " ", `\s+`) + `)`)
 }
 
-const postgresName = `(?:"(?:[^"]|"")+"|[\w$[:^ascii:]]+)`
+const (
+	postgresName = `(?:"(?:[^"]|"")+"|[\w$[:^ascii:]]+)`
+	postgresGap  = `(?:\s|--[^\n]*\n|/\*[^*]*\*+(?:[^*/][^*]*\*+)*/)` // white space or a comment
+)
 
 var (
 	postgresOmitted = statementPattern(
@@ -99,6 +102,9 @@ var (
 	// The groups are the statement up to its list of roles, and the rest.
 	postgresRevokePublic = statementPattern(`(REVOKE (?:ALL|ALL PRIVILEGES|EXECUTE) ON (?:ALL )?(?:FUNCTION|PROCEDURE|ROUTINE)S?\b(?:"[^"]*"|[^"])+\bFROM )` +
 		`((?:` + postgresName + `\s*,\s*)*(?:PUBLIC|"public")[\s,;].*)`)
+	// These end like a change of owner, but rename something called "owner", or have other actions first.
+	postgresRenameOwner = statementPattern(`ALTER \w+ .*\S RENAME` + postgresGap + `+(?:(?:COLUMN|CONSTRAINT|ATTRIBUTE)` + postgresGap + `+)?owner TO `)
+	postgresOwnerLast   = statementPattern(`(ALTER .*),(` + postgresGap + `*OWNER TO ` + postgresName + `\s*);$`)
 	postgresUserMapping = statementPattern(`\w+ USER MAPPING `)
 	postgresCleanup     = statementPattern(`(DROP |ALTER |CREATE OR REPLACE VIEW |SELECT pg_catalog\.lo_unlink\()`)
 	postgresSchema      = statementPattern(`CREATE SCHEMA (?:IF NOT EXISTS )?(` + postgresName + `)(?: AUTHORIZATION ` + postgresName + `)?\s*;$`)
@@ -128,8 +134,11 @@ func (d *postgresDialect) statement(text string) (string, error) {
 		return fmt.Sprintf("DO $_%s$ BEGIN %sPUBLIC; EXCEPTION WHEN undefined_function OR invalid_schema_name OR undefined_object THEN END $_%[1]s$;%[3]s",
 			rand.Text(), m[1], lineBreaks(m[2])), nil
 	}
+	if m := postgresOwnerLast.FindStringSubmatch(text); m != nil {
+		text = m[1] + lineBreaks(m[2]) + ";"
+	}
 	switch {
-	case postgresOmitted.MatchString(text) && !postgresUserMapping.MatchString(text):
+	case postgresOmitted.MatchString(text) && !postgresUserMapping.MatchString(text) && !postgresRenameOwner.MatchString(text):
 		return "", nil
 	case d.cleaning && postgresCleanup.MatchString(text): // from pg_dump --clean; it would fail in the new database
 		return "", nil

@@ -27,6 +27,9 @@ func rewritten(isMariaDB, marked bool, script string) (string, error) {
 // In these scripts, the parts between « and » are omitted, apart from their line breaks.
 var postgresScripts = []string{
 	"CREATE TABLE t (); «ALTER TABLE public.t OWNER TO \"old; one\";» «GRANT ALL\nON t TO x;» SELECT 1;",
+	"ALTER TABLE pets RENAME COLUMN owner TO owner_id; alter table pets rename owner to o; ALTER TYPE t RENAME ATTRIBUTE /* a */ owner TO o;",
+	"«ALTER SCHEMA rename OWNER TO x;»«ALTER TABLE public.rename OWNER TO x;»«alter function f(a int, b int) owner to x;»",
+	"ALTER TABLE pets ADD UNIQUE (name)«, OWNER TO app»; ALTER TABLE pets ADD a text DEFAULT 'a'«, -- last\n owner to \"a, b\"\n»;",
 	"«revoke all on t from x;»«ALTER DEFAULT PRIVILEGES FOR ROLE x GRANT ALL ON TABLES TO y;»«SET SESSION AUTHORIZATION 'x';»",
 	"«DROP DATABASE shop;»\n«CREATE DATABASE shop;»\n«\\connect shop\n»«\\restrict abc\n»«CREATE ROLE x;»CREATE USER MAPPING FOR public SERVER s;",
 	"«SET transaction_timeout = 0;» SET statement_timeout = 0; «CREATE SUBSCRIPTION s CONNECTION 'host=old' PUBLICATION p;»",
