@@ -198,6 +198,12 @@ func TestRedisDumpsAndImports(t *testing.T) {
 			if wrong.refuses(t, own, "NOAUTH"); wrong.Dump(t.Context(), io.Discard) == nil {
 				t.Error("dumped with a wrong password")
 			}
+			s.ask(t, "SETRANGE large 8000000 x")
+			large := s.dump(t)
+			s.ask(t, "DEL large\nCONFIG SET maxmemory 6mb maxmemory-policy allkeys-lru")
+			if _, err := s.tryImport(t.Context(), true, strings.NewReader(large)); err == nil || !strings.Contains(err.Error(), "maxmemory is 6291456 bytes") {
+				t.Errorf("got %v for a dump that exceeds maxmemory", err)
+			}
 			s.want(t, "GET a", "2")
 
 			var directory string

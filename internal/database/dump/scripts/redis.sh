@@ -116,6 +116,11 @@ step_switch() {
 	} >"$work/log" 2>&1 &
 	trap 'temporary shutdown nosave || true' EXIT
 	await loaded
+	# The server ignores its limit while it replicates, and would evict keys or refuse writes afterwards.
+	required=$(temporary info memory | tr -d '\r' | sed -n 's/^used_memory://p')
+	limit=$(info memory maxmemory)
+	[ "${limit:-0}" = 0 ] || [ "${required:?}" -le "$limit" ] ||
+		fail "the dump requires $((required / 1048576 + 1)) MiB of memory ($required bytes), but maxmemory is $limit bytes. Increase maxmemory. The database is unchanged."
 	masterauth=$(config masterauth)
 	trap 'temporary shutdown nosave || true; detach' EXIT
 	printf %s "$KONTIKI_IMPORT_PASSWORD" | ok -x config set masterauth
