@@ -150,6 +150,13 @@ func TestMariaDBDumpsAndImports(t *testing.T) {
 	if err := s.withVariables("MARIADB_ROOT_PASSWORD=wrong", "MARIADB_PASSWORD=wrong").Dump(t.Context(), io.Discard); err == nil || !strings.Contains(err.Error(), "Access denied") {
 		t.Errorf("got %v for a wrong password", err)
 	}
+
+	s.ask(t, "CREATE TABLE lossy (mood enum('😀', 'none')); INSERT INTO lossy VALUES ('😀'), ('😀'), ('😀'), ('😀'); CREATE VIEW moods AS SELECT * FROM lossy")
+	s.log.Reset()
+	lossy := s.dump(t)
+	s.wantWarnings(t, "do not use InnoDB", "loses those values: lossy.mood\n")
+	s.imports(t, lossy, 5)
+	s.wantWarnings(t, "'mood' at row 1", "'mood' at row 2", "'mood' at row 3", "--event-scheduler")
 }
 
 func TestMariaDBImportsAfterOrdinaryMistakes(t *testing.T) {

@@ -65,6 +65,10 @@ step_dump() {
 	sql --database="$live" >&2 <<'SQL'
 SELECT concat('warning: the dump may be inconsistent if these tables are written meanwhile, because they do not use InnoDB: ', group_concat(table_name ORDER BY table_name SEPARATOR ', '))
 FROM information_schema.tables WHERE table_schema = database() AND engine <> 'InnoDB' HAVING count(*) > 0;
+SELECT concat('warning: the dump has ? for each 4-byte character, such as an emoji, in the definition of an ENUM or SET. If these columns have any, correct them in the file, or an import loses those values: ',
+	group_concat(table_name, '.', column_name ORDER BY table_name, column_name SEPARATOR ', ' LIMIT 5), if(count(*) > 5, ', ...', ''))
+FROM information_schema.columns WHERE table_schema = database() AND data_type IN ('enum', 'set') AND column_type LIKE '%?%' AND character_set_name RLIKE '^utf(8mb4|16|32)'
+	AND table_name IN (SELECT table_name FROM information_schema.tables WHERE table_schema = database() AND table_type <> 'VIEW') HAVING count(*) > 0;
 SQL
 	warn_of_others "$(other_databases)"
 	before=$(columns) # the dump's transaction does not isolate it from changes to the schema
@@ -129,7 +133,11 @@ GRANT ALL ON kontiki_import.* TO kontiki_import@localhost;
 SET GLOBAL max_allowed_packet = 1073741824;
 SQL
 	user=kontiki_import MYSQL_PWD=$KONTIKI_IMPORT_PASSWORD
-	sql --database=kontiki_import >/dev/null
+	# A dump turns strict mode off, so a value that does not fit causes only a warning. The last line is the result.
+	report=$({ sql --database=kontiki_import --show-warnings && echo loaded || printf '\nfailed\n'; } |
+		sed -nE -e '$p' -e 's/^Warning \(Code (1264|1265|1366)\): /warning: the import changed a value that does not fit its column: /p' | sed '4,${$!d;}')
+	[ "${report%loaded}" != "$report" ] || exit 1
+	printf %s "${report%loaded}" >&2
 }
 
 step_scheduler() {
