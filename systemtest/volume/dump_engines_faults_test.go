@@ -75,6 +75,7 @@ func TestMariaDBDumpsAndImports(t *testing.T) {
 	s.imports(t, gzipped(foreign), 4)
 	check(t)
 
+	s.sh(t, root+"mariadb -e 'CREATE USER caller; GRANT EXECUTE ON PROCEDURE shop.slash TO caller'")
 	own := s.dump(t)
 	if !strings.Contains(s.log.String(), "do not use InnoDB: old 'log'") {
 		t.Error("there is no warning about the MyISAM table")
@@ -123,6 +124,9 @@ func TestMariaDBDumpsAndImports(t *testing.T) {
 	}
 	s.ask(t, "DROP TABLE late")
 	check(t)
+	if got := s.sh(t, "mariadb -ucaller -NBr shop -e 'CALL slash(); SELECT @@automatic_sp_privileges'"); got != "\\\n1\n" {
+		t.Errorf("got %q as a user with a grant on the procedure", got)
+	}
 
 	// A switch that ends after the exchange leaves the previous tables, and no import removes them.
 	interrupted := s.withVariables()

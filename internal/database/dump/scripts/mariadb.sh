@@ -182,9 +182,10 @@ repair_defaults() {
 switch() {
 	as_root
 	read_only=$(sql -e 'SELECT @@global.read_only')
-	trap 'sql -e "SET GLOBAL read_only = $read_only"' EXIT
+	automatic=$(sql -e 'SELECT @@global.automatic_sp_privileges') # while it is on, dropping a routine deletes all grants on it
+	trap 'sql -e "SET GLOBAL read_only = $read_only, GLOBAL automatic_sp_privileges = $automatic"' EXIT
 	disconnect "BINARY db = BINARY $(literal "$live")"
-	apply 'SET GLOBAL read_only = 1;'
+	apply 'SET GLOBAL read_only = 1, GLOBAL automatic_sp_privileges = 0;'
 	disconnect "BINARY db = BINARY $(literal "$live")"
 	finished='DROP TABLE kontiki_replaced.kontiki_switching;'
 	apply 'CREATE TABLE kontiki_replaced.kontiki_switching (unused int);'
