@@ -155,10 +155,10 @@ func TestMariaDBDumpsAndImports(t *testing.T) {
 		t.Errorf("got %v for a wrong password", err)
 	}
 
-	s.ask(t, "CREATE TABLE lossy (mood enum('😀', 'none')); INSERT INTO lossy VALUES ('😀'), ('😀'), ('😀'), ('😀'); CREATE VIEW moods AS SELECT * FROM lossy")
+	s.ask(t, "CREATE TABLE lossy (mood enum('😀', 'none'), weight float, price float(10, 2)); INSERT INTO lossy (mood) VALUES ('😀'), ('😀'), ('😀'), ('😀'); CREATE VIEW moods AS SELECT * FROM lossy")
 	s.log.Reset()
 	lossy := s.dump(t)
-	s.wantWarnings(t, "do not use InnoDB", "loses those values: lossy.mood\n")
+	s.wantWarnings(t, "do not use InnoDB", "loses those values: lossy.mood\n", "six significant digits: lossy.weight\n")
 	s.imports(t, lossy, 5)
 	s.wantWarnings(t, "'mood' at row 1", "'mood' at row 2", "'mood' at row 3", "--event-scheduler")
 }

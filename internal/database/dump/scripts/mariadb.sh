@@ -69,6 +69,10 @@ SELECT concat('warning: the dump has ? for each 4-byte character, such as an emo
 	group_concat(table_name, '.', column_name ORDER BY table_name, column_name SEPARATOR ', ' LIMIT 5), if(count(*) > 5, ', ...', ''))
 FROM information_schema.columns WHERE table_schema = database() AND data_type IN ('enum', 'set') AND column_type LIKE '%?%' AND character_set_name RLIKE '^utf(8mb4|16|32)'
 	AND table_name IN (SELECT table_name FROM information_schema.tables WHERE table_schema = database() AND table_type <> 'VIEW') HAVING count(*) > 0;
+SELECT concat('warning: the dump rounds these FLOAT columns to six significant digits: ',
+	group_concat(table_name, '.', column_name ORDER BY table_name, column_name SEPARATOR ', ' LIMIT 5), if(count(*) > 5, ', ...', ''))
+FROM information_schema.columns WHERE table_schema = database() AND data_type = 'float' AND numeric_scale IS NULL
+	AND table_name IN (SELECT table_name FROM information_schema.tables WHERE table_schema = database() AND table_type <> 'VIEW') HAVING count(*) > 0;
 SQL
 	warn_of_others "$(other_databases)"
 	before=$(columns) # the dump's transaction does not isolate it from changes to the schema
