@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -135,9 +136,9 @@ func TestPointInTimeRecoveryOutlivesTheCluster(t *testing.T) {
 	})
 }
 
-// restoreOlderBackup restores the cluster from a backup that predates the database that create starts, after that has committed
-// ten orders that are only in its WAL. It returns once the volume is restored.
-func restoreOlderBackup(t *testing.T, beforeBackup, create func(archived)) archived {
+// loseCluster restores the cluster from a backup that predates the database that create starts, after that has committed
+// ten orders that are only in its WAL.
+func loseCluster(t *testing.T, beforeBackup, create func(archived)) archived {
 	o := harness.SeparateHosts(t, 1)
 	o.Unprivileged = false
 	a := startArchived(t, o)
@@ -149,25 +150,88 @@ func restoreOlderBackup(t *testing.T, beforeBackup, create func(archived)) archi
 	a.awaitCopy("S3", a.insert(1, 10))
 	a.Nodes[0].Kill(t)
 	a.Restore(t, backup[0], backup[2], nil)
-	await := func(what string, ok func(api.Volume) bool) {
-		harness.Await(t, what, 3*time.Minute, func() error {
-			volumes, err := a.Client(t).Volumes(t.Context(), "shop")
-			if err != nil || len(volumes.Items) != 1 || !ok(volumes.Items[0]) {
-				return fmt.Errorf("the volumes are %+v: %v", volumes, err)
-			}
-			return nil
-		})
-	}
-	await("the restore waits for the database's image", func(v api.Volume) bool { return strings.Contains(v.RestoreError, "cannot pull") })
+	return a
+}
+
+func (a archived) awaitVolume(what string, ok func(api.Volume) bool) {
+	harness.Await(a.t, what, 3*time.Minute, func() error {
+		volumes, err := a.Client(a.t).Volumes(a.t.Context(), "shop")
+		if err != nil || len(volumes.Items) != 1 || !ok(volumes.Items[0]) {
+			return fmt.Errorf("the volumes are %+v: %v", volumes, err)
+		}
+		return nil
+	})
+}
+
+// provideImage loads the database's image, and waits until the volume is restored.
+func (a archived) provideImage() {
+	harness.ImportImage(a.t, a.Engines[0], "postgres", archivedImage)
+	a.awaitVolume("the volume is restored", func(v api.Volume) bool { return v.Status == api.VolumeUnused })
+}
+
+// restoreOlderBackup is like loseCluster, but returns once the volume is restored.
+func restoreOlderBackup(t *testing.T, beforeBackup, create func(archived)) archived {
+	a := loseCluster(t, beforeBackup, create)
+	a.awaitVolume("the restore waits for the database's image", func(v api.Volume) bool { return strings.Contains(v.RestoreError, "cannot pull") })
 	harness.Await(t, "an alert", 3*time.Minute, func() error {
 		if out, _ := a.Command(t, "alerts").Output(); !strings.Contains(string(out), "cannot pull") {
 			return fmt.Errorf("the alerts are %s", out)
 		}
 		return nil
 	})
-	harness.ImportImage(t, a.Engines[0], "postgres", archivedImage)
-	await("the volume is restored", func(v api.Volume) bool { return v.Status == api.VolumeUnused })
+	a.provideImage()
 	return a
+}
+
+// The WAL cannot be replayed without the image, so the migration must wait until the user has followed the messages.
+func TestPointInTimeRecoveryOfADatabaseWhoseImageWasBuilt(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	const database = `volumes: {data: {}}
+services:
+  db:
+    build: .
+    environment: {POSTGRES_USER: app, POSTGRES_PASSWORD: secret, KONTIKI_DATABASE_PASSWORD: secret}
+    volumes: ["data:/var/lib/postgresql/data"]
+    x-kontiki: {postgres: archived}
+`
+	const migration = `  migrate:
+    image: ` + archivedImage + `
+    entrypoint: [psql, "postgres://app:secret@db/app", -c, "INSERT INTO orders SELECT count(*) + 1 FROM orders"]
+    depends_on: [db]
+    x-kontiki: {one_shot: true}
+`
+	dir := t.TempDir()
+	deploy := func(compose string) []string {
+		for name, content := range map[string]string{"compose.yaml": compose, "Dockerfile": "FROM " + archivedImage + "\nENV BUILT=1\n"} {
+			if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return []string{"deploy", dir, "--project", "shop", "--yes"}
+	}
+	a := loseCluster(t, func(archived) {}, func(a archived) {
+		a.CLI(t, deploy(database)...)
+		a.createOrders()
+	})
+	a.provideImage()
+	wantRefused := func(hint string) {
+		t.Helper()
+		cmd := a.Command(t, deploy(database+migration)...)
+		cmd.Stderr = nil
+		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), hint) {
+			t.Fatalf("the deployment returned %v:\n%s", err, out)
+		}
+	}
+	wantRefused("deploy only the database")
+	a.CLI(t, deploy(database)...)
+	wantRefused("`kontiki db status shop db` prints")
+	command := regexp.MustCompile(`db restore shop db --at \S+ --switch`).FindString(a.messages("db", "status", "shop", "db"))
+	a.CLI(t, append(strings.Fields(command), "--yes")...)
+	a.CLI(t, deploy(database+migration)...)
+	a.wantOrders("shop", "{[1,12)}")
 }
 
 // No application starts without the database, and that has the commits from after its last snapshot.
