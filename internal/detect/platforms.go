@@ -76,6 +76,9 @@ func (p *project) flyConfig() (c platformConfig) {
 		Services  []service
 	}
 	text := p.read("fly.toml")
+	if empty := find(`^(processes *= *\[\])`, text); empty != "" { // earlier versions of fly launch wrote this instead of a table
+		text = strings.Replace(text, empty, "", 1)
+	}
 	if p.output != "" || len(text) > maxTOMLSize || toml.Unmarshal([]byte(text), &fly) != nil {
 		return c
 	}

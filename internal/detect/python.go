@@ -239,16 +239,19 @@ func (p *project) pythonApplication(uses func(string) bool) {
 	server := map[string]string{"Flask": "gunicorn --bind 0.0.0.0:$PORT ", "FastAPI": "uvicorn --host 0.0.0.0 --port $PORT "}[framework]
 	files := p.glob("wsgi.py", "asgi.py", "app.py", "main.py", "*.py", "app/*.py", "src/*.py", "*/main.py", "*/app.py", "*/server.py", "*/__init__.py", "src/*/main.py", "src/*/app.py", "src/*/__init__.py", "src/*/*.py")
 	files = slices.DeleteFunc(files, func(name string) bool { return server == "" || strings.Contains(name, "test") })
-	factory := ""
+	var factory, required string
 	for _, name := range files[:min(len(files), 100)] {
 		text := p.read(name)
 		if variable := find(`^(\w+)(?:\s*:\s*[\w.]+)?\s*=\s*(?:\w+\.)?(?:Flask|FastAPI|create_app\w*|get_app\w*)\(`, text); variable != "" {
 			p.start, p.startFrom = server+quote(p.pythonModule(name)+":"+variable), name
 			return
 		}
-		if strings.Contains(text, "def create_app(") {
-			factory = cmp.Or(factory, name)
+		if factory == "" && strings.Contains(text, "def create_app(") {
+			factory, required = name, find(`^def create_app\(\s*(\w+)\s*(?::[^=,)\[]+)?[,)]`, text)
 		}
+	}
+	if required != "" {
+		p.warn("create_app in %s requires the argument %s, so the start command will fail. Give it a default, or set build.start", factory, required)
 	}
 	main := p.first("streamlit_app.py", "main.py", "app.py", "server.py")
 	switch dash := find(`^(\w+)\s*=\s*app\.server\b`, p.read(main)); {

@@ -262,7 +262,19 @@ func TestFlyConfigIsReported(t *testing.T) {
 		"not applied": {fly, []string{`["data:/data"]`, "to: node migrate.js", `add "jobs: node jobs.js" to a Procfile`, "variables ADMIN with", `!"site:`, "!VOLUME"}},
 		"after the fixes": {fly + files("kontiki.yaml", `volumes: ["data:/data"]`, "Procfile", "web: node app.js\njobs: node jobs.js\nrelease: node migrate.js"),
 			[]string{"not done so, set the variables ADMIN"}},
-		"invalid": {expressWith("") + files("fly.toml", "["), []string{"start command", "!fly.toml"}},
+		"empty processes": {expressWith("") + files("fly.toml", "processes = []\n[mounts]\ndestination = '/db'"), []string{"fly.toml is not applied", "/db"}},
+		"invalid":         {expressWith("") + files("fly.toml", "["), []string{"start command", "!fly.toml"}},
+	})
+}
+
+func TestAFactoryMustWorkWithoutArguments(t *testing.T) {
+	flask := func(parameters string) string {
+		return files("requirements.txt", "flask", "app.py", "def create_app("+parameters+"):\n    pass")
+	}
+	checkCases(t, map[string]productionCase{
+		"required": {flask("\n    root: str, debug=False"), []string{"requires the argument root"}},
+		"default":  {flask("config: dict[str, str] = None"), []string{"create_app()", "!requires the argument"}},
+		"none":     {flask(""), []string{"create_app()", "!requires the argument"}},
 	})
 }
 
