@@ -334,7 +334,9 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 				v.Discarded = with(v.Discarded, name)
 			}
 		}
-		r.Substitute = len(v.Discarded) == len(b.Existing)
+		if r.Substitute = len(v.Discarded) == len(b.Existing); !r.Substitute && t.has(feature.Recovery) {
+			v.ReplacedBy = r.Origin()
+		}
 		r.Phase, r.Previous = RestoreSnapshotting, t.addSnapshot(v)
 	case r.Phase == RestoreSnapshotting && s.VolumeSnapshot(p.Name, r.Previous).Status != SnapshotComplete && !t.has(feature.Recovery):
 		r.Phase, r.Error = RestoreFailed, "cannot snapshot the current data: "+s.VolumeSnapshot(p.Name, r.Previous).Error

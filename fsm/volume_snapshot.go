@@ -78,6 +78,8 @@ type VolumeSnapshot struct {
 	OtherS3 []string `json:"other_s3,omitempty" level:"9,optional"`
 	// Recovered is set for a snapshot that holds a database as it was at an earlier time; see DatabaseRecover.
 	Recovered *PointInTime `json:"recovered,omitempty" level:"9,optional"`
+	// ReplacedBy is set for the snapshot of the data that a restore or import replaces; see Restore.Origin.
+	ReplacedBy string `json:"replaced_by,omitempty" level:"9,optional"`
 	// AfterMigration is the ID of the last workload that had run a migration and gone live when the snapshot was created.
 	AfterMigration string `json:"-" cbor:"after_migration,omitempty" level:"9,optional"`
 	// WrittenBy has the Project.VolumeWriters of the volumes when the snapshot was created.

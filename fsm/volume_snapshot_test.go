@@ -489,6 +489,9 @@ func TestReplacedDataOutlivesFurtherAttemptsForAWeek(t *testing.T) {
 	for range 6 {
 		l.replaceData(restoreOf(1))
 	}
+	if got := l.State().VolumeSnapshot("db", 2).ReplacedBy; got != "snapshot 1" {
+		t.Errorf("the first data was replaced by %q", got)
+	}
 	for _, days := range []fsm.Time{3, 8} {
 		l.Must(t, fsm.ClusterUptime{Uptime: fsm.Millis(days * 24 * oneHour)}, fsm.SnapshotCreate{Project: "db"})
 		l.finish(fsm.Now()+days*24*oneHour, "")

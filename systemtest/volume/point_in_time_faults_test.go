@@ -210,7 +210,7 @@ services:
 				t.Fatal(err)
 			}
 		}
-		return []string{"deploy", dir, "--project", "shop", "--yes"}
+		return []string{"deploy", dir, "-f", "compose.yaml", "--project", "shop", "--yes"}
 	}
 	a := loseCluster(t, func(archived) {}, func(a archived) {
 		a.CLI(t, deploy(database)...)

@@ -118,11 +118,14 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 		r.app.Notice("warning: cannot check this machine for newer volumes of the former nodes: %s", errs.From(unchecked).Message)
 	}
 	warnOfFormerResources(r.app, m.Cluster, cfg.DockerHost, former)
+	contextFlag := ""
 	if r.drill {
+		contextFlag = " --context drill"
 		r.app.Warn("applications and their jobs run with the original variables. Before you start the node, block its access to outside databases and services")
+		r.app.Notice("To end the drill, stop the node, run kontiki node cleanup --data %s --volumes, and delete that directory.", config.ShellQuote(cfg.DataDir))
 	}
 	if drillSnapshots != "" {
-		r.app.Notice("The drill writes its snapshots to %s. When you have finished, stop the node and delete only that directory.", drillSnapshots)
+		r.app.Notice("Then delete the drill's snapshots, and nothing else in the bucket: %s", drillSnapshots)
 	}
 	if r.app.JSON {
 		out := map[string]any{"backup": m, "node": id.NodeID, "server": server, "fingerprint": id.Fingerprint}
@@ -146,8 +149,8 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 	r.app.Say(`
 restored cluster %s with node %s
   next: %s
-  then, with an existing token: kontiki context set --server %s --ca %s --token-file -
-  or, if you have none: kontiki token create <name> --data %s`, m.Cluster, id.NodeID, r.node.StartCommand(), server, id.Fingerprint, config.ShellQuote(cfg.DataDir))
+  then, with an existing token: kontiki context set%s --server %s --ca %s --token-file -
+  or, if you have none: kontiki token create <name> --data %s`, m.Cluster, id.NodeID, r.node.StartCommand(), contextFlag, server, id.Fingerprint, config.ShellQuote(cfg.DataDir))
 	r.app.Say("  then: tokens, users and the CA are as of the backup; repeat any later revocation or password change")
 	sayHowToStart(r.app, stopped)
 	for _, v := range missing {

@@ -179,6 +179,11 @@ func showSnapshots(a *cli.App, project string, all api.Snapshots) error {
 			a.Say("Snapshot %d has the data that it replaced.", r.Previous)
 		}
 	}
+	for _, s := range slices.Backward(all.Items) {
+		if s.ReplacedBy != "" && s.Status == fsm.SnapshotComplete && (all.Restore == nil || s.Number != all.Restore.Previous) {
+			a.Say("Snapshot %d has the data from before an earlier restore of %s, %s.", s.Number, s.ReplacedBy, cli.Age(s.CreatedAt))
+		}
+	}
 	return nil
 }
 

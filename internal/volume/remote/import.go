@@ -378,8 +378,12 @@ func chooseGeneration(ctx context.Context, all directory, c *fsm.Cluster, wanted
 		}
 	}
 	if ambiguous {
+		hint := "use --generation to select the set that has the current data"
+		if names[0] == c.FormerGeneration {
+			hint = "if this is production's backup, and the later restores were drills, add --generation " + names[0] + ". Otherwise select the set that has the current data"
+		}
 		return "", errs.New(errs.Conflict, "cannot choose which snapshots to import: the bucket has several generations (sets of snapshots) from earlier cluster restores: %s", strings.Join(choices, ", ")).
-			WithField("generation").WithHint("use --generation to select the set that production wrote last")
+			WithField("generation").WithHint("%s", hint)
 	}
 	return names[0], nil
 }
@@ -395,5 +399,5 @@ func describeGeneration(c *fsm.Cluster, name string, written time.Time) string {
 	default:
 		origin = "; used before the backup's cluster was itself restored, which may have been a drill"
 	}
-	return fmt.Sprintf("%s (last written %s%s)", name, written.UTC().Format("2006-01-02 15:04 UTC"), origin)
+	return fmt.Sprintf("%s (last snapshot %s%s)", name, written.UTC().Format("2006-01-02 15:04 UTC"), origin)
 }
