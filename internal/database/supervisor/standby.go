@@ -218,7 +218,11 @@ func (m *member) observeStandby(ctx context.Context, p probe) error {
 		now.at = time.Now()
 		m.progress = now
 	}
-	if time.Since(m.progress.at) > limit && (err != nil || v[1] == "") {
+	// A receiver that has been connected, but stuck, may reconnect and catch up.
+	if err == nil && v[1] != "" && time.Since(m.progress.at) > limit/2 {
+		m.progress.at = time.Now().Add(-limit / 2)
+	}
+	if time.Since(m.progress.at) > limit {
 		return damaged("cannot stream from the primary, which may have removed the WAL that it needs")
 	}
 	if err != nil {
