@@ -79,7 +79,8 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 	if len(names) == 0 && len(jobs) > 0 {
 		return nil, nil
 	}
-	if t.has(feature.SafetySnapshots) && !old.Stopped() { // retention spares the snapshots from before a stop, so it must also run between stops
+	if t.has(feature.SafetySnapshots) && !old.Stopped() && s.SnapshotPolicy(old).Enabled() {
+		// Retention spares the snapshots from before a stop, so it must also run between stops.
 		var nodes []string
 		for _, v := range s.VolumeSnapshots(old.Name) {
 			nodes = with(nodes, v.Node)

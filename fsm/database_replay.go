@@ -103,7 +103,8 @@ func (t *tx) incompleteReplay(project string, r Restore, volume string) *Incompl
 		case r.Recovery && p.awaitsReplay(volume) && (v == nil || v.Number == cmp.Or(earlier.Newer, earlier.Snapshot) || v.WrittenBy[volume].Restored):
 			return earlier
 		// A snapshot from since then, such as the one before a refused deployment, lacks the same commits.
-		case !r.Recovery && r.Source == "" && earlier.Snapshot != 0 && v != nil && v.Recovered == nil && v.Trigger != SnapshotStale && v.CreatedAt >= earlier.RestoredAt:
+		case !r.Recovery && r.Source == "" && earlier.Snapshot != 0 && v != nil && v.Recovered == nil && v.Trigger != SnapshotStale && v.CreatedAt >= earlier.RestoredAt &&
+			v.Number > cmp.Or(earlier.Newer, earlier.Snapshot):
 			return earlier
 		}
 	}

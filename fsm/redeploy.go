@@ -41,7 +41,7 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	if s.Settings().IsolateProjects && live != nil && !live.OnSharedBridge() && d.OnSharedBridge() && !d.Spec.Network.Shared {
 		d.Spec.Network.Private = true // the target is older than the project's isolation
 	}
-	if live != nil && s.Has(feature.DefaultSnapshots) && !(promotes && d.Spec.Snapshots.Enabled()) {
+	if live != nil && s.Has(feature.DefaultSnapshots) && !(promotes && d.protectsLike(live)) {
 		d.keepProtection(p, live)
 	}
 	if live != nil && b.KeepVariables && !b.Variables && !promotes {

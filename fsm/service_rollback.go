@@ -30,7 +30,7 @@ func (s *State) rebuild(p *Project, target *Deployment, id string) (*Deployment,
 			d.Spec.Edge.Access = live.Spec.Edge.Access
 		}
 		if target.Preview && s.Has(feature.PreviewPromotion) {
-			if !d.Spec.Snapshots.Enabled() {
+			if !d.protectsLike(live) {
 				d.keepProtection(p, live)
 			}
 			if slices.ContainsFunc(s.Workloads(target), func(w *Deployment) bool { return w.Spec.Build.Auto }) { // a compose file declares its own
@@ -182,6 +182,11 @@ func (s *State) checkAutomaticDatabases(d *Deployment, earlier []string) error {
 	for _, old := range s.Workloads(target) {
 		if attached && old.DatabaseEngine() != "" && old.mountsAny(earlier) {
 			return errs.New(errs.Conflict, "the rollback would return to the former database in %s", old.DisplayName())
+		}
+		for _, live := range s.ActiveWorkloads(p) { // only a service of the same name would be kept running
+			if live.Attached == "" && s.Workload(target, live.Service) == nil && !old.OneShot && changesSupervision(live, old) && live.Spec.SharesVolume(old.Spec) {
+				return errs.New(errs.Conflict, "the rollback would end the replication or the WAL archive of %s", live.DisplayName())
+			}
 		}
 		// The rollback keeps such a database running, with the password that its supervisor has applied.
 		live := s.ActiveFor(old)

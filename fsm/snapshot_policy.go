@@ -82,7 +82,12 @@ func (p *Project) SnapshotsByDefault(spec Spec) bool {
 	return p.DefaultSnapshots && !spec.Snapshots.Enabled() && !spec.Snapshots.Off
 }
 
-// keepProtection makes a rollback, or the promotion of a preview without a schedule, keep the live deployment's snapshot schedule
+// protectsLike reports whether a preview has a snapshot schedule, and automatic failover if the live deployment has.
+func (d *Deployment) protectsLike(live *Deployment) bool {
+	return d.Spec.Snapshots.Enabled() && (d.Spec.Failover.Enabled() || !live.Spec.Failover.Enabled())
+}
+
+// keepProtection makes a rollback, or the promotion of a preview with less protection, keep the live deployment's snapshot schedule
 // and failover policy, which protect the data and do not depend on the code. The hook does depend on it, so it stays that of d
 // unless failover excludes it.
 func (d *Deployment) keepProtection(p *Project, live *Deployment) {

@@ -304,6 +304,20 @@ func TestPromotionKeepsThePreviewsOwnSchedule(t *testing.T) {
 	}
 }
 
+func TestPromotionKeepsAutomaticFailover(t *testing.T) {
+	l := newFailoverLog(t, false, true)
+	live, preview, id := l.State().ActiveOf(l.project()), fsm.NewID(), fsm.NewID()
+	spec := fsm.DefaultSpec()
+	spec.Snapshots.Every = oneHour
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.DeploymentCreate{ID: preview, Project: "db", Source: live.Source, Spec: spec, Preview: true},
+		fsm.DeploymentStart{ID: preview, Builder: "n1", Targets: []string{"n1"}})
+	l.FinishImage(t, preview, "n1")
+	l.Must(t, fsm.DeploymentRollback{ID: id, Project: "db", Target: preview})
+	if got := l.State().Deployment(id).Spec; !got.Failover.Enabled() || got.Snapshots.Every != live.Spec.Snapshots.Every {
+		t.Errorf("the promotion has the failover policy %+v and the snapshots %+v", got.Failover, got.Snapshots)
+	}
+}
+
 func TestATrashEntryStartsWithTheSizeOfItsLastSnapshot(t *testing.T) {
 	for _, b := range []fsm.Body{fsm.VolumeDelete{Project: "db", Name: "data"}, fsm.ProjectDelete{Name: "db"}} {
 		l := newPolicyLog(t, fsm.Level9)

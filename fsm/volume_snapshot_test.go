@@ -438,7 +438,7 @@ func TestAPromotedPreviewDoesNotReplaceTheLiveVolume(t *testing.T) {
 
 func TestAStoppedProjectKeepsItsEarlierSnapshots(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)
-	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	l.tryLater(fsm.Millis(oneHour-l.State().LogTime%oneHour), fsm.ClusterLevel{Level: fsm.Level9}) // so that all snapshots are in one hour
 	for i := range 12 {
 		if i == 2 && l.tryLater(1, fsm.ProjectStop{Project: "db"}) != "" {
 			t.Fatal("the stop was refused")
@@ -453,7 +453,7 @@ func TestAStoppedProjectKeepsItsEarlierSnapshots(t *testing.T) {
 
 func TestRetentionAppliesIfEverySnapshotFallsInAStop(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)
-	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	l.tryLater(fsm.Millis(oneHour-l.State().LogTime%oneHour), fsm.ClusterLevel{Level: fsm.Level9}) // so that all snapshots are in one hour
 	spec := l.State().ActiveOf(l.project()).Spec
 	for range 12 {
 		l.tryLater(1, fsm.ProjectStop{Project: "db"})

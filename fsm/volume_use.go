@@ -8,6 +8,8 @@ type VolumeUse struct {
 	// IfExists marks a source folder, which is mounted as this volume only if the project already has the volume. It is
 	// set by clients, which do not know the project's volumes.
 	IfExists bool `json:"if_exists,omitempty"`
+	// Postgres is the mode of a service that runs supervised PostgreSQL.
+	Postgres PostgresMode `json:"postgres,omitempty"`
 }
 
 // VolumeUserKind is the kind of container that mounts a volume.
@@ -40,7 +42,7 @@ func (s Service) VolumeUses() (uses []VolumeUse) {
 		kind = UsedByOneShot
 	}
 	for _, v := range s.Spec.Container.Volumes {
-		uses = append(uses, VolumeUse{Volume: v, Service: s.Name, Kind: kind})
+		uses = append(uses, VolumeUse{Volume: v, Service: s.Name, Kind: kind, Postgres: s.Spec.Container.Postgres})
 	}
 	return uses
 }

@@ -13,6 +13,9 @@ func drillCommands(s *fsm.State) (out []fsm.Body) {
 		if p.Hook != nil && p.Hook.StatusCredential != "" {
 			hook := *p.Hook
 			hook.StatusCredential = ""
+			if s.CheckSource(p.Name, fsm.Source{Type: fsm.SourceGit, Git: &hook.Git}) != nil { // the project may no longer use its credential
+				hook.Git.Credential = ""
+			}
 			out = append(out, fsm.ProjectHook{Project: p.Name, Hook: &hook})
 		}
 	}

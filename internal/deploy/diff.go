@@ -61,11 +61,17 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	}
 	if single := s.Workload(live, ""); single != nil && single.Spec.SharesVolume(after) && containers(before.Replicas) != containers(after.Replicas) {
 		changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVolume, Warning: true, Message: separateVolumes})
+		if after.Failover.Enabled() && containers(after.Replicas) != 1 {
+			changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVolume, Warning: true, Message: replicasEndFailover})
+		}
 	}
 	changes = slices.Concat(changes, serviceChanges(s, live, next), replacedFolders(s, next), deletedVolumes(s, next), earlierOperations(s, live, next), staleURLs(s, next))
 	if next.ServicesKnown() {
 		changes = append(changes, ServiceVolumes(s, live, s.VolumeUses(next), nil)...)
+	} else {
+		changes = append(changes, lostSupervision(s, live, s.VolumeUses(s.Deployment(next.Reverts)))...)
 	}
+	changes = append(changes, lostProtection(project, live.Spec, next.Spec)...)
 	reused := s.Deployment(cmp.Or(next.RollbackOf, next.Rebuilds))
 	changes = append(changes, republished(s, live, reused)...)
 	for running := range s.NumberedIn(fsm.StatusRunning) {

@@ -82,10 +82,15 @@ func (l *changeList) settings(w *fsm.Deployment, spec fsm.Spec, keys []string) {
 
 const separateVolumes = "each replica has its own volumes: a new replica starts with empty volumes, and a removed replica's data stays on its node"
 
+const replicasEndFailover = "automatic failover does not apply to the volumes of a service that has several replicas"
+
 func (l *changeList) scale(w *fsm.Deployment, from, to fsm.Replicas) {
 	l.add(api.PlanUpdate, false, w.Service, "scale %s from %s to %s", w.DisplayName(), replicaCount(from), replicaCount(to))
 	if w.Service == "" && w.HasVolumes() {
 		l.add(api.PlanUpdate, true, "", "%s", separateVolumes)
+		if w.Spec.Failover.Enabled() && containers(to) != 1 {
+			l.add(api.PlanUpdate, true, "", "%s", replicasEndFailover)
+		}
 	}
 }
 

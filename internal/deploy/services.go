@@ -1,7 +1,6 @@
 package deploy
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -57,9 +56,6 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out changeList) {
 	stateful := s.StatefulChanges(next)
 	for _, old := range s.ActiveWorkloads(s.Project(next.Project)) {
 		w := s.Workload(next, old.Service)
-		if then := cmp.Or(w, s.Workload(s.Deployment(next.Reverts), old.Service)); then != nil && old.Attached == "" && old.Supervised() && !then.Supervised() {
-			out.add(api.PlanUpdate, true, old.Service, "stop archiving the WAL of service %s: point-in-time recovery ends", old.Service)
-		}
 		switch {
 		case old.Service == "" && !hasNamedServices(next) && w != nil && slices.Contains(stateful, old):
 			out.add(api.PlanUpdate, true, "", "start the database with an earlier image, which may not be able to read the current data")
@@ -76,8 +72,6 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out changeList) {
 		case s.Unchanged(w) != nil:
 		case old.Replicated() && w.Replicated():
 			out.add(api.PlanUpdate, false, old.Service, "replace the members of service %s one at a time with those of deployment #%d; the data is kept", old.Service, w.Number)
-		case old.Replicated():
-			out.add(api.PlanUpdate, true, old.Service, "end the replication of service %s, and restart it with the primary's data", old.Service)
 		case w.Spec.Exclusive():
 			out.add(api.PlanUpdate, false, old.Service, "stop service %s, then start it as it was in deployment #%d", old.Service, w.Number)
 		default:

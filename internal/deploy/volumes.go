@@ -44,7 +44,7 @@ func ServiceVolumes(s *fsm.State, live *fsm.Deployment, after []fsm.VolumeUse, s
 			changes = append(changes, c)
 		}
 	}
-	return changes
+	return append(changes, lostSupervision(s, live, after)...)
 }
 
 // UnusedVolumes warns about the volumes of a live single container that spec still lists, but that none of the services in after mounts.

@@ -193,6 +193,7 @@ func TestPointInTimeRecoveryOfADatabaseWhoseImageWasBuilt(t *testing.T) {
 services:
   db:
     build: .
+    healthcheck: {test: 'psql postgres://app:secret@db/app -c ""', interval: 1s, retries: 120}
     environment: {POSTGRES_USER: app, POSTGRES_PASSWORD: secret, KONTIKI_DATABASE_PASSWORD: secret}
     volumes: ["data:/var/lib/postgresql/data"]
     x-kontiki: {postgres: archived}
@@ -200,7 +201,7 @@ services:
 	const migration = `  migrate:
     image: ` + archivedImage + `
     entrypoint: [psql, "postgres://app:secret@db/app", -c, "INSERT INTO orders SELECT count(*) + 1 FROM orders"]
-    depends_on: [db]
+    depends_on: {db: {condition: service_healthy}}
     x-kontiki: {one_shot: true}
 `
 	dir := t.TempDir()

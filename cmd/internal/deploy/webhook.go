@@ -97,11 +97,12 @@ func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
 
 // warnOfEnvironment warns if pushes would replace another environment. Errors are left to the request that follows.
 func (w *webhookSetCmd) warnOfEnvironment(ctx context.Context, c *client.Client, project string) {
-	if w.in.Environment == "" {
-		return
-	}
 	_, err := c.PlanDeploy(ctx, project, api.PlanRequest{Deploy: api.Deploy{Environment: w.in.Environment}})
-	if err != nil && errs.CodeOf(err) == errs.Conflict && errs.From(err).Field == "environment" {
+	switch {
+	case errs.CodeOf(err) != errs.Conflict || errs.From(err).Field != "environment":
+	case w.in.Environment == "":
+		w.app.Warn(fmt.Sprintf("project %s runs a named environment, whose settings the next push would remove; to keep it, set the webhook again with --environment", project))
+	default:
 		w.app.Warn(fmt.Sprintf("project %s runs another environment, which the next push replaces with %s; to run both, set this webhook on another project", project, w.in.Environment))
 	}
 }

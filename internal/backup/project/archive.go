@@ -65,7 +65,7 @@ type Archive struct {
 	Live *fsm.Deployment
 	// LostAccess is set if the access rules are lost with the live deployment.
 	LostAccess bool
-	// LostHook is set if the webhook is omitted, because a push would deploy without the access rules or volumes of the live deployment.
+	// LostHook is set if the webhook is omitted, because a push would deploy without the access rules, volumes or compose options of the live deployment.
 	LostHook bool
 	// Databases are the services that were added with kontiki db add. They are restored even if Live is nil.
 	Databases []string
@@ -94,11 +94,12 @@ func Open(ctx context.Context, o Options) (*Archive, error) {
 	}
 	complete := hasContent(m, b)
 	lostAccess := !complete && b.Deployments[0].Spec.Edge.Access.Restricted()
-	// A compose file declares its volumes itself.
-	inheritsVolumes := func(d fsm.Deployment) bool {
-		return d.Attached == "" && d.Spec.Container.Compose == nil && len(d.Spec.Container.Volumes) > 0
+	// A push inherits the choice of compose files and routes, and the volumes that no compose file declares.
+	inherits := func(d fsm.Deployment) bool {
+		c := d.Spec.Compose
+		return len(c.Files)+len(c.Profiles) > 0 || c.Route != "" || d.Attached == "" && d.Spec.Container.Compose == nil && len(d.Spec.Container.Volumes) > 0
 	}
-	lostHook := b.Project.Hook != nil && (lostAccess || !complete && slices.ContainsFunc(b.Deployments, inheritsVolumes))
+	lostHook := b.Project.Hook != nil && (lostAccess || !complete && slices.ContainsFunc(b.Deployments, inherits))
 	if lostHook {
 		b.Project.Hook = nil
 	}

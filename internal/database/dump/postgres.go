@@ -100,7 +100,7 @@ var (
 		`(CREATE|ALTER|COMMENT ON) EVENT TRIGGER [^']*\b_heroku"?\.`,
 	)
 	// The groups are the statement up to its list of roles, and the rest.
-	postgresRevokePublic = statementPattern(`(REVOKE (?:ALL|ALL PRIVILEGES|EXECUTE) ON (?:ALL )?(?:FUNCTION|PROCEDURE|ROUTINE)S?\b(?:"[^"]*"|[^"])+\bFROM )` +
+	postgresRevokePublic = statementPattern(`(REVOKE (?:ALL|ALL PRIVILEGES|EXECUTE) ON (?:ALL )?(?:FUNCTION|PROCEDURE|ROUTINE)S?\b(?:"[^"]*"|--[^\n]*\n|[^"-])+\bFROM )` +
 		`((?:` + postgresName + `\s*,\s*)*(?:PUBLIC|"public")[\s,;].*)`)
 	// These end like a change of owner, but rename something called "owner", or have other actions first.
 	postgresRenameOwner = statementPattern(`ALTER \w+ .*\S RENAME` + postgresGap + `+(?:(?:COLUMN|CONSTRAINT|ATTRIBUTE)` + postgresGap + `+)?owner TO `)

@@ -115,9 +115,11 @@ SELECT format('ALTER TABLE %s OWNER TO %I', oid::regclass, :'owner') FROM pg_cla
 RESET session_replication_role;
 REASSIGN OWNED BY kontiki_import TO :"owner";
 DROP OWNED BY kontiki_import;
+SET session_replication_role = replica; -- the dump's event triggers must not see these grants
 -- The dump's grants are omitted, so revoking a built-in or extension function from PUBLIC must not take it from the owner.
 SELECT format('GRANT EXECUTE ON ROUTINE %s TO %I', oid::regprocedure, :'owner') FROM pg_proc p WHERE NOT has_function_privilege(:'owner', oid, 'EXECUTE')
 	AND NOT EXISTS (SELECT FROM pg_init_privs WHERE classoid = p.tableoid AND objoid = p.oid AND 0 NOT IN (SELECT grantee FROM aclexplode(initprivs))) \gexec
+RESET session_replication_role;
 -- The live database's settings take precedence over those that an extension has made, such as PostGIS's search path.
 INSERT INTO pg_db_role_setting SELECT :staged, setrole, setconfig FROM pg_db_role_setting, pg_database d WHERE setdatabase = d.oid AND datname = :'live'
 	AND setrole NOT IN (SELECT setrole FROM pg_db_role_setting WHERE setdatabase = :staged);
