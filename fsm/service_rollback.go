@@ -184,7 +184,8 @@ func (s *State) checkAutomaticDatabases(d *Deployment, earlier []string) error {
 			return errs.New(errs.Conflict, "the rollback would return to the former database in %s", old.DisplayName())
 		}
 		for _, live := range s.ActiveWorkloads(p) { // only a service of the same name would be kept running
-			if live.Attached == "" && s.Workload(target, live.Service) == nil && !old.OneShot && changesSupervision(live, old) && live.Spec.SharesVolume(old.Spec) {
+			same := func(w *Deployment) bool { return !changesSupervision(live, w) && w.Spec.SharesVolume(live.Spec) }
+			if live.Attached == "" && s.Workload(target, live.Service) == nil && !old.OneShot && live.Spec.SharesVolume(old.Spec) && !slices.ContainsFunc(s.Workloads(target), same) {
 				return errs.New(errs.Conflict, "the rollback would end the replication or the WAL archive of %s", live.DisplayName())
 			}
 		}

@@ -68,10 +68,10 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	changes = slices.Concat(changes, serviceChanges(s, live, next), replacedFolders(s, next), deletedVolumes(s, next), earlierOperations(s, live, next), staleURLs(s, next))
 	if next.ServicesKnown() {
 		changes = append(changes, ServiceVolumes(s, live, s.VolumeUses(next), nil)...)
-	} else {
+	} else if next.Status != fsm.StatusRunning { // the builder compares the services that it has read
 		changes = append(changes, lostSupervision(s, live, s.VolumeUses(s.Deployment(next.Reverts)))...)
 	}
-	changes = append(changes, lostProtection(project, live.Spec, next.Spec)...)
+	changes = append(changes, lostProtection(project, live.Spec, next.Spec, unread...)...)
 	reused := s.Deployment(cmp.Or(next.RollbackOf, next.Rebuilds))
 	changes = append(changes, republished(s, live, reused)...)
 	for running := range s.NumberedIn(fsm.StatusRunning) {

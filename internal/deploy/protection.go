@@ -34,8 +34,11 @@ func lostSupervision(s *fsm.State, live *fsm.Deployment, after []fsm.VolumeUse) 
 }
 
 // lostProtection warns if a project with volumes loses its snapshot schedule or automatic failover, such as with a missing project file.
-func lostProtection(p *fsm.Project, before, after fsm.Spec) (out []api.PlanChange) {
+func lostProtection(p *fsm.Project, before, after fsm.Spec, unread ...api.ChangeKind) (out []api.PlanChange) {
 	warn := func(key, message string) {
+		if slices.Contains(unread, api.ChangeSetting) {
+			message += " (unless kontiki.yaml sets it)"
+		}
 		out = append(out, api.PlanChange{Action: api.PlanRemove, Kind: api.ChangeSetting, Name: key, Warning: true, Message: message})
 	}
 	switch {

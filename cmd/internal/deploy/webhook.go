@@ -101,7 +101,7 @@ func (w *webhookSetCmd) warnOfEnvironment(ctx context.Context, c *client.Client,
 	switch {
 	case errs.CodeOf(err) != errs.Conflict || errs.From(err).Field != "environment":
 	case w.in.Environment == "":
-		w.app.Warn(fmt.Sprintf("project %s runs a named environment, whose settings the next push would remove; to keep it, set the webhook again with --environment", project))
+		w.app.Warn(fmt.Sprintf("project %s runs a named environment, whose settings the next push may replace; to keep it, set the webhook again with --environment", project))
 	default:
 		w.app.Warn(fmt.Sprintf("project %s runs another environment, which the next push replaces with %s; to run both, set this webhook on another project", project, w.in.Environment))
 	}
