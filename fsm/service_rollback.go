@@ -183,16 +183,20 @@ func (s *State) checkAutomaticDatabases(d *Deployment, earlier []string) error {
 		if attached && old.DatabaseEngine() != "" && old.mountsAny(earlier) {
 			return errs.New(errs.Conflict, "the rollback would return to the former database in %s", old.DisplayName())
 		}
-		for _, live := range s.ActiveWorkloads(p) { // only a service of the same name would be kept running
-			same := func(w *Deployment) bool { return !changesSupervision(live, w) && w.Spec.SharesVolume(live.Spec) }
-			if live.Attached == "" && s.Workload(target, live.Service) == nil && !old.OneShot && live.Spec.SharesVolume(old.Spec) && !slices.ContainsFunc(s.Workloads(target), same) {
-				return errs.New(errs.Conflict, "the rollback would end the replication or the WAL archive of %s", live.DisplayName())
-			}
-		}
 		// The rollback keeps such a database running, with the password that its supervisor has applied.
 		live := s.ActiveFor(old)
 		if live != nil && live.Supervised() && (changesSupervision(live, old) || slices.Contains(s.StatefulChanges(d), live)) && len(s.PendingEnv(p, target)) > 0 {
 			return errs.New(errs.Conflict, "the rollback would restore earlier variables, but %s would keep the current ones", live.DisplayName())
+		}
+	}
+	for _, live := range s.ActiveWorkloads(p) {
+		if !live.Supervised() || live.Attached != "" || s.Workload(target, live.Service) != nil { // a service of the same name is kept running
+			continue
+		}
+		shares := func(w *Deployment) bool { return !w.OneShot && w.Spec.SharesVolume(live.Spec) }
+		keeps := func(w *Deployment) bool { return shares(w) && !changesSupervision(live, w) }
+		if all := s.Workloads(target); slices.ContainsFunc(all, shares) && !slices.ContainsFunc(all, keeps) {
+			return errs.New(errs.Conflict, "the rollback would end the replication or the WAL archive of %s", live.DisplayName())
 		}
 	}
 	return nil

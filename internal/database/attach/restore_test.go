@@ -156,7 +156,7 @@ func TestTheApplicationWaitsForTheCommitsAfterAGap(t *testing.T) {
 		}
 	}
 	finish()
-	// This is what an automatic restore records if its replay stops at a gap.
+	// Simulate an automatic restore whose replay has stopped at a gap.
 	s.State().Project("shop").Volumes[0].IncompleteReplay = &fsm.IncompleteReplay{Snapshot: restore.Snapshot, Error: "the WAL archive has a gap", RestoredAt: s.State().LogTime}
 
 	s.requireRefused(s.reuse(attach.Options{}), errs.Conflict, "kontiki stop shop")

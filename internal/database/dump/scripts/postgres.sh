@@ -62,7 +62,7 @@ SQL
 
 # While the dump runs as a superuser, the application can neither connect to the new database nor change its settings.
 step_prepare() {
-	# A subscription would follow the replaced database, go on consuming changes there, and keep that database from being dropped.
+	# A subscription would follow the replaced database, continue to consume changes there, and keep that database from being dropped.
 	subscription=$(echo "SELECT min(quote_ident(subname)) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = :'live'" | admin)
 	[ -z "$subscription" ] || fail "the database has a subscription. Remove it first, which leaves its slot on the publisher:" \
 		"ALTER SUBSCRIPTION $subscription DISABLE; ALTER SUBSCRIPTION $subscription SET (slot_name = NONE); DROP SUBSCRIPTION $subscription"
