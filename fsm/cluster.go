@@ -17,7 +17,7 @@ type Cluster struct {
 	// Backups is the current or most recent backup schedule.
 	Backups BackupSchedule `json:"backups,omitzero"`
 	// Generation names the directory in S3 to which this cluster writes snapshots. It is created when snapshots_to is
-	// first set, and replaced when the cluster is restored or recovered. FormerGeneration is the one that it replaced.
+	// first set, and replaced when the cluster is restored, recovered or copied. FormerGeneration is the one that it replaced.
 	Generation       string `json:"generation,omitempty"`
 	FormerGeneration string `json:"former_generation,omitempty"`
 	// Authorities lists the CAs that replaced the cluster's original CA, newest last.

@@ -49,6 +49,9 @@ type Node struct {
 	Certificate NodeCertificate `json:"certificate,omitzero" level:"7"`
 	// Info is nil until the node has reported its labels and capacity.
 	Info *NodeInfo `json:"info,omitempty" level:"8"`
+	// Machine has the hardware addresses, separated by spaces, of the machine from which the node may write to the cluster's generation
+	// in S3. It is empty until the node has reported them in that generation.
+	Machine string `json:"-" cbor:"machine,omitempty" level:"9"`
 	Indexes
 }
 

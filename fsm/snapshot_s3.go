@@ -28,7 +28,7 @@ type SnapshotS3Status struct {
 // Kind implements Body.
 func (SnapshotS3Status) Kind() Kind { return "snapshot.s3_status" }
 
-// SnapshotsDisown starts a new generation; see Cluster.Generation. A restored or recovered cluster commits it, because the
+// SnapshotsDisown starts a new generation; see Cluster.Generation. A restored, recovered or copied cluster commits it, because the
 // former cluster may still be running, and may have stored snapshots that this cluster's state does not list.
 type SnapshotsDisown struct{}
 
@@ -96,6 +96,11 @@ func applySnapshotsDisown(t *tx, cmd Command, _ SnapshotsDisown) (any, error) {
 		c := *old
 		c.FormerGeneration, c.Generation = old.Generation, t.newGeneration(cmd)
 		put(t, tableCluster, &c, &c.Indexes)
+	}
+	for _, n := range collect(t.state().Nodes()) {
+		if n.Machine != "" {
+			t.setMachine(*n, "")
+		}
 	}
 	return nil, nil
 }

@@ -51,6 +51,7 @@ type Config struct {
 	EngineHint     string            // hint on how to get a Docker engine; "" for the default hint
 	DockerHost     string            // address of the Docker engine; "" for the default
 	Labels         map[string]string // node labels, matched by the placement constraints of services
+	Machine        string            // identifies the machine, so that copies of the node are detected; see HardwareAddresses
 	Mirror         MirrorConfig
 	Settings       []byte         // settings that Init, Join and Restore write to SettingsFile; nil to write none
 	MaxUpload      int64          // maximum upload size in bytes; 0 for 512 MiB

@@ -31,6 +31,7 @@ func (n *Node) Run(ctx context.Context) error {
 	wg.Go(func() { n.runWorkloads(run, cancel) })
 	wg.Go(func() { n.register(run, cancel) })
 	wg.Go(func() { n.registerPlatform(run) })
+	wg.Go(func() { n.registerMachine(run) })
 	wg.Go(func() { n.watchFatalErrors(run, cancel) })
 	wg.Go(func() {
 		if err := n.announcer.Run(run); err != nil {

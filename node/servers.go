@@ -69,6 +69,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	mux.HandleFunc("GET /traffic", peer.Serve(n.serveTraffic))
 	mux.HandleFunc("GET /responses", peer.Serve(n.serveResponses))
 	mux.HandleFunc("GET /standing", peer.Serve(n.serveStatus))
+	mux.HandleFunc("GET /other-machine", peer.Serve(n.serveOtherMachine))
 	mux.HandleFunc("POST "+pathAdminToken, peer.Take(10_000, n.createAdminToken))
 	n.hints.Serve(mux)
 	n.groupLink.Serve(mux)

@@ -20,7 +20,7 @@ import (
 // openS3 sets up the storage of snapshots in S3.
 func (n *Node) openS3() error {
 	key, err := layout.KeyOf(n.bundle().CA)
-	n.s3 = &remote.Uploader{Storage: &remote.Storage{State: n.fsm.State, Secrets: n.secrets, Key: key, Fenced: n.fenced}, Node: n.ID(), Replica: n.fsm,
+	n.s3 = &remote.Uploader{Storage: &remote.Storage{State: n.fsm.State, Secrets: n.secrets, Key: key, Fenced: n.fenced, Copied: n.onOtherMachine}, Node: n.ID(), Replica: n.fsm,
 		CatchUp: n.catchUp, Propose: n.proposeCommand, OpenFile: n.snapshots.OpenFile, Logger: n.cfg.Logger}
 	n.snapshots.DownloadS3 = n.s3.Download
 	return err

@@ -5,6 +5,7 @@ package server
 import (
 	"cmp"
 	"log/slog"
+	"os"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -75,7 +76,7 @@ func (n *nodeConfig) config() (node.Config, error) {
 	}
 	level := new(slog.LevelVar)
 	cfg := node.Config{
-		DataDir: n.Text("data"), Advertise: n.Text("advertise"), Engine: n.Text("engine"), DockerHost: n.Text("docker_host"),
+		DataDir: n.Text("data"), Advertise: n.Text("advertise"), Engine: n.Text("engine"), DockerHost: n.Text("docker_host"), Machine: node.HardwareAddresses(os.DirFS("/sys")),
 		ClusterAddr: n.Text("cluster_addr"), APIAddr: n.Text("api_addr"), IngressAddr: n.Text("ingress_addr"),
 		IngressTLSAddr: n.Text("ingress_tls_addr"), AccessLog: n.Text("access_log"), MaxUpload: maxUpload, StopWithin: n.Duration("stop_within"), Settings: n.SavedContent(), Logger: n.logger(level), LogLevel: level, Mirror: node.MirrorConfig(n.Mirror),
 	}

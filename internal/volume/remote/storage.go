@@ -47,6 +47,8 @@ type Storage struct {
 	// Fenced reports whether a recovered cluster has replaced this one. That cluster still reads this one's files, so none is
 	// removed. It may be nil.
 	Fenced func() bool
+	// Copied reports whether this node may be a copy, whose original still writes to the state's generation. It may be nil.
+	Copied func(*fsm.State) bool
 
 	mu      sync.Mutex
 	service [3]string               // the endpoint and credential of buckets
@@ -71,6 +73,8 @@ type directory struct {
 	bucket store.Bucket
 	url    string
 	fenced bool // see Storage.Fenced
+	// readOnly is the error for any change, or nil.
+	readOnly error
 }
 
 // open returns the directory at an s3:// URL.
@@ -93,11 +97,26 @@ func (r *Storage) open(ctx context.Context, url string) (directory, error) {
 	if r.buckets[name] == nil {
 		r.buckets[name], err = store.OpenBucket(store.Destination{Endpoint: s.S3Endpoint(), AccessKey: key.Username, Secret: key.Secret}, name)
 	}
-	return directory{r.buckets[name], url, r.Fenced != nil && r.Fenced()}, err
+	return directory{r.buckets[name], url, r.Fenced != nil && r.Fenced(), r.checkWritable(s, url)}, err
+}
+
+func (r *Storage) copied(s *fsm.State) bool { return r.Copied != nil && r.Copied(s) }
+
+// checkWritable returns an error if the directory at url may belong to another cluster. The caller may have derived url from an earlier state.
+func (r *Storage) checkWritable(s *fsm.State, url string) error {
+	switch c := s.Cluster(); {
+	case r.copied(s):
+		return errs.New(errs.Unavailable, "the node was moved or copied to another machine, and does not write to S3 until the leader has confirmed that").
+			WithHint("check that the cluster has a leader")
+	case c.FormerGeneration != "" && strings.Contains(url+"/", "/"+c.FormerGeneration+"/"):
+		return errs.New(errs.Unavailable, "the cluster no longer writes to %s, because it has started a new generation", url)
+	}
+	return nil
 }
 
 func (d directory) sub(name string) directory {
-	return directory{d.bucket, d.url + "/" + name, d.fenced}
+	d.url += "/" + name
+	return d
 }
 
 // key returns the object key of name, or of the directory itself for "".
@@ -126,6 +145,9 @@ func (d directory) read(ctx context.Context, name string, read func(io.Reader) e
 }
 
 func (d directory) put(ctx context.Context, name string, size int64, write func(context.Context, io.Writer) error) error {
+	if d.readOnly != nil {
+		return d.readOnly
+	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout+time.Duration(size/minRate)*time.Second)
 	defer cancel()
 	if size > maxBuffered {
@@ -147,8 +169,8 @@ func (d directory) putBytes(ctx context.Context, name string, content []byte) er
 }
 
 func (d directory) remove(ctx context.Context, name string) error {
-	if d.fenced {
-		return nil
+	if d.fenced || d.readOnly != nil {
+		return d.readOnly
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

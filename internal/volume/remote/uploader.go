@@ -91,6 +91,11 @@ func (u *Uploader) Lead(ctx context.Context) {
 	wg.Go(func() { u.recoverLoop(ctx) })
 	slots, projects := make(chan struct{}, maxProjects), map[string]*progress{}
 	for range u.passes(ctx) {
+		if u.copied(u.Replica.State()) {
+			if _, err := u.checkGeneration(ctx, true); err != nil && ctx.Err() == nil {
+				u.Logger.Warn("cannot start a new generation in S3; retrying", "error", err)
+			}
+		}
 		s := u.Replica.State()
 		known := projects
 		projects = map[string]*progress{}
@@ -120,12 +125,15 @@ func (u *Uploader) Lead(ctx context.Context) {
 	}
 }
 
-// checkGeneration returns the directory to write to, or "". It starts a new generation if the current one has a foreign
+// checkGeneration returns the directory to write to, or "". It starts a new generation if the leader may be a copy, or if the current one has a foreign
 // catalog. The state has then been rolled back, for example with the disk of a virtual
 // machine, and lacks snapshots that must not be deleted. Unless force is set, it checks each generation only once.
 func (u *Uploader) checkGeneration(ctx context.Context, force bool) (string, error) {
 	u.checking.Lock()
 	defer u.checking.Unlock()
+	if err := u.disownIfCopied(ctx); err != nil {
+		return "", err
+	}
 	s := u.Replica.State()
 	url := layout.OwnGeneration(s)
 	if url == "" || !force && u.checked == s.S3Endpoint()+url {
@@ -152,6 +160,19 @@ func (u *Uploader) checkGeneration(ctx context.Context, force bool) (string, err
 		return "", err
 	}
 	return layout.OwnGeneration(u.Replica.State()), nil
+}
+
+func (u *Uploader) disownIfCopied(ctx context.Context) error {
+	if !u.copied(u.Replica.State()) {
+		return nil
+	}
+	if err := u.CatchUp(ctx); err != nil || !u.copied(u.Replica.State()) {
+		return err
+	}
+	if url := layout.OwnGeneration(u.Replica.State()); url != "" {
+		u.Logger.Warn("the leader was moved or copied to another machine; starting a new generation in S3, because the original may still be running", "former", url)
+	}
+	return u.commit(ctx, fsm.SnapshotsDisown{})
 }
 
 // foreign reports whether a catalog was written after log entries that the state does not have.
