@@ -32,18 +32,37 @@ func deletes(c *cobra.Command) bool {
 // selectors are the flags that narrow what a command replaces or deletes, or direct it at something other than the live data.
 var selectors = []string{"into", "deployment", "database", "volume", "node", "at"}
 
+// limits are the flags that narrow the rights that a command grants. Scripts may rely on an empty one, so it only causes a warning.
+var limits = map[string][]string{
+	"token create": {"role", "project", "action", "expires"}, "user add": {"project"}, "user set": {"project"}, "sso map": {"project"}, "credential set": {"project"},
+}
+
 // checkSelectors rejects an empty selector of a command that can destroy data. It is usually an unset shell variable, and the command
 // would then act on everything, or on the live data.
-func checkSelectors(c *cobra.Command) error {
-	if !deletes(c) && !slices.Contains([]string{"volume restore", "volume delete-stale", "db shell"}, cli.CommandPath(c)) {
-		return nil
+func checkSelectors(a *cli.App, c *cobra.Command) error {
+	path, checked := cli.CommandPath(c), []string(nil)
+	switch {
+	case deletes(c) || slices.Contains([]string{"volume restore", "volume delete-stale", "db shell"}, path):
+		checked = selectors
+	case slices.Contains([]string{"exec", "run", "cp", "port-forward"}, path):
+		checked = []string{"deployment"}
 	}
-	for _, name := range selectors {
-		if f := c.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
+	for _, name := range checked {
+		if isEmpty(c, name) {
 			return cli.Usage("specify a value, or omit the flag", "--%s is empty", name)
 		}
 	}
+	for _, name := range limits[path] {
+		if isEmpty(c, name) {
+			a.Warn("--" + name + " is empty, so it does not limit the access")
+		}
+	}
 	return nil
+}
+
+func isEmpty(c *cobra.Command, flag string) bool {
+	f := c.Flags().Lookup(flag)
+	return f != nil && f.Changed && strings.Trim(f.Value.String(), `[]"`) == ""
 }
 
 // acceptProject lets a command whose first argument is a project take it from --project instead. If the argument is required and

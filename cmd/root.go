@@ -86,7 +86,7 @@ nodes form a Raft group: if one fails, the others continue.
 		Version:       buildinfo.Version,
 		SilenceErrors: true, SilenceUsage: true,
 		PersistentPreRunE: func(c *cobra.Command, args []string) error {
-			if err := cmp.Or(cli.CheckNameArgument(c, args), checkSelectors(c)); err != nil {
+			if err := cmp.Or(cli.CheckNameArgument(c, args), checkSelectors(a, c)); err != nil {
 				return err
 			}
 			a.Started, a.Access = true, a.Access.Normalized()

@@ -55,6 +55,7 @@ type envSetCmd struct {
 	envScope
 	app   *cli.App
 	files []string
+	yes   bool
 }
 
 func newEnvSet(a *cli.App) *cobra.Command {
@@ -69,6 +70,7 @@ machine can see command-line arguments.`,
 	}
 	e.addFlag(c)
 	c.Flags().StringArrayVar(&e.files, "file", nil, "`file` with a NAME=VALUE or NAME on each line; repeatable")
+	cli.AddYesFlag(c, &e.yes)
 	return c
 }
 
@@ -88,18 +90,32 @@ func (e *envSetCmd) run(ctx context.Context, project string, given []string) err
 	if err != nil {
 		return err
 	}
+	var emptied []string // usually by an unset shell variable
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		e.app.Say("%s %s", sign(before, name), name)
+		if env[name] == "" && hasVariable(before, name) {
+			emptied = append(emptied, name)
+		}
+	}
+	if len(emptied) > 0 {
+		e.app.Warn("an empty value replaces " + cli.FirstNames(emptied) + "; the previous value cannot be recovered from the project")
+	}
+	if err := e.app.ConfirmOnTerminal(e.yes || len(emptied) == 0, "Change the variables of project "+project+"?"); err != nil {
+		return err
 	}
 	return e.change(ctx, e.app, c, project, api.EnvChange{Set: env})
 }
 
 // sign returns the plan marker for a new or a replaced variable.
 func sign(env api.EnvNames, name string) string {
-	if slices.ContainsFunc(env.Items, func(v api.EnvName) bool { return v.Name == name }) {
+	if hasVariable(env, name) {
 		return "~ replace"
 	}
 	return "+ set"
+}
+
+func hasVariable(env api.EnvNames, name string) bool {
+	return slices.ContainsFunc(env.Items, func(v api.EnvName) bool { return v.Name == name })
 }
 
 func envChanged(a *cli.App, project string, after api.EnvNames) error {

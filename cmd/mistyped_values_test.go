@@ -1,0 +1,60 @@
+package cmd
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+	"kontiki/fsm"
+)
+
+// A typo or an unset shell variable asks for confirmation on a terminal. Scripts get a warning, and keep working.
+func TestAChangeThatLosesSomethingIsConfirmed(t *testing.T) {
+	var writes atomic.Int32
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			writes.Add(1)
+		}
+		if strings.HasSuffix(r.URL.Path, "/settings") {
+			_ = json.NewEncoder(w).Encode(fsm.DefaultSettings())
+		} else {
+			_ = json.NewEncoder(w).Encode(api.EnvNames{Items: []api.EnvName{{Name: "KEY"}}})
+		}
+	}))
+	defer node.Close()
+	for line, warning := range map[string]string{
+		"settings set keep=1": "keep is lowered from 5 to 1", "settings set keep=10": "", "settings set keep=1 builds=0": "",
+		"env set shop KEY=": "an empty value replaces KEY", "env set shop KEY=new OTHER=": "",
+	} {
+		for _, tt := range []struct {
+			flags    string
+			terminal bool
+		}{{"", true}, {" --yes", true}, {"", false}} {
+			writes.Store(0)
+			code, _, messages := cmdline{args: strings.Fields(line + tt.flags), env: map[string]string{"KONTIKI_SERVER": node.URL, "KONTIKI_TOKEN": "x"}, terminal: tt.terminal, in: "n\n"}.run(t)
+			declined := warning != "" && tt.terminal && tt.flags == ""
+			if (code == cli.ExitOK) == declined || (writes.Load() == 0) != declined || !strings.Contains(messages, warning) || strings.Contains(messages, "warning") != (warning != "") {
+				t.Errorf("%s %+v: exit code %d after %d writes:\n%s", line, tt, code, writes.Load(), messages)
+			}
+		}
+	}
+}
+
+func TestAnEmptyLimitOfAccessCausesAWarning(t *testing.T) {
+	k := &fakeCluster{t: t}
+	environment := k.env()
+	for line, warns := range map[string]bool{
+		"token create ci --role operator --project=": true, "token create ci --role=": true, "token create ci --action=": true, "token create ci --expires=": true,
+		"user add ann --role admin --project=": true, "user set ann --role admin --project=": true, "sso map staff --role admin --project=": true,
+		"token create ci --role operator --project shop": false,
+	} {
+		if _, _, messages := (cmdline{args: strings.Fields(line), env: environment}).run(t); strings.Contains(messages, "does not limit the access") != warns {
+			t.Errorf("%s:\n%s", line, messages)
+		}
+	}
+}
