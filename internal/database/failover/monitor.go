@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/errs"
@@ -452,7 +453,11 @@ func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseA
 	case starting:
 		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the remaining member is still starting").WithHint("try again in a few seconds")
 	case len(survivors) == 0:
-		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no member with usable data responds").WithHint("%s", fsm.LastCopyHint(g.Project, g.PrimaryNode()))
+		hint := fsm.LastCopyHint(g.Project, g.PrimaryNode())
+		if i := slices.IndexFunc(v.standbys, func(p peer) bool { return strings.Contains(p.report.Damaged, PromotedManually) }); i >= 0 {
+			hint += fmt.Sprintf(". The member on node %s was promoted outside Kontiki, and may have newer commits. To use them, then run: kontiki volume restore %s --stale --node %[1]s", v.standbys[i].Node, g.Project)
+		}
+		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no member with usable data responds").WithHint("%s", hint)
 	}
 	best := slices.MaxFunc(survivors, func(a, b peer) int {
 		return cmp.Or(a.report.Position.Compare(b.report.Position), cmp.Compare(v.merit(a), v.merit(b)))
@@ -463,3 +468,6 @@ func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseA
 	}
 	return fsm.DatabaseAcceptLoss{Group: g.Ref(), Member: best.Name}, nil
 }
+
+// PromotedManually is the damage of a standby that was promoted with pg_ctl or pg_promote. Its data is intact, but not on the group's timeline.
+const PromotedManually = "it was promoted by someone else"

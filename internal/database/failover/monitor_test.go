@@ -2,9 +2,11 @@ package failover_test
 
 import (
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/database/failover"
 )
@@ -223,5 +225,16 @@ func TestAStuckMemberDoesNotPreventAForcedPromotion(t *testing.T) {
 		if b, err := m.AcceptLoss(g, now); b.Member != c.want {
 			t.Errorf("%s: got %q and %v, want %q", name, b.Member, err, c.want)
 		}
+	}
+}
+
+func TestAForcedPromotionNamesAMemberThatWasPromotedManually(t *testing.T) {
+	g := &fsm.DatabaseGroup{ID: "g", Project: "shop", Epoch: 5, Phase: fsm.GroupServing, Synchronous: true, Primary: "m1", Members: []fsm.DatabaseMember{
+		{Name: "m1", Node: "n1", State: fsm.MemberEligible}, {Name: "m3", Node: "n3", State: fsm.MemberRejoining}}}
+	var m failover.Monitor
+	now := time.Unix(1, 0)
+	m.Observe(g, "n3", failover.Report{Group: "g", Member: "m3", Epoch: 5, Damaged: failover.PromotedManually, DataLost: true}, now)
+	if _, err := m.AcceptLoss(g, now); err == nil || !strings.HasSuffix(errs.From(err).Hint, "kontiki volume restore shop --stale --node n3") {
+		t.Errorf("got %+v", errs.From(err))
 	}
 }

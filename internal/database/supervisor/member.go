@@ -179,7 +179,7 @@ func (m *member) step(ctx context.Context) error {
 	}
 	if !exists(m.inData("standby.signal")) { // its new timeline would outrank the epoch's
 		m.stop(0)
-		return m.giveUp(errors.New("it was promoted by someone else"))
+		return m.giveUp(errors.New(failover.PromotedManually))
 	}
 	if err := m.undoAlterSystem(); err != nil {
 		return err
