@@ -186,7 +186,11 @@ func (t *tx) importSnapshots(b SnapshotsImport) {
 // modifies p.Volumes, which must not be shared.
 func (t *tx) recordMissing(p *Project, r VolumeRecord) {
 	node := t.restoredNode(r.Node)
-	*p.record(r.Name, node) = VolumeRecord{Name: r.Name, Node: node, Path: r.Path, Added: r.Added && t.has(feature.Lineage), Missing: notRestored, MissingAt: t.now}
+	missing := VolumeRecord{Name: r.Name, Node: node, Path: r.Path, Missing: notRestored, MissingAt: t.now}
+	if t.has(feature.Lineage) {
+		missing.Added, missing.IncompleteReplay = r.Added, r.IncompleteReplay // the restored data may lack the same commits
+	}
+	*p.record(r.Name, node) = missing
 }
 
 // restoredNode returns the node under which to record a volume that was on the given node. A volume returns to that

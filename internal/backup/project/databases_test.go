@@ -2,9 +2,11 @@ package project
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/database/attach"
@@ -84,4 +86,30 @@ func open(t *testing.T, sealer *secret.Sealer, w *fsm.Deployment) map[string]str
 	env, err := sealer.Env(t.Context(), w.Spec.Env)
 	must(t, err)
 	return env
+}
+
+func TestARestoredProjectStillLacksTheCommitsThatItsSourceHadSkipped(t *testing.T) {
+	source, keys, _ := newCluster(t)
+	source.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	source.DeployImage(t, "shop", "n1", api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}.WithDefaults())
+	skipped := fsm.IncompleteReplay{Snapshot: 1, Error: "the WAL archive has a gap"}
+	source.State().Project("shop").Volumes[0].IncompleteReplay = &skipped
+	o := backUp(t, source, keys, map[string]string{"shop": "data"})
+	o.Project = "shop"
+	a, err := Open(t.Context(), o)
+	must(t, err)
+	defer a.Stop()
+	_, err = a.Seek(0, io.SeekStart)
+	must(t, err)
+
+	target, _, sealer := newCluster(t)
+	target.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	im := &Importer{State: target.State, Secrets: sealer, Stage: func(_ context.Context, r io.Reader, names []string) (fsm.KeptVolumes, func(), error) {
+		content, err := io.ReadAll(r)
+		return fsm.KeptVolumes{Digest: digestOf(content), Size: int64(len(content)), Names: names, Holder: "n1"}, func() {}, err
+	}}
+	must(t, im.Import(t.Context(), "shop", a, func(b fsm.ProjectImport, _ []fsm.SnapshotsImport, _ []string) error { return target.Try(b) }))
+	if got := target.State().Project("shop").Volumes[0].IncompleteReplay; got == nil || *got != skipped {
+		t.Errorf("got %+v, want %+v", got, skipped)
+	}
 }
