@@ -20,6 +20,9 @@ const TrashedWithProject = "the project was deleted"
 // trashedByRestore is the Reason of the entries for the data that a TrashRestore has replaced.
 const trashedByRestore = "replaced by a volume from the trash"
 
+// TrashedLeftover is the Reason of the entries for unrecorded volumes that a node finds from before their project was deleted or created.
+const TrashedLeftover = "left by a deleted project"
+
 // TrashedStale begins the reason of a stale volume that was deleted with its project.
 const TrashedStale = "stale volume: "
 

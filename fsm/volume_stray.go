@@ -9,7 +9,17 @@ import (
 // VolumeStray reports a volume that the state does not list. A container that was still starting when its deployment was
 // replaced, stopped or moved creates such a volume. The data is kept: it becomes a stale volume if other data takes precedence, and
 // is otherwise recorded, so that later deployments use it.
-type VolumeStray StaleVolumeDelete
+type VolumeStray struct {
+	Project    string `cbor:"project"`
+	Name       string `cbor:"name"`
+	Node       string `cbor:"node"`
+	Generation uint64 `cbor:"generation,omitempty"`
+	// Unknown means that no deployment in the state has created the volume, so it may be newer than the state.
+	Unknown bool `cbor:"unknown,omitempty"`
+}
+
+// StaleUnknown is the reason of a stale volume that a VolumeStray has reported as unknown.
+const StaleUnknown = "not in the cluster's state when the node started"
 
 // Kind implements Body.
 func (VolumeStray) Kind() Kind { return "volume.stray" }
@@ -62,7 +72,10 @@ func applyVolumeStray(t *tx, _ Command, b VolumeStray) (any, error) {
 	if !s.IsStray(b) {
 		return nil, errs.New(errs.StaleReport, "outdated report: volume %q of project %q needs no record", clip(b.Name), clip(b.Project))
 	}
-	const reason = "created by a container that was no longer needed"
+	reason := "created by a container that was no longer needed"
+	if b.Unknown {
+		reason = StaleUnknown
+	}
 	p := *s.Project(b.Project)
 	if b.Generation != p.VolumeGeneration(b.Name, b.Node) {
 		p.StaleVolumes = append(slices.Clip(p.StaleVolumes), StaleVolume{Name: b.Name, Node: b.Node, Generation: b.Generation, Reason: reason, Since: t.now})

@@ -75,38 +75,6 @@ func (a *Agent) removeIfEmpty(ctx context.Context, d *fsm.Deployment, v engine.V
 	return nil
 }
 
-// reportStrayVolumes runs after a repair that leaves this node without a container of a deployment. It reports the volumes that
-// the project's containers have created too late to be recorded.
-func (a *Agent) reportStrayVolumes(ctx context.Context, r *fsm.Repair) error {
-	s := a.cfg.Replica.State() // before the list, so that a volume that is being deleted is either known or gone
-	p, d := s.Project(r.Project), s.Deployment(r.Deployment)
-	if !s.Has(feature.Trash) || !a.hasEngine() || p == nil || fsm.IsPreviewName(p.Name) || d == nil || !d.HasVolumes() ||
-		d.Live() && (d.Serves(a.cfg.Node) || r.Kind == fsm.RepairPlace) {
-		return nil
-	}
-	var strays []fsm.VolumeStray
-	err := a.cfg.Apps.Containers.RemoveVolumes(ctx, p.Name, func(v engine.Volume) bool {
-		maker, stray := s.Deployment(v.Deployment), fsm.VolumeStray{Project: p.Name, Name: v.Name, Node: a.cfg.Node, Generation: v.Generation}
-		if maker == nil || maker.Preview || !mounts(maker, v) {
-			return true
-		}
-		cleaned := maker.Status.InVain() && maker.ID == d.ID && r.Kind == fsm.RepairCleanup // see removeVolumes
-		if (cleaned || maker.Status == fsm.StatusActive || maker.Status == fsm.StatusSuperseded) && s.IsStray(stray) {
-			strays = append(strays, stray)
-		}
-		return true
-	})
-	if err != nil {
-		return fmt.Errorf("failed to list the volumes of project %s: %w", p.Name, err)
-	}
-	for _, v := range strays {
-		if err := a.propose(ctx, v); err != nil && !stale(err) {
-			return fmt.Errorf("failed to record volume %s: %w", v.Name, err)
-		}
-	}
-	return nil
-}
-
 // fromFailedDeployment reports whether the volume was created for a failed or canceled deployment. It returns false if
 // any later deployment has been pruned from the state, because that deployment may have stored data in the volume.
 func (a *Agent) fromFailedDeployment(v engine.Volume) bool {

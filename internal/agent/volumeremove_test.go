@@ -147,3 +147,25 @@ func TestTheVolumeOfALateStartIsReported(t *testing.T) {
 		}
 	})
 }
+
+// A move creates volumes without a deployment. If the state is then restored from before the move, the next one must not overwrite them.
+func TestAVolumeThatIsNewerThanTheStateIsSetAsideAtTheStart(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		s.run(1, withVolume)
+		pass(time.Second)
+		s.stop()
+		created := s.f.State().Project("shop").CreateIndex
+		s.disk.set(func() {
+			s.disk.volumes = append(s.disk.volumes, engine.Volume{Project: "shop", Index: created, Name: "data", Generation: 1},
+				engine.Volume{Project: "shop", Index: created - 1, Name: "predecessor"})
+		})
+		s.disk.failing("Containers.RemoveVolumes", 2, errs.New(errs.Unavailable, "the engine is starting"))
+		s.start()
+		pass(time.Minute)
+		p := s.f.State().Project("shop")
+		if len(p.Volumes) != 1 || len(p.StaleVolumes) != 1 || p.StaleVolumes[0].Generation != 1 || p.StaleVolumes[0].Reason != fsm.StaleUnknown {
+			t.Errorf("the project has the volumes %+v and the stale volumes %+v", p.Volumes, p.StaleVolumes)
+		}
+	})
+}

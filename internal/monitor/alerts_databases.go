@@ -38,11 +38,14 @@ func (o View) databaseAlerts() (out []api.Alert) {
 	return out
 }
 
-// savedDataAlerts returns an alert for each project whose trash has data from a removed container or a failed deployment.
+// savedDataAlerts returns an alert for each project whose trash has data from a removed container, a failed deployment or an unknown predecessor.
 func (o View) savedDataAlerts() (out []api.Alert) {
 	newest, count := map[string]*fsm.TrashEntry{}, map[string]int{}
 	for _, e := range o.State.Trash() {
-		if (e.FromContainer() || e.Reason == fsm.TrashedAfterFailure) && !e.Purging && !o.State.ProjectDeleted(e) {
+		// The project may never have been deleted, but missing from a restored state. It has then started without its data.
+		p := o.State.Project(e.Project)
+		displaced := e.Reason == fsm.TrashedLeftover && p != nil && e.CreateIndex > p.CreateIndex && o.State.VolumeInUse(p.Name, e.Name)
+		if ((e.FromContainer() || e.Reason == fsm.TrashedAfterFailure) && !o.State.ProjectDeleted(e) || displaced) && !e.Purging {
 			newest[e.Project] = e
 			count[e.Project]++
 		}

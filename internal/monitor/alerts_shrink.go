@@ -15,8 +15,11 @@ const shrinkAlertFor = fsm.Time(48 * 60 * 60_000)
 // shrinkAlerts returns an alert for each volume that was recently rolled back or lost most of its content. It names the oldest snapshot that
 // precedes such a loss, which has the most data.
 func (o View) shrinkAlerts(p *fsm.Project) (out []api.Alert) {
-	if p.LastSnapshot == 0 || p.Restore.Active() && !p.Restore.Moving() {
+	if p.Restore.Active() && !p.Restore.Moving() {
 		return nil
+	}
+	if out = o.unknownVolumeAlerts(p); p.LastSnapshot == 0 {
+		return out
 	}
 	reported := map[string]bool{}
 	for _, v := range o.State.VolumeSnapshots(p.Name) {
@@ -25,7 +28,7 @@ func (o View) shrinkAlerts(p *fsm.Project) (out []api.Alert) {
 				out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "volume_rolled_back", Object: fmt.Sprintf("%s/%s/%d", p.Name, x.Volume, v.Number), Project: p.Name,
 					Message: fmt.Sprintf("volume %s of project %s may have lost writes: the disk of node %s is older than snapshot %d, which is kept until %s", x.Volume, p.Name,
 						v.Node, v.Number, x.KeptUntil().Std().Format("2006-01-02")),
-					Hint: fmt.Sprintf("ignore this if only the node's snapshot directory was deleted or unmounted. If the node was restored from an image, restore the newer data: kontiki volume restore %s --snapshot %d --volume %s", p.Name, v.Number, x.Volume)})
+					Hint: fmt.Sprintf("ignore this if only the node's data directory was restored, or its snapshot directory was deleted or unmounted. If Docker's disk was restored too, restore the newer data: kontiki volume restore %s --snapshot %d --volume %s", p.Name, v.Number, x.Volume)})
 			}
 			if x.RolledBack || reported[x.Volume] || o.now() >= x.At+shrinkAlertFor || !o.State.StillShrunk(v, x.Volume) {
 				continue
@@ -66,4 +69,17 @@ func describeLoss(reinitialized bool, before, after int64) string {
 		return "has a new database that replaced the earlier one"
 	}
 	return fmt.Sprintf("shrank from %s to %s", bytesize.Format(before), bytesize.Format(after))
+}
+
+// unknownVolumeAlerts returns an alert for each volume that a node recently found although the state did not list it.
+func (o View) unknownVolumeAlerts(p *fsm.Project) (out []api.Alert) {
+	for _, v := range p.StaleVolumes {
+		if v.Reason == fsm.StaleUnknown && !v.Deleting && o.now() < v.Since+shrinkAlertFor {
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_rolled_back", Object: fmt.Sprintf("%s/%s/%s/%d", p.Name, v.Name, v.Node, v.Generation), Project: p.Name,
+				Message: fmt.Sprintf("volume %s of project %s may have newer data on node %s: the node has a copy that the cluster's state did not list, which is kept as a stale volume", v.Name, p.Name, v.Node),
+				Hint: fmt.Sprintf("if the nodes' data directories were restored from before the volume moved there, restore the newer data: kontiki volume restore %s --stale --node %s --volume %s --generation %d. "+
+					"Otherwise the copy is probably left by an interrupted move", p.Name, v.Node, v.Name, v.Generation)})
+		}
+	}
+	return out
 }

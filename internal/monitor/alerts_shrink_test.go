@@ -164,3 +164,25 @@ func TestBackupsReportALossIfSnapshotsDoNot(t *testing.T) {
 		}
 	}
 }
+
+func TestDataThatTheStateDidNotListRaisesAlerts(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	log.DeployImage(t, "db", "n1", api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}.WithDefaults())
+	want := func(hint string) {
+		t.Helper()
+		got := api.DataAlerts(View{State: log.State(), Now: log.State().LogTime}.Alerts(), "db")
+		if hint == "" && len(got) > 0 || hint != "" && (len(got) != 1 || !strings.Contains(got[0].Hint, hint)) {
+			t.Errorf("got %+v, want the hint %q", got, hint)
+		}
+	}
+	log.Must(t, fsm.VolumeStray{Project: "db", Name: "data", Node: "n1", Generation: 1})
+	want("")
+	log.Must(t, fsm.VolumeStray{Project: "db", Name: "data", Node: "n1", Generation: 2, Unknown: true})
+	want("kontiki volume restore db --stale --node n1 --volume data --generation 2")
+	log.Must(t, fsm.StaleVolumeDelete{Project: "db", Name: "data", Node: "n1", Generation: 2},
+		fsm.TrashAdd{Project: "db", Name: "unused", Node: "n1", Reason: fsm.TrashedLeftover})
+	want("")
+	log.Must(t, fsm.TrashAdd{Project: "db", Name: "data", Node: "n1", Generation: 3, Reason: fsm.TrashedLeftover})
+	want("current data of volume data")
+}

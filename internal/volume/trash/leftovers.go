@@ -44,7 +44,7 @@ func (l Leftovers) Collect(ctx context.Context, project string, before uint64) e
 	for _, v := range found {
 		if err == nil {
 			err = commit(ctx, l.Replica, l.Propose, l.Node,
-				fsm.TrashAdd{Project: project, Name: v.Name, Node: l.Node, Generation: v.Generation, Index: v.Index, Reason: "left by a deleted project"})
+				fsm.TrashAdd{Project: project, Name: v.Name, Node: l.Node, Generation: v.Generation, Index: v.Index, Reason: fsm.TrashedLeftover})
 		}
 	}
 	if err != nil {
