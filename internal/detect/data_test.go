@@ -294,3 +294,24 @@ func TestRailsJobsWithoutAWorkerGetAWarning(t *testing.T) {
 		"always in Puma": {queue("solid_queue") + job + files("config/puma.rb", "plugin :solid_queue"), []string{"!" + idle}},
 	})
 }
+
+func TestUploadDirectoryIsEvaluated(t *testing.T) {
+	php := func(code string) string {
+		return files("public/index.php", "", "src/Http/Save.php", code+"\nmove_uploaded_file($from, $to);")
+	}
+	const unknown = "Save.php saves uploaded files"
+	ignored := files(".gitignore", "/public/media/scans/*\npublic/media/other/\nvar/cache/")
+	checkCases(t, map[string]productionCase{
+		"parent":              {php(`$uploadDir = dirname(__DIR__) . '/files';`), []string{`:/app/src/files"]`}},
+		"two dots":            {php(`$uploadDir = __DIR__ . '/../../public/uploads/';`), []string{`:/app/public/uploads"]`}},
+		"two dots in Node.js": {expressWith("") + files("lib/save.js", `const uploadDir = __dirname + '/../uploads'`), []string{`:/app/uploads"]`}},
+		"levels":              {php(`$uploadDir = dirname(__DIR__, 2) . "/files/";`), []string{`:/app/files"]`}},
+		"nested":              {php(`$uploadDir = dirname(dirname(dirname(__FILE__))).'/files';`), []string{`:/app/files"]`}},
+		"separators":          {php(`$uploadDir = __DIR__ . DIRECTORY_SEPARATOR . 'a' . DIRECTORY_SEPARATOR . 'b';`), []string{`:/app/src/Http/a/b"]`}},
+		"only separator":      {php(`$uploadDir = $root . DIRECTORY_SEPARATOR . $id;`), []string{unknown}},
+		"message":             {php(`UPLOAD_ERR_NO_TMP_DIR => 'No directory for the file',`), []string{unknown, "!Http/No"}},
+		"condition":           {expressWith(`const uploadDir = mode === 'live' ? '/srv/files' : 'files'`), []string{`:/srv/files"]`, "!/app/live"}},
+		"unknown base":        {php(`$uploadDir = root() . ($size == 'big' ? 'large' : 'small');`), []string{"to /data/uploads", "!src/Http/large"}},
+		"ignored by Git":      {php(`$path = root() . '/scans/'; $dir = 'cache';`) + ignored, []string{`:/app/public/media/scans"]`, "!other", "!var/cache", "!" + unknown}},
+	})
+}

@@ -31,6 +31,9 @@ const uploadSave = `(move_uploaded_file\(|SaveUploadedFile\(|\.mv\()`
 // conditionalPath matches "variable ? path :", on one line or several. The path that follows applies if the variable is not set.
 const conditionalPath = `(process\.env\.\w+)\s*\?\s[^:;]{1,200}:\s`
 
+// notAPath matches the literals of an expression that are not part of a path: a sentence, and the condition that selects a path.
+const notAPath = `["']\w+ \w[^"']*["']|[\w$.]+ ?[=!]==? ?["'][\w-]*["'] ?\? ?`
+
 // findUploads records the directories that the sources store uploaded files in.
 func (p *project) findUploads(sources []sourceFile) {
 	known, saves := false, ""
@@ -45,6 +48,7 @@ func (p *project) findUploads(sources []sourceFile) {
 		text = regexp.MustCompile(conditionalPath).ReplaceAllString(text, "$1 || ")
 		if find(uploadSave, text) != "" {
 			saves = cmp.Or(saves, name)
+			known = p.findIgnoredUploads(source) || known
 		}
 		if expression := find(storageSetting, text); expression != "" && find(`(?i)(s3|azure|firebase|bucket|gcs|supabase|cloud)`, text) == "" {
 			if s, ok := uploadStore(name, expression, true); ok && (saves == name || strings.Contains(text, "STORAGE_")) {
@@ -77,6 +81,20 @@ func (p *project) findUploads(sources []sourceFile) {
 	}
 }
 
+// findIgnoredUploads records the nested directories that Git ignores and a file that saves uploads names, and reports whether there
+// are any. Unlike the code, .gitignore has their complete paths.
+func (p *project) findIgnoredUploads(source sourceFile) (found bool) {
+	dirs := findAll(`^/?((?:[\w-]+/)+[\w-]+)/\*?[ \t]*$`, p.read(".gitignore"))
+	for _, dir := range dirs[:min(len(dirs), 20)] {
+		below := slices.ContainsFunc(dirs, func(parent string) bool { return parent != dir && within(dir, parent) })
+		if name := path.Base(dir); !below && find(generatedDirs, name) == "" && find(`(?i)((?:dir|path|folder).*["'/]`+name+`["'/])`, source.text) != "" {
+			found = true
+			p.addStore(store{what: uploadData, dir: dir, setting: "the upload directory in " + source.name, guessed: true})
+		}
+	}
+	return found
+}
+
 // reportExecutableUploads warns about PHP code that saves uploads in the document root, and shows no sign of restricting their type.
 func (p *project) reportExecutableUploads(sources []sourceFile) {
 	const checks = `(?i)(in_array|getimagesize|exif_imagetype|image/|allowed_?(?:ext|type|mime)|["'|(]\.?(?:jpe?g|png|pdf)["'|)])`
@@ -101,8 +119,17 @@ func uploadStore(file, expression string, named bool) (s store, ok bool) {
 	if slices.Contains([]string{".properties", ".yaml", ".yml"}, extension(file)) { // values need no quotes
 		expression = `"` + strings.Trim(expression, `"'`)
 	}
+	expression = regexp.MustCompile(notAPath).ReplaceAllString(expression, "")
+	if extension(file) == ".php" {
+		expression = joinPHPPath(expression)
+	}
 	for _, literals := range findAll(`((?:["'][\w./-]+["']\s*,\s*)*["'\x60][\w./-]+:?)`, expression) {
 		parts := slices.DeleteFunc(findAll(`([\w./-]+:?)`, literals), func(part string) bool { return part != ".." && part == strings.ToUpper(part) })
+		before, _, _ := strings.Cut(expression, literals)
+		hasBase := find(`(?i)((?:join|resolve|get)\(.*,|[+./])\s*[f(]?$`, before) != ""
+		if hasBase && len(parts) > 0 { // after a base, /.. is its parent
+			parts[0] = strings.TrimLeft(parts[0], "/")
+		}
 		dir := path.Join(parts...)
 		if upTo := find(`(?i)^((?:.*?/)??[\w-]*upload[\w-]*)(?:/|$)`, dir); upTo != "" {
 			dir = upTo
@@ -111,17 +138,27 @@ func uploadStore(file, expression string, named bool) (s store, ok bool) {
 		}
 		s = store{what: uploadData, dir: dir, setting: "the upload directory in " + file, guessed: true,
 			unless: find(`(?i:env)[\w.]*?[.(\[]["']?([A-Z][A-Z_]+)\b`, expression)}
-		before, _, _ := strings.Cut(expression, literals)
-		hasBase := find(`(?i)((?:join|resolve|get)\(.*,|[+./])\s*f?$`, before) != ""
 		switch {
 		case hasBase && find(`(__dirname|__DIR__|root_path)`, before) != "", !hasBase && !path.IsAbs(dir) && extension(file) == ".php":
 			s.dir = path.Join(path.Dir(file), dir)
 		case hasBase && find(`(process\.cwd|os\.getcwd)\(\), *$`, before) != "":
 			s.dir = path.Join(".", dir)
 		case hasBase: // the directory is unknown, so the fix is to set another one
-			s.dir, s.hasCode, s.base = path.Join(".", dir), true, find(`(\w+)\W*$`, before)
+			s.dir, s.hasCode, s.base = path.Join(".", path.Join("/", dir)), true, find(`(\w+)\W*$`, before)
 		}
 		return s, true
 	}
 	return store{}, false
+}
+
+// joinPHPPath rewrites the calls of dirname and the separators in an expression, so that a path is one literal after its base.
+func joinPHPPath(expression string) string {
+	parent := regexp.MustCompile(`dirname\(__DIR__((?: \. '/\.\.')*)(?:, ?(\d))?\)`)
+	expression = strings.NewReplacer("dirname(__FILE__)", "__DIR__", "DIRECTORY_SEPARATOR", "'/'").Replace(expression)
+	for range 4 { // the calls may be nested
+		if m := parent.FindStringSubmatch(expression); m != nil {
+			expression = strings.Replace(expression, m[0], "__DIR__"+m[1]+strings.Repeat(" . '/..'", numbers(cmp.Or(m[2], "1"))[0]), 1)
+		}
+	}
+	return regexp.MustCompile(`([\w./])["'] ?\. ?["']`).ReplaceAllString(expression, "$1")
 }
