@@ -113,12 +113,13 @@ func TestRemovedPHPFunctionsGetAWarning(t *testing.T) {
 	const silent = "!PHP 8 removed"
 	call := files("index.php", "if (!get_magic_quotes_gpc()) {}")
 	checkCases(t, map[string]productionCase{
-		"call":          {call, []string{"calls get_magic_quotes_gpc()", ".php-version file that contains 7.4"}},
-		"after the fix": {call + files(".php-version", "7.4"), []string{silent, "php:7.4-apache"}},
-		"open range":    {call + files("composer.json", `{"require": {"php": ">=5.5"}}`), []string{"PHP 8 removed"}},
-		"requires 8":    {call + files("composer.json", `{"require": {"php": "^8.1"}}`), []string{silent}},
-		"guard":         {files("index.php", "if (function_exists('get_magic_quotes_gpc') && get_magic_quotes_gpc()) {}"), []string{silent}},
-		"version check": {files("index.php", "if (PHP_VERSION_ID < 70400) {\n$a = get_magic_quotes_gpc();"), []string{silent}},
-		"not a call":    {files("index.php", "// each($a)\nforeach($a as $b) $b->each($c);\n$.each($d)"), []string{silent}},
+		"call":            {call, []string{"calls get_magic_quotes_gpc()", ".php-version file that contains 7.4"}},
+		"after the fix":   {call + files(".php-version", "7.4"), []string{silent, "php:7.4-apache"}},
+		"open range":      {call + files("composer.json", `{"require": {"php": ">=5.5"}}`), []string{"PHP 8 removed"}},
+		"requires 8":      {call + files("composer.json", `{"require": {"php": "^8.1"}}`), []string{silent}},
+		"guard":           {files("index.php", "if (function_exists('get_magic_quotes_gpc') && get_magic_quotes_gpc()) {}"), []string{silent}},
+		"version check":   {files("index.php", "if (PHP_VERSION_ID < 70400) {\n$a = get_magic_quotes_gpc();"), []string{silent}},
+		"minimum version": {files("index.php", "if (PHP_VERSION_ID < 50300) {\nexit('Upgrade PHP');\n}\n$a = get_magic_quotes_gpc();"), []string{"PHP 8 removed"}},
+		"not a call":      {files("index.php", "// each($a)\nforeach($a as $b) $b->each($c);\n$.each($d)"), []string{silent}},
 	})
 }

@@ -109,7 +109,9 @@ func (p *project) reportRemovedFunctions(source, version string) {
 		for i, before := range parts[:len(parts)-1] {
 			before = before[max(len(before)-300, 0):]
 			line := before[strings.LastIndex(before, "\n")+1:]
-			if find(`([\w$.>:'"]$|//|#|/\*|^\s*\*)`, line) != "" || name == "each" && !strings.HasPrefix(parts[i+1], "$") || find(`(?i)(php_?(?:major_)?version|version_compare)`, before) != "" {
+			check := find(`(?is).*((?:php_?(?:major_)?version|version_compare).*)`, before)
+			guarded := check != "" && find(`\b(die|exit|throw)\b`, check) == "" // those enforce a minimum version
+			if guarded || find(`([\w$.>:'"]$|//|#|/\*|^\s*\*)`, line) != "" || name == "each" && !strings.HasPrefix(parts[i+1], "$") {
 				continue
 			}
 			if find(`((?:function_exists|is_callable)\(\s*["']|function\s+)`+name+`\b`, source) != "" {
