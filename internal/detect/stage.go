@@ -124,9 +124,15 @@ func ParseStage(dockerfile, target string) Stage {
 	return current
 }
 
-// Warnings describes the port that a single container of the stage would lack. It returns nothing if the base image may provide that.
+// Warnings describes why a single container of the stage would have no usable port. A port that the base image may provide causes none.
 func (s Stage) Warnings(spec fsm.Spec) (warnings []string) {
 	c := spec.Container
+	exposed := slices.Compact(slices.Sorted(slices.Values(findAll(`^(\d+)(?:/tcp)?$`, strings.Join(s.ports, "\n")))))
+	selected := find(`(?s).*^PORT='?([^'\n]+)`, strings.Join(s.env, "\n"))
+	if len(exposed) > 1 && c.Port == 0 && spec.Build.Output == "" && !slices.Contains(exposed, selected) && !strings.Contains(selected, "$") {
+		return []string{"the Dockerfile exposes several ports (" + errs.Clip(strings.Join(exposed, ", ")) + "), so the deployment fails after the build. " +
+			"Set port in kontiki.yaml to the one that serves HTTP, or pass --port"}
+	}
 	if !bareImage.MatchString(s.base) {
 		return nil
 	}

@@ -11,9 +11,13 @@ import (
 func TestDockerfileWarnings(t *testing.T) {
 	const database = `CMD ["-db", "/data/store.db"]`
 	for dockerfile, want := range map[string]string{
-		"FROM scratch":                                                        "exposes no port",
-		"FROM alpine\nEXPOSE 443":                                             "exposes only port 443",
-		"FROM alpine\nEXPOSE 80\nEXPOSE 443":                                  "",
+		"FROM scratch":                              "exposes no port",
+		"FROM alpine\nEXPOSE 443":                   "exposes only port 443",
+		"FROM alpine\nEXPOSE 80\nEXPOSE 443":        "exposes several ports (443, 80)",
+		"FROM example/base\nEXPOSE 3000 2222/tcp":   "exposes several ports",
+		"FROM alpine\nEXPOSE 80 80/tcp 53/udp":      "",
+		"FROM alpine\nEXPOSE 80 22\nENV PORT 80":    "",
+		"FROM alpine\nEXPOSE 80 22\nENV PORT=$HTTP": "",
 		"FROM nginx":                                                          "",
 		"FROM alpine:3\nEXPOSE 80":                                            "",
 		"FROM alpine AS a\nEXPOSE 80\nFROM a":                                 "",
@@ -32,6 +36,9 @@ func TestDockerfileWarnings(t *testing.T) {
 	spec.Container.Port, spec.Container.Volumes = 4001, []fsm.Volume{{Name: "data", Path: "/data"}}
 	if got := SourceWarnings("FROM alpine\n"+database, fstest.MapFS{}, spec, nil); got != nil {
 		t.Errorf("after the fixes: %q", got)
+	}
+	if got := ParseStage("FROM alpine\nEXPOSE 4001 22", "").Warnings(spec); got != nil {
+		t.Errorf("with a port: %q", got)
 	}
 }
 
