@@ -64,6 +64,7 @@ func detectNode(p *project) error {
 	if err := p.nodeEntry(manifest, manager); err != nil {
 		return err
 	}
+	p.reportNetlifyCommand(manifest)
 	p.noteAuthVariables(manifest)
 	p.reportPrerenderedQueries(manifest)
 	if manifest.Dependencies["puppeteer"] != "" && p.output == "" && p.settings.Image+p.settings.RuntimeImage == "" { // its own download stays in the build stage
@@ -228,8 +229,8 @@ func (p *project) addAssets(run bool) {
 	if run {
 		script = p.buildScript(manifest, "npm", "build", "production", "heroku-postbuild", "build:prod", "build:css") // Laravel Mix has "production"
 	}
-	if run && script == "" && p.settings.Command == "" && manifest.uses("vite") && p.mentions(`\bbuild: *\{`, "vite.config.*") {
-		p.warn("package.json has no build script, so the assets that Vite is configured to build are missing. If the application needs them, run: npm pkg set scripts.build=\"vite build\"")
+	if tool, command := p.assetTool(manifest); run && script == "" && p.settings.Command == "" && tool != "" {
+		p.warn("package.json has no build script, so the assets that %s is configured to build are missing. If the application needs them, run: npm pkg set scripts.build=%q", tool, command)
 	} else if run && script == "" && p.skipped == nil && len(manifest.Dependencies) > 0 &&
 		(strings.Contains(p.read(".yarnrc"), "modules-folder") || p.mentions(`node_modules`, "*/settings.py", "*/settings/*.py", "templates/*.html", "*/templates/*.html")) {
 		p.warn("package.json has no build script, so its dependencies are not installed. If the application serves their files, run: npm pkg set scripts.build=true")

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/pelletier/go-toml/v2"
 )
 
 // wrapsDevelopmentServer reports whether a script ends with a tool that starts a development server. An application's own server
@@ -142,4 +144,39 @@ func (p *project) migratingBuildScript() string {
 		return names[i]
 	}
 	return ""
+}
+
+// assetTool returns the name and the command of a tool that is configured to build assets, or "". The output of the older tools is
+// often committed, so they count only if their configuration names a directory that Git ignores and the source lacks.
+func (p *project) assetTool(manifest packageJSON) (name, command string) {
+	if manifest.uses("vite") && p.mentions(`\bbuild: *\{`, "vite.config.*") {
+		return "Vite", "vite build"
+	}
+	for _, tool := range [][3]string{{"Grunt", "grunt", "[Gg]runtfile.*"}, {"Gulp", "gulp", "[Gg]ulpfile.*"}, {"webpack", "webpack --mode production", "webpack.config.*"}} {
+		if !manifest.uses(strings.ToLower(tool[0])) {
+			continue
+		}
+		ignored := findAll(`^/?(\w[\w/-]*?)(?:/\*?)?[ \t]*$`, p.read(".gitignore"))
+		if slices.ContainsFunc(ignored[:min(len(ignored), 200)], func(dir string) bool {
+			return find(`((?:^|/)(?:static|assets|public|dist|build|css|js))(?:/|$)`, dir) != "" && !p.hasContent(dir) && p.mentions(`["'](?:\.?/)?`+dir+`["'/]`, tool[2])
+		}) {
+			return tool[0], tool[1]
+		}
+	}
+	return "", ""
+}
+
+// reportNetlifyCommand warns if Netlify builds a site with a script that the generated build does not run.
+func (p *project) reportNetlifyCommand(manifest packageJSON) {
+	if p.output == "" || p.settings.Command != "" {
+		return
+	}
+	var config struct{ Build struct{ Command string } }
+	_ = toml.Unmarshal(p.head("netlify.toml", maxTOMLSize), &config) // the build does not depend on this file
+	command, called := config.Build.Command, p.calledScripts(manifest)
+	if len(command) <= 300 && !strings.Contains(command, "\n") && slices.ContainsFunc(findAll(`\b(?:npm|yarn|pnpm|bun) (?:run )?([\w:-]+)`, command), func(name string) bool {
+		return !strings.Contains(called, manifest.Scripts[name]) && find(`(^test$|^test:|lint|check|clean|install)`, name) == ""
+	}) {
+		p.warn("the build command in netlify.toml does not run. If the site needs it, set build.command in kontiki.yaml to: %s", command)
+	}
 }

@@ -218,3 +218,22 @@ func TestUnusedBuildsInSubfoldersAreNamed(t *testing.T) {
 		"Dockerfile":    {flaskWith("") + files("ops/web/Dockerfile", "", "ops/Dockerfile.dev", "", "a/b/c/Dockerfile", ""), []string{"ops/web/Dockerfile is not used", "build.dockerfile"}},
 	})
 }
+
+func TestBuildStepsOfOtherToolsGetAWarning(t *testing.T) {
+	const silent = "!warning"
+	gulp := files("index.php", "", "gulpfile.js", `src("styles/*").pipe(dest("./web/css"))`)
+	ignored := files(".gitignore", "node_modules/\n/web/css/")
+	netlify := func(command string) string {
+		return nodeFiles("@11ty/eleventy", "build", "eleventy", "same", "eleventy", "lint", "eslint", "all", "node fetch.js && npm run build") +
+			files("netlify.toml", "[dev]\ncommand = 'npm run all'\n[build]\ncommand = '"+command+"'")
+	}
+	checkCases(t, map[string]productionCase{
+		"ignored output":    {gulp + ignored + nodeFiles("gulp"), []string{"Gulp is configured", `scripts.build="gulp"`}},
+		"build script":      {gulp + ignored + nodeFiles("gulp", "build", "gulp"), []string{silent, "npm run build"}},
+		"committed output":  {gulp + ignored + nodeFiles("gulp") + files("web/css/a.css", ""), []string{silent}},
+		"nothing ignored":   {gulp + nodeFiles("gulp"), []string{silent}},
+		"other script":      {netlify("npm run all"), []string{"build.command in kontiki.yaml to: npm run all"}},
+		"after the fix":     {netlify("npm run all") + files("kontiki.yaml", "build: {command: npm run all}"), []string{silent}},
+		"equivalent script": {netlify("npm ci && npm run lint && yarn same"), []string{silent}},
+	})
+}
