@@ -21,7 +21,7 @@ import (
 // application has written since the first one.
 func TestAMoveAfterARestoreOfTheDataDirectoriesKeepsTheNewerData(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 2, harness.Options{Engines: harness.SharedEngine[:2]})
+	c := harness.StartCluster(t, 2, harness.Options{Engines: harness.SharedEngine[:2], Settings: map[string]any{"alerts": map[string]any{"hold": "1ms"}}})
 	first, second := c.Nodes[0], c.Nodes[1]
 	image := "kontiki-systemtest/volume:" + strings.ToLower(c.ID)
 	dockertest.Load(t, "", dockertest.Image{Tag: image, Ports: []string{"8080/tcp"}, Volumes: []string{"/data"}, Labels: map[string]string{"of": image}})
