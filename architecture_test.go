@@ -168,7 +168,7 @@ var arrows = map[string][]string{
 	"internal/upload":                     {"api", "client", "errs", "fsm", "internal/blob/chunk", "internal/config", "internal/config/compose", "internal/deploy", "internal/detect", "internal/engine", "internal/ingress/rules", "internal/source"},
 	"internal/volume":                     {"internal/base/disk"},
 	"internal/volume/hostpath":            {"errs", "fsm", "internal/base/disk", "internal/base/fault"},
-	"internal/volume/lease":               {"errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/base/feature", "internal/engine"},
+	"internal/volume/lease":               {"errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/base/feature", "internal/base/lock", "internal/engine"},
 	"internal/volume/lease/leasetest":     {"internal/volume/lease"},
 	"internal/volume/remote":              {"api", "errs", "fsm", "internal/backup/store", "internal/base/backoff", "internal/base/fault", "internal/base/feature", "internal/base/loop", "internal/blob", "internal/propose", "internal/reconcile/placement", "internal/secret", "internal/secret/credential", "internal/volume/remote/layout", "internal/volume/snapshot"},
 	"internal/volume/remote/layout":       {"fsm", "pki"},

@@ -9,7 +9,8 @@ type Leases interface {
 	EnsureWatchdog(ctx context.Context, dir string, check func(ctx context.Context, dir, name string) error) error
 	// RemoveWatchdog removes the watchdog container.
 	RemoveWatchdog(ctx context.Context) error
-	// VolumeUsers lists the project's application and one-off containers that mount a volume, in any state.
+	// VolumeUsers lists the project's application and one-off containers that mount a volume, in any state. The project ""
+	// selects all projects.
 	VolumeUsers(ctx context.Context, project string) ([]VolumeUser, error)
 	// SetAutoRestart disables a container's restart policy, or restores that of a long-running one. A missing container is not an
 	// error.

@@ -189,7 +189,7 @@ func (e nodeEngine) VolumeUsers(ctx context.Context, project string) (users []en
 	err = e.do(ctx, func() error {
 		for _, c := range e.local() {
 			if len(c.mounts) > 0 {
-				users = append(users, engine.VolumeUser{ID: c.id, Project: project, Deployment: c.d.ID})
+				users = append(users, engine.VolumeUser{ID: c.id, Project: c.d.Project, Deployment: c.d.ID})
 			}
 		}
 		return nil

@@ -50,16 +50,18 @@ func (k *Keeper) Admit(ctx context.Context, c engine.VolumeUser) error {
 	}
 }
 
+// add puts a container under its project's lease, if there is one.
+func (all grants) add(c engine.VolumeUser) {
+	if g, ok := all[c.Project]; ok && !slices.Contains(g.Containers, c.ID) {
+		all[c.Project] = grant{g.Expires, append(slices.Clip(g.Containers), c.ID)}
+	}
+}
+
 func (k *Keeper) tryAdmit(ctx context.Context, c engine.VolumeUser) error {
 	if _, revoked := k.requires(c.Project); revoked {
 		return errors.New("the project has failed over to another node")
 	}
-	err := k.write(func(all grants) {
-		if g, ok := all[c.Project]; ok && !slices.Contains(g.Containers, c.ID) {
-			all[c.Project] = grant{g.Expires, append(slices.Clip(g.Containers), c.ID)}
-		}
-	})
-	if err != nil {
+	if err := k.write(func(all grants) { all.add(c) }); err != nil {
 		return err
 	}
 	listed := slices.Contains(k.snapshot()[c.Project].Containers, c.ID)

@@ -16,6 +16,7 @@ import (
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/base/lock"
 	"kontiki/internal/engine"
 )
 
@@ -59,6 +60,8 @@ type Keeper struct {
 	watchdogCurrent atomic.Bool   // whether this process has checked the watchdog's version
 	dirty           atomic.Bool   // whether there may be a watchdog to remove
 
+	policies lock.Locks // by container ID; keeps cover from disabling a restart policy that has just been restored
+
 	// Only the goroutine that renews uses these.
 	guarded   map[string]bool // the projects whose existing containers are under their lease
 	unwritten bool            // whether the last committed renewal could not be written
@@ -88,6 +91,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { every(ctx, time.Second, func() { k.enforce(ctx) }) })
+	wg.Go(func() { k.keepCovered(ctx) })
 	renewed := make(chan struct{}, 1)
 	wg.Go(func() { k.upgradeWatchdog(ctx, renewed) })
 	var next time.Time
@@ -410,7 +414,12 @@ func (k *Keeper) restorePolicies(ctx context.Context) error {
 		p := k.cfg.Replica.State().Project(project)
 		restart := p != nil && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Node == k.cfg.Node })
 		for _, id := range ids {
-			if err := k.cfg.Engine.SetAutoRestart(ctx, id, restart); err != nil {
+			unlock, err := k.policies.Exclusive(ctx, id, nil)
+			if err != nil {
+				return err
+			}
+			err = k.cfg.Engine.SetAutoRestart(ctx, id, restart)
+			if unlock(); err != nil {
 				return err
 			}
 		}

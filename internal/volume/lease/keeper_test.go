@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -35,12 +36,14 @@ type machine struct {
 	booted      time.Time
 	running     map[string]bool // has an entry for each container
 	noRestart   map[string]bool
-	watchdog    *Watchdog // nil unless it runs
-	broken      bool      // the watchdog cannot be started
+	deployments map[string]string // of the containers that do not belong to the live deployment
+	watchdog    *Watchdog         // nil unless it runs
+	broken      bool              // the watchdog cannot be started
 	partitioned bool
 	slow        time.Duration // how long the engine takes to start a watchdog
 	hung        bool          // requests to change a restart policy time out
 	hungProject string        // requests to list this project's containers time out
+	lists       int           // the number of requests to list containers
 }
 
 // onMachine runs a test on a machine that runs container "a" of project "db", which has automatic failover.
@@ -186,18 +189,20 @@ func (m *machine) RemoveWatchdog(context.Context) error {
 
 func (m *machine) VolumeUsers(ctx context.Context, project string) (users []engine.VolumeUser, err error) {
 	var hung bool
-	if m.set(func() { hung = m.hungProject == project }); hung {
+	if m.set(func() { m.lists, hung = m.lists+1, m.hungProject != "" && (project == "" || project == m.hungProject) }); hung {
 		return nil, errors.Join(backoff.For(ctx, 20*time.Second), errors.New("the engine does not respond"))
 	}
-	if project != "db" {
+	if project != "db" && project != "" {
 		return nil, nil
 	}
+	s := m.log.State()
+	live := s.ActiveOf(s.Project("db")).ID
 	m.set(func() {
 		if m.slow > testLease {
 			err = errors.New("the engine does not respond")
 		}
 		for id := range m.running {
-			users = append(users, engine.VolumeUser{ID: id, Project: project})
+			users = append(users, engine.VolumeUser{ID: id, Project: "db", Deployment: cmp.Or(m.deployments[id], live)})
 		}
 	})
 	return users, err
@@ -246,6 +251,77 @@ func TestContainersStopWhenTheLeaseExpires(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTheLeaseCoversARecreatedContainer(t *testing.T) {
+	for _, partitioned := range []bool{false, true} {
+		onMachine(t, func(m *machine) {
+			m.set(func() { m.running, m.partitioned = map[string]bool{"recreated": true}, partitioned })
+			m.after(testLease/renewalsPerLease, "recreated")
+			m.stop()
+			m.after(m.untilExpiry() + time.Second)
+			if !m.noRestart["recreated"] {
+				m.t.Error("the engine may restart the container")
+			}
+		})
+	}
+}
+
+// The state of a node without a leader may be outdated, and the container may be a replicated database.
+func TestAContainerOfAnUnknownDeploymentIsNotAddedToTheLease(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		m.set(func() { m.running["b"], m.deployments, m.partitioned = true, map[string]string{"b": fsm.NewID()}, true })
+		m.after(2*testLease, "b")
+	})
+}
+
+func TestAChangedRestartPolicyIsReverted(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		m.set(func() { m.noRestart["a"] = false })
+		m.after(testLease, "a")
+		if m.stop(); !m.noRestart["a"] {
+			m.t.Error("the engine may restart the container")
+		}
+	})
+}
+
+func TestUnchangedContainersCostOneListPerRenewal(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		m.deployProject("other", fsm.FailoverPolicy{MaxLoss: 3_600_000})
+		m.after(time.Second, "a")
+		synced := filepath.Join(m.dir, containersFile)
+		if err := os.Remove(synced); err != nil {
+			m.t.Fatal(err)
+		}
+		lists := func() (n int) {
+			m.set(func() { m.lists = 0 })
+			m.after(testLease, "a")
+			m.set(func() { n = m.lists })
+			return n
+		}
+		if n := lists(); n > renewalsPerLease {
+			m.t.Errorf("%d list requests for %d renewals", n, renewalsPerLease)
+		}
+		if _, err := os.Stat(synced); err == nil {
+			m.t.Error("the unchanged containers were written again")
+		}
+		m.deploy(fsm.FailoverPolicy{})
+		m.deployProject("other", fsm.FailoverPolicy{})
+		if m.after(time.Second, "a"); lists() > 0 {
+			m.t.Error("a node without leases lists its containers")
+		}
+	})
+}
+
+func TestAHungEngineDelaysNoRenewal(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		m.set(func() { m.hungProject = "db" })
+		for range 2 * testLease / time.Second {
+			if m.after(time.Second, "a"); m.untilExpiry() < testLease-testLease/renewalsPerLease-time.Second {
+				m.t.Fatalf("the lease expires in %s", m.untilExpiry())
+			}
+		}
+	})
 }
 
 func TestLeaseOutlastsANodeRestart(t *testing.T) {

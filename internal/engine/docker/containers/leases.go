@@ -71,8 +71,8 @@ func (sv *Supervisor) RemoveWatchdogs(ctx context.Context, selected func(contain
 func (sv *Supervisor) VolumeUsers(ctx context.Context, project string) (users []engine.VolumeUser, err error) {
 	all, err := sv.ProjectContainers(ctx)
 	for _, c := range all {
-		if c.Labels[daemon.LabelProject] == project && daemon.MountsVolume(c.Mounts) {
-			users = append(users, engine.VolumeUser{ID: c.ID, Project: project, Deployment: c.Labels[daemon.LabelDeployment]})
+		if of := c.Labels[daemon.LabelProject]; (project == "" || of == project) && daemon.MountsVolume(c.Mounts) {
+			users = append(users, engine.VolumeUser{ID: c.ID, Project: of, Deployment: c.Labels[daemon.LabelDeployment]})
 		}
 	}
 	return users, err
