@@ -90,9 +90,12 @@ type Engine interface {
 	PackVolumes(ctx context.Context, project string, names []string, w io.Writer) error
 	// AwaitExecs waits for the commands that StartExec has already started in the deployment's container, even in an earlier process.
 	AwaitExecs(ctx context.Context, d *fsm.Deployment) error
-	// VolumesBusy reports whether a running container uses one of the named volumes of a project. It sees every one-off
+	// VolumesBusy reports whether a running container of a project uses one of its named volumes. It sees every one-off
 	// container that has passed Config.CheckVolumes.
 	VolumesBusy(ctx context.Context, project string, names []string) (bool, error)
+	// CheckForeignWriters returns errs.Conflict if a running or paused container that the node does not manage has a writable
+	// mount of one of the named volumes of a project.
+	CheckForeignWriters(ctx context.Context, project string, names []string) error
 	// InspectProcess describes the deployment's container on this node. The result is the zero value if there is none.
 	InspectProcess(ctx context.Context, d *fsm.Deployment) (ContainerProcess, error)
 	// PausedSince reports whether a container of the project on this node has been paused for a copy of its volumes at any

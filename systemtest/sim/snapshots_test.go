@@ -115,6 +115,9 @@ func (e nodeEngine) VolumesBusy(ctx context.Context, project string, names []str
 	return busy, err
 }
 
+// CheckForeignWriters finds none, because these engines run only Kontiki's containers.
+func (nodeEngine) CheckForeignWriters(context.Context, string, []string) error { return nil }
+
 // stagedData is the content of a staging volume.
 type stagedData struct {
 	version  string         // "" while it is incomplete

@@ -97,6 +97,8 @@ func (slowScanEngine) FindVolumes(_ context.Context, _ string, names []string) (
 	return found, nil
 }
 
+func (slowScanEngine) CheckForeignWriters(context.Context, string, []string) error { return nil }
+
 func (slowScanEngine) ScanVolumes(context.Context, string, []string, []string, time.Duration, engine.ScanSession) error {
 	return errs.New(errs.Timeout, "%w", engine.ErrPauseExceeded).WithHint("raise max_pause")
 }

@@ -149,6 +149,9 @@ func (m *Snapshotter) trackProgress(ctx context.Context, v *fsm.VolumeSnapshot) 
 
 // scanVolumes is like Engine.ScanVolumes. For a snapshot of a move, it also reports the progress and stops the services.
 func (m *Snapshotter) scanVolumes(ctx context.Context, v *fsm.VolumeSnapshot, pausing []string, session engine.ScanSession) error {
+	if err := m.checkMovable(ctx, v); err != nil {
+		return err
+	}
 	progress, stop := m.trackProgress(ctx, v)
 	defer stop()
 	names := v.Volumes
@@ -164,9 +167,23 @@ func (m *Snapshotter) scanVolumes(ctx context.Context, v *fsm.VolumeSnapshot, pa
 			if err := m.stopForMove(ctx, v); err != nil {
 				return 0, err
 			}
-			return pause(during)
+			return pause(func() error {
+				if err := during(); err != nil || !stopsForMove(m.Replica.State(), v) {
+					return err
+				}
+				return m.checkMovable(ctx, v) // the engine itself detects a container that has exited meanwhile
+			})
 		})
 	})
+}
+
+// checkMovable returns an error if v is a snapshot of a move, and a container that Kontiki does not manage can write to its volumes.
+// That container would keep writing to the stale volumes.
+func (m *Snapshotter) checkMovable(ctx context.Context, v *fsm.VolumeSnapshot) error {
+	if moveUsing(m.Replica.State(), v) == nil {
+		return nil
+	}
+	return m.Engine.CheckForeignWriters(ctx, v.Project, v.Volumes)
 }
 
 // stopsForMove reports whether v is the final snapshot of a move.
@@ -189,6 +206,9 @@ func (m *Snapshotter) stopForMove(ctx context.Context, v *fsm.VolumeSnapshot) er
 		// Let the services run until the jobs have finished, because the move would have to wait for those anyway.
 		if m.until(ctx, func(s *fsm.State) (bool, error) { return !m.jobRunning(s, p), nil }) != nil {
 			return errs.New(errs.Timeout, "timed out after %s waiting for a job to stop using the volumes", stopTimeout).WithHint("wait for the job or cancel it, and try again")
+		}
+		if err := m.checkMovable(ctx, v); err != nil {
+			return err
 		}
 		if err := fault.Point("move.stop.before"); err != nil {
 			return err

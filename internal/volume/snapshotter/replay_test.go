@@ -106,6 +106,8 @@ func (*replayNode) Close() {}
 
 func (*replayNode) VolumesBusy(context.Context, string, []string) (bool, error) { return false, nil }
 
+func (*replayNode) CheckForeignWriters(context.Context, string, []string) error { return nil }
+
 func (*replayNode) FindVolumes(context.Context, string, []string) ([]fsm.FoundVolume, error) {
 	return nil, nil
 }

@@ -31,8 +31,13 @@ func (m *Snapshotter) restore(ctx context.Context, s *fsm.State, p *fsm.Project)
 	switch r.Phase {
 	case fsm.RestoreVerifying:
 		err = m.withStage(ctx, p.Name, r.ID, r.Volumes, func(w *stageWriter) (err error) {
-			report.Replays, err = w.stageRestore(ctx, s, p)
-			return err
+			if err := m.Engine.CheckForeignWriters(ctx, p.Name, r.Targets()); err != nil {
+				return err
+			}
+			if report.Replays, err = w.stageRestore(ctx, s, p); err != nil {
+				return err
+			}
+			return m.Engine.CheckForeignWriters(ctx, p.Name, r.Targets()) // staging can take hours, and the services stop next
 		})
 	case fsm.RestoreStopping:
 		report.Existing, err = m.awaitStop(ctx, p.Name, r)
@@ -62,7 +67,8 @@ func (m *Snapshotter) restore(ctx context.Context, s *fsm.State, p *fsm.Project)
 	return cmp.Or(err, failed)
 }
 
-// awaitStop waits until no container uses the restore's volumes, and returns those that exist.
+// awaitStop waits until no container uses the restore's volumes, and returns those that exist. It fails if a container that Kontiki
+// does not manage can write to them, because nothing would stop that one.
 func (m *Snapshotter) awaitStop(ctx context.Context, project string, r *fsm.Restore) (existing []string, err error) {
 	for deadline := time.Now().Add(stopTimeout); ; {
 		s := m.Replica.State()
@@ -90,6 +96,9 @@ func (m *Snapshotter) awaitStop(ctx context.Context, project string, r *fsm.Rest
 		if err := backoff.For(ctx, pollInterval); err != nil {
 			return nil, err
 		}
+	}
+	if err := m.Engine.CheckForeignWriters(ctx, project, r.Targets()); err != nil {
+		return nil, err
 	}
 	found, err := m.Engine.FindVolumes(ctx, project, r.Volumes)
 	for _, f := range found {

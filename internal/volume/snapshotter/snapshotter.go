@@ -39,6 +39,7 @@ type Engine interface {
 	PausedSince(project string, since time.Time) bool
 	RemoveVolumes(ctx context.Context, project string, keep func(engine.Volume) bool) error
 	VolumesBusy(ctx context.Context, project string, names []string) (bool, error)
+	CheckForeignWriters(ctx context.Context, project string, names []string) error
 	StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error
 	engine.VolumeWriter
 }

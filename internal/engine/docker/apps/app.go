@@ -72,7 +72,8 @@ func (rn *Runner) EnsureContainer(ctx context.Context, d *fsm.Deployment, env ma
 	b.Recovering = d.Status == fsm.StatusActive && d.RunsDatabase() && d.HasVolumes() && !d.Serves(rn.Config.NodeID)
 	c, err := rn.containers.Run(ctx, containers.Desired{Blueprint: b, Grace: d.Spec.Container.StopGrace.Std(), Exclusive: d.Spec.Exclusive(),
 		Limit: rn.Limits.Ready + startupTimeout(d.Spec.Health), Late: errs.Unhealthy,
-		Prepare: func(ctx context.Context) error { return rn.prepareApp(ctx, d, env, img, b) },
+		Prepare:    func(ctx context.Context) error { return rn.prepareApp(ctx, d, env, img, b) },
+		CheckStart: func(ctx context.Context) error { return rn.volumes.CheckForeignServers(ctx, d, img.ID) },
 		StaysExited: func(ctx context.Context, c container.InspectResponse) bool {
 			// The health check reports the exit of a service that a deployment waits for.
 			awaited := d.Spec.Container.Options().AwaitExit && d.Status == fsm.StatusRunning && c.State.Error == "" && !rn.containers.MissedEvent(c.State.FinishedAt)

@@ -49,6 +49,8 @@ type Desired struct {
 	Grace     time.Duration                   // stop grace period
 	Exclusive bool                            // whether the part's other containers must stop before this one starts
 	Prepare   func(ctx context.Context) error // prepares what a new container needs, such as its image
+	// CheckStart returns an error if no container may start now. It is not called if a matching one is running, and may be nil.
+	CheckStart func(ctx context.Context) error
 	// StaysExited reports whether a matching container that has exited must not be started again. It may be nil.
 	StaysExited func(ctx context.Context, c container.InspectResponse) bool
 	// Ready runs one readiness check.
@@ -75,6 +77,11 @@ func (sv *Supervisor) Run(ctx context.Context, want Desired) (c container.Inspec
 	}
 	if keep != nil && daemon.Ended(keep.State) && want.StaysExited != nil && want.StaysExited(ctx, *keep) {
 		return *keep, nil
+	}
+	if want.CheckStart != nil && (keep == nil || !keep.State.Running) {
+		if err := want.CheckStart(ctx); err != nil {
+			return c, err
+		}
 	}
 	if keep, err = sv.startExisting(ctx, want.Part, keep, want.Grace); err != nil {
 		return c, err

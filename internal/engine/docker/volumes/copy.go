@@ -246,7 +246,7 @@ func (vm *Manager) volumeUsers(ctx context.Context, project string, of []mount.M
 				return o.Source == m.Name && (m.RW || c.Labels[daemon.LabelRole] != daemon.RoleCopy)
 			})
 		}
-		if slices.ContainsFunc(c.Mounts, uses) {
+		if slices.ContainsFunc(c.Mounts, uses) && !daemon.Copied(c.Labels, c.ImageID) {
 			ids = append(ids, c.ID)
 		}
 	}

@@ -143,6 +143,9 @@ func (w *stageWriter) Switch(ctx context.Context, version string, d *fsm.Deploym
 	if busy {
 		return errs.New(errs.Conflict, "cannot replace the volumes of project %q while a container is using them", s.Project).WithHint("stop the container and try again")
 	}
+	if err := e.CheckForeignWriters(ctx, s.Project, names); err != nil {
+		return err
+	}
 	if err := fault.Point("volume.switch.before"); err != nil {
 		return err
 	}

@@ -1,0 +1,93 @@
+package volumes
+
+import (
+	"context"
+	"path"
+	"slices"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/filters"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine/docker/daemon"
+)
+
+// foreignWriter is a running or paused container that this node does not manage, and that mounts one of its volumes writable.
+type foreignWriter struct {
+	container.Summary
+	volume string // the name in the spec
+}
+
+// foreignWriters returns the foreign writers of the named volumes of a project. Bind mounts do not count.
+func (vm *Manager) foreignWriters(ctx context.Context, project string, names []string) (writers []foreignWriter, err error) {
+	mounts, err := vm.existingMounts(ctx, project, names)
+	if err != nil || len(mounts) == 0 {
+		return nil, err
+	}
+	args, volumes := filters.NewArgs(), map[string]string{}
+	for _, m := range mounts {
+		args.Add("volume", m.Source)
+		volumes[m.Source] = path.Base(m.Target)
+	}
+	found, err := vm.ListContainers(ctx, "the containers that use the volumes of project "+project, container.ListOptions{Filters: args})
+	for _, c := range found {
+		i := slices.IndexFunc(c.Mounts, func(m container.MountPoint) bool { return m.RW && volumes[m.Name] != "" })
+		if i >= 0 && (!vm.HasNodeLabels(c.Labels) || daemon.Copied(c.Labels, c.ImageID)) {
+			writers = append(writers, foreignWriter{c, volumes[c.Mounts[i].Name]})
+		}
+	}
+	return writers, err
+}
+
+// conflict returns the error for an operation that the container prevents. problem says what it does with the volume.
+func (vm *Manager) conflict(w foreignWriter, problem string) error {
+	name := daemon.NameOf(w.Summary)
+	return errs.New(errs.Conflict, "container %s, which Kontiki does not manage, %s volume %q", name, problem, w.volume).
+		WithHint("stop it on node %s and try again: docker stop %s", vm.Config.NodeID, name)
+}
+
+// CheckForeignWriters implements engine.Engine.
+func (vm *Manager) CheckForeignWriters(ctx context.Context, project string, names []string) error {
+	writers, err := vm.foreignWriters(ctx, project, names)
+	if len(writers) > 0 {
+		return vm.conflict(writers[0], "can write to")
+	}
+	return err
+}
+
+// serverPrograms has the process names of each database server.
+var serverPrograms = map[fsm.DatabaseEngine][]string{
+	fsm.EnginePostgres: {"postgres", "postmaster"},
+	fsm.EngineMariaDB:  {"mariadbd", "mysqld"},
+	fsm.EngineRedis:    {"redis-server", "valkey-server"},
+}
+
+// CheckForeignServers returns errs.Conflict if the deployment is a database, and a foreign writer of its volumes runs the same kind of
+// server. The processes decide, because backup containers often use the database's image and must not keep it from starting. The
+// image decides only if the engine cannot list them. imageID is the deployment's.
+func (vm *Manager) CheckForeignServers(ctx context.Context, d *fsm.Deployment, imageID string) error {
+	kind := d.DatabaseEngine()
+	var names []string
+	for _, v := range d.Spec.Container.Volumes {
+		if !v.ReadOnly {
+			names = append(names, v.Name)
+		}
+	}
+	if kind == "" || len(names) == 0 {
+		return nil
+	}
+	writers, err := vm.foreignWriters(ctx, d.Project, names)
+	for _, w := range writers {
+		top, err := daemon.Query(ctx, vm.Client, "list the processes of container "+w.ID, func(ctx context.Context) (container.TopResponse, error) {
+			return vm.API.ContainerTop(ctx, w.ID, []string{"-o", "pid,comm"})
+		})
+		if slices.ContainsFunc(top.Processes, func(p []string) bool { return len(p) == 2 && slices.Contains(serverPrograms[kind], p[1]) }) {
+			return vm.conflict(w, "runs another database server on")
+		}
+		if daemon.IgnoreNotFound(err) != nil && (w.ImageID == imageID || fsm.EngineOfImage(w.Image) == kind) {
+			return vm.conflict(w, "may run another database server on")
+		}
+	}
+	return err
+}
