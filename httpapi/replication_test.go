@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"kontiki/api"
@@ -87,5 +88,35 @@ func TestARevertIsShownOnlyToItsProject(t *testing.T) {
 		if strings.Contains(other, "shop") || strings.Contains(other, "revert") {
 			t.Errorf("GET %s returns to a viewer of another project: %s", path, other)
 		}
+	}
+}
+
+// lagging reports that the standbys are more than a segment behind, until it has been asked a number of times.
+type lagging struct {
+	caughtUp
+	times *atomic.Int32
+}
+
+func (l lagging) Status(ctx context.Context, s *fsm.State, g *fsm.DatabaseGroup) api.Replication {
+	r := l.caughtUp.Status(ctx, s, g)
+	if l.times.Add(-1) >= 0 {
+		for _, m := range r.Members {
+			*m.Lag = fsm.MaxSwitchoverLag + 1
+		}
+	}
+	return r
+}
+
+func TestASwitchoverWaitsForAStandbyThatIsBrieflyBehind(t *testing.T) {
+	times := new(atomic.Int32)
+	times.Store(1)
+	c, _ := replicatedAPI(t, httpapi.Operations{})
+	node := httpapi.New(httpapi.Deps{Replica: only{c.Log}, Node: newGroup(t, 1, nil).replicas[0], Operations: httpapi.Operations{Replication: lagging{times: times}}})
+	c.Must(t, fsm.TokenCreate{Token: fsm.Token{ID: fsm.NewID(), Name: "operator", Hash: hashOf("kt_operator"), Role: fsm.TokenLimited, Grants: []fsm.Grant{in(fsm.Operator, "shop")}}})
+	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/api/projects/shop/databases/db/switchover", strings.NewReader("{}"))
+	r.Header.Set("Authorization", "Bearer kt_operator")
+	r.Header.Set("Content-Type", "application/json")
+	if node.ServeHTTP(w, r); w.Code != http.StatusAccepted {
+		t.Errorf("got %d %s", w.Code, w.Body)
 	}
 }

@@ -1,13 +1,16 @@
 package databases
 
 import (
+	"context"
 	"math"
 	"net/http"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
+	"kontiki/internal/base/backoff"
 )
 
 // lookupGroup returns the group of the database that the request's path names.
@@ -72,14 +75,7 @@ func (s *Handlers) SwitchOver(c *rest.Call, in api.Switchover) error {
 			return nil, errs.New(errs.Invalid, "node %q has no member of service %s", errs.Clip(in.To), g.Service).WithField("to").
 				WithHint("list the members: kontiki db members %s %s", g.Project, g.Service)
 		}
-		var best *api.ReplicationMember
-		for _, m := range c.Replication.Status(c.Request.Context(), state, g).Members {
-			n := state.Node(m.Node)
-			suits := m.Lag != nil && *m.Lag <= fsm.MaxSwitchoverLag && m.State == fsm.MemberEligible && n != nil && n.TakesWork() && (in.To == "" || in.To == m.Node)
-			if suits && (best == nil || *m.Lag < *best.Lag) {
-				best = &m
-			}
-		}
+		best := successor(c, state, g, in.To)
 		switch {
 		case in.To == g.PrimaryNode():
 			return nil, errs.New(errs.Conflict, "node %s already has the primary", in.To).WithField("to").WithHint("choose another node")
@@ -92,6 +88,29 @@ func (s *Handlers) SwitchOver(c *rest.Call, in api.Switchover) error {
 		}
 		return fsm.DatabaseSwitchover{Group: g.Ref(), To: best.Name, Reason: "a user requested a switchover"}, nil
 	})
+}
+
+// catchUpTimeout limits the wait for a standby, whose lag briefly jumps by a segment whenever a snapshot or the WAL archive starts a new one.
+const catchUpTimeout = 5 * time.Second
+
+// successor returns the standby with the least lag that can take over, on the given node unless that is "". It returns nil if there is none.
+func successor(c *rest.Call, state *fsm.State, g *fsm.DatabaseGroup, node string) (best *api.ReplicationMember) {
+	ctx, cancel := context.WithTimeout(c.Request.Context(), catchUpTimeout)
+	defer cancel()
+	for {
+		for _, m := range c.Replication.Status(c.Request.Context(), state, g).Members {
+			n := state.Node(m.Node)
+			if m.Lag != nil && m.State == fsm.MemberEligible && n != nil && n.TakesWork() && (node == "" || node == m.Node) && (best == nil || *m.Lag < *best.Lag) {
+				best = &m
+			}
+		}
+		if best == nil || *best.Lag <= fsm.MaxSwitchoverLag {
+			return best
+		}
+		if best = nil; backoff.For(ctx, 250*time.Millisecond) != nil {
+			return nil
+		}
+	}
 }
 
 func (s *Handlers) PromoteDatabase(c *rest.Call, in api.Promote) error {
