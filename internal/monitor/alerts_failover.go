@@ -22,6 +22,11 @@ func (o View) failoverAlerts() (out []api.Alert) {
 		if len(p.Volumes) == 0 || !o.State.FailoverPolicy(p).Enabled() {
 			continue
 		}
+		if live := o.State.ActiveOf(p); !live.Stopped && len(live.Members) == 0 && live.HasVolumes() && len(o.State.VolumeNodes(live)) > 1 {
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "failover_unavailable", Object: p.Name, Project: p.Name,
+				Message: fmt.Sprintf("project %s cannot fail over automatically: each of its replicas has its own volumes", p.Name), Hint: "run one replica, or set failover: off"})
+			continue
+		}
 		for n := range o.State.Nodes() {
 			if a, found := o.failoverProblem(p, n); found {
 				a.Object, a.Project = p.Name, p.Name

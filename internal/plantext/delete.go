@@ -24,7 +24,7 @@ func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 		b.add(End, "delete its pull request previews and their volumes")
 	}
 	if project.LastSnapshot > 0 {
-		b.add(End, "delete all snapshots of the project's volumes")
+		b.add(End, "delete all snapshots of the project's volumes; copies in S3 expire after 7 days")
 	}
 	return b
 }

@@ -189,7 +189,11 @@ func succeeded(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploy
 		return nil
 	}
 	if !end.Listens() {
-		a.Say("%s (no URL, because the project has no port; to serve HTTP, deploy with --port)", summary)
+		flag := "--port"
+		if len(end.ServiceNames()) > 0 {
+			flag = "--route"
+		}
+		a.Say("%s (no URL, because the project has no port; to serve HTTP, deploy with %s)", summary, flag)
 		return nil
 	}
 	a.Say("%s", summary)

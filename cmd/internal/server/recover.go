@@ -142,6 +142,9 @@ func (r *recoverCmd) show(found node.Recovery) error {
 	if err := r.app.Table(nil, rows); err != nil {
 		return err
 	}
+	if len(found.Volumes) > 0 {
+		r.app.Say("! the volumes lose their current data. After the recovery, kontiki volume list shows the snapshots that can replace it, including those in S3")
+	}
 	for _, u := range found.Unmanaged {
 		r.app.Say("! %s will be stopped, because its data is in a host path or driver volume on node %s. Any deployment or move in progress in its project will be cancelled", u.Name(), u.Node)
 	}
