@@ -39,6 +39,7 @@ type Backup struct {
 	Hint     string `json:"hint,omitempty"`
 	// SnapshotsTo is the setting that a restore of the backup would read snapshots from.
 	SnapshotsTo string `json:"-" cbor:"snapshots_to,omitempty" level:"9,optional"`
+	Generation  string `json:"-" cbor:"generation,omitempty" level:"9,optional"` // see Cluster.Generation
 	// Volumes describes the volumes of which this is the newest backup.
 	Volumes []BackupVolume `json:"-" cbor:"volumes,omitempty" level:"9,optional"`
 	// Shrunk lists the volumes that lost most of their content after this backup. Retention then keeps this one for 30 days.
@@ -140,7 +141,7 @@ func (s *State) NextBackup(now Time) Time {
 	if at.Ahead(now) {
 		return now
 	}
-	if last != nil && s.Has(feature.Recovery) && settings.SnapshotsTo != "" && last.SnapshotsTo != settings.SnapshotsTo {
+	if last != nil && s.Has(feature.Recovery) && settings.SnapshotsTo != "" && (last.SnapshotsTo != settings.SnapshotsTo || last.Generation != c.Generation) {
 		return at // a restore of the last backup would not find the newer snapshots
 	}
 	if last != nil && last.Made() && BucketOf(last.To) == "" && s.Node(last.Node) == nil {

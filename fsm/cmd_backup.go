@@ -169,7 +169,7 @@ func applyBackupOrder(t *tx, _ Command, b BackupOrder) (any, error) {
 			next.rename()
 		}
 		if next.State, next.Size = BackupRunning, 0; t.has(feature.Recovery) {
-			next.SnapshotsTo = t.state().Settings().SnapshotsTo
+			next.SnapshotsTo, next.Generation = t.state().Settings().SnapshotsTo, t.state().Cluster().Generation
 		}
 		t.place(next)
 	}

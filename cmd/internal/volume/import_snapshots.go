@@ -15,7 +15,7 @@ import (
 )
 
 // GenerationUsage is the description of the flag that selects a generation of snapshots.
-const GenerationUsage = "snapshot `generation` to import; required if earlier cluster restores left several generations and the current one cannot be determined"
+const GenerationUsage = "snapshot `generation` to import; required if restores or copies of the cluster left several generations and the current one cannot be determined"
 
 func newVolumeImportSnapshots(a *cli.App) *cobra.Command {
 	var in api.ImportSnapshots

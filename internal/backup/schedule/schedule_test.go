@@ -362,4 +362,7 @@ func TestANewSnapshotLocationGetsOneBackup(t *testing.T) {
 			t.Errorf("another backup follows: %+v", order)
 		}
 	}
+	if r.Must(t, fsm.SnapshotsDisown{}); schedule.Plan(r.State(), fsm.Now(), never) == nil {
+		t.Error("no backup records the new generation")
+	}
 }

@@ -380,9 +380,9 @@ func chooseGeneration(ctx context.Context, all directory, c *fsm.Cluster, wanted
 	if ambiguous {
 		hint := "use --generation to select the set that has the current data"
 		if names[0] == c.FormerGeneration {
-			hint = "if this is production's backup, and the later restores were drills, add --generation " + names[0] + ". Otherwise select the set that has the current data"
+			hint = "if this is production's backup, and production has not been restored or moved since, add --generation " + names[0] + ". Otherwise select the set that has the current data"
 		}
-		return "", errs.New(errs.Conflict, "cannot choose which snapshots to import: the bucket has several generations (sets of snapshots) from earlier cluster restores: %s", strings.Join(choices, ", ")).
+		return "", errs.New(errs.Conflict, "cannot choose which snapshots to import: the bucket has several generations (sets of snapshots): %s", strings.Join(choices, ", ")).
 			WithField("generation").WithHint("%s", hint)
 	}
 	return names[0], nil
@@ -395,7 +395,7 @@ func describeGeneration(c *fsm.Cluster, name string, written time.Time) string {
 	case name == c.FormerGeneration:
 		origin = "; used by the backup's cluster"
 	case name > c.FormerGeneration:
-		origin = "; started by a later restore, which may have been a drill"
+		origin = "; started later by a restore, a drill, or a node that was moved, copied or rolled back"
 	default:
 		origin = "; used before the backup's cluster was itself restored, which may have been a drill"
 	}

@@ -170,7 +170,8 @@ func (u *Uploader) disownIfCopied(ctx context.Context) error {
 		return err
 	}
 	if url := layout.OwnGeneration(u.Replica.State()); url != "" {
-		u.Logger.Warn("the leader was moved or copied to another machine; starting a new generation in S3, because the original may still be running", "former", url)
+		u.Logger.Warn("the leader was moved or copied to another machine; starting a new generation in S3, because the original may still be running. "+
+			"If this is an older image of the machine, run kontiki volume import-snapshots to list the newer snapshots", "former", url)
 	}
 	return u.commit(ctx, fsm.SnapshotsDisown{})
 }
