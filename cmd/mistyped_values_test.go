@@ -53,7 +53,7 @@ func TestAnEmptyLimitOfAccessCausesAWarning(t *testing.T) {
 		"user add ann --role admin --project=": true, "user set ann --role admin --project=": true, "sso map staff --role admin --project=": true,
 		"token create ci --role operator --project shop": false,
 	} {
-		if _, _, messages := (cmdline{args: strings.Fields(line), env: environment}).run(t); strings.Contains(messages, "does not limit the access") != warns {
+		if _, _, messages := (cmdline{args: strings.Fields(line), env: environment}).run(t); strings.Contains(messages, "is empty and is ignored") != warns {
 			t.Errorf("%s:\n%s", line, messages)
 		}
 	}

@@ -54,7 +54,7 @@ func checkSelectors(a *cli.App, c *cobra.Command) error {
 	}
 	for _, name := range limits[path] {
 		if isEmpty(c, name) {
-			a.Warn("--" + name + " is empty, so it does not limit the access")
+			a.Warn("--" + name + " is empty and is ignored, so check what access this grants")
 		}
 	}
 	return nil

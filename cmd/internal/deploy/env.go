@@ -93,7 +93,7 @@ func (e *envSetCmd) run(ctx context.Context, project string, given []string) err
 	var emptied []string // usually by an unset shell variable
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		e.app.Say("%s %s", sign(before, name), name)
-		if env[name] == "" && hasVariable(before, name) {
+		if env[name] == "" && hasVariable(before, name) && (slices.Contains(given, name) || slices.Contains(given, name+"=")) {
 			emptied = append(emptied, name)
 		}
 	}
