@@ -76,6 +76,8 @@ type TrashReport struct {
 	ID    string     `cbor:"id"`
 	Event TrashEvent `cbor:"event"`
 	Size  int64      `cbor:"size,omitempty"` // for TrashMeasured
+	// Modified is the data's latest modification time, for TrashMeasured; see TrashEntry.Modified.
+	Modified Time `cbor:"modified,omitempty"`
 }
 
 // Kind implements Body.
@@ -265,9 +267,10 @@ func applyTrashReport(t *tx, _ Command, b TrashReport) (any, error) {
 	case b.Event == TrashMissing && !e.Measured && !e.Missing:
 		e.Missing = true
 		t.startRetention(&e)
-	case b.Event == TrashMeasured && !e.Measured:
+	case b.Event == TrashMeasured && (!e.Measured || e.ChangedSinceMeasured(b.Modified) && !e.Purging):
 		// The data of a node that was down could not be exported, so its retention starts now.
-		e.Size, e.Measured, e.Missing = max(b.Size, 0), true, false
+		e.Changed = e.Measured
+		e.Size, e.Modified, e.Measured, e.Missing = max(b.Size, 0), b.Modified, true, false
 		t.startRetention(&e)
 	case b.Event == TrashExpired && t.state().TrashExpired(old, t.now) && !t.state().lost(e.Node): // see extendTrash
 		t.purgeTrash(e)

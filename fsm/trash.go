@@ -49,6 +49,10 @@ type TrashEntry struct {
 	Purging   bool  `json:"purging,omitempty"` // the node has yet to remove the data
 	// Missing is set while the node cannot find data that the project had. The data may return, for example with a disk.
 	Missing bool `json:"missing,omitempty"`
+	// Modified is the data's latest modification time when it was measured. Changed is set if it had changed when the entry was to
+	// expire. The entry may then be from a restored state, and the volume may have been in use again since.
+	Modified Time `json:"-" cbor:"modified,omitempty"`
+	Changed  bool `json:"-" cbor:"changed,omitempty"`
 	// Recorded is set if the project listed the data as a volume or a stale volume. Other entries may never have had any.
 	Recorded bool `json:"-" cbor:"recorded,omitempty"`
 	Added    bool `json:"-" cbor:"added,omitempty"` // see VolumeRecord
@@ -60,6 +64,12 @@ type TrashEntry struct {
 	// Uptime is the cluster's uptime when the retention began.
 	Uptime Millis `json:"-" cbor:"uptime,omitempty"`
 	Indexes
+}
+
+// ChangedSinceMeasured reports whether a measured entry's data was written to during its retention, given its latest modification time.
+// Its containers may still have been stopping at first, which can take an hour.
+func (e *TrashEntry) ChangedSinceMeasured(modified Time) bool {
+	return modified != e.Modified && modified > e.ExpiresAt-Time(TrashRetention.Milliseconds())+Time(2*hour)
 }
 
 // TrashExpired reports whether an entry's retention has ended, both by a wall clock and by the cluster's uptime.

@@ -14,12 +14,13 @@ type VolumeStray struct {
 	Name       string `cbor:"name"`
 	Node       string `cbor:"node"`
 	Generation uint64 `cbor:"generation,omitempty"`
-	// Unknown means that no deployment in the state has created the volume, so it may be newer than the state.
+	// Unknown means that no deployment in the state has created the volume, so it may be newer than the state. It is then also
+	// set aside if an operation is about to overwrite it with another node's data.
 	Unknown bool `cbor:"unknown,omitempty"`
 }
 
 // StaleUnknown is the reason of a stale volume that a VolumeStray has reported as unknown.
-const StaleUnknown = "not in the cluster's state when the node started"
+const StaleUnknown = "found on the node, but not in the cluster's state"
 
 // Kind implements Body.
 func (VolumeStray) Kind() Kind { return "volume.stray" }
@@ -35,7 +36,8 @@ func (s *State) IsStray(v VolumeStray) bool {
 		s.HasVolumeData(v.Project, v.Name, v.Node, v.Generation) {
 		return false
 	}
-	return v.Generation != p.VolumeGeneration(v.Name, v.Node) || !s.expectsVolume(p, v.Name, v.Node)
+	overwritten := v.Unknown && p.volume(v.Name, v.Node) < 0 && len(nodesOf(p.Volumes, v.Name)) > 0 && slices.Contains(p.Incoming(v.Node), v.Name)
+	return v.Generation != p.VolumeGeneration(v.Name, v.Node) || overwritten || !s.expectsVolume(p, v.Name, v.Node)
 }
 
 // Incoming returns the volumes that a move, restore or failover is bringing to a node.
@@ -76,6 +78,7 @@ func applyVolumeStray(t *tx, _ Command, b VolumeStray) (any, error) {
 	if b.Unknown {
 		reason = StaleUnknown
 	}
+	defer t.groupUnknown(b)
 	p := *s.Project(b.Project)
 	if b.Generation != p.VolumeGeneration(b.Name, b.Node) {
 		p.StaleVolumes = append(slices.Clip(p.StaleVolumes), StaleVolume{Name: b.Name, Node: b.Node, Generation: b.Generation, Reason: reason, Since: t.now})
@@ -89,4 +92,28 @@ func applyVolumeStray(t *tx, _ Command, b VolumeStray) (any, error) {
 		t.setAside(p.Name, b.Name, b.Node, reason)
 	}
 	return nil, nil
+}
+
+// groupUnknown gives the unknown volumes that a node has just found the same time, so that they are restored together; see SetAsideWith.
+func (t *tx) groupUnknown(b VolumeStray) {
+	p := *t.state().Project(b.Project)
+	last := len(p.StaleVolumes) - 1
+	if !b.Unknown || last < 0 || p.StaleVolumes[last].Since != t.now {
+		return
+	}
+	var sibling *StaleVolume
+	for i, v := range p.StaleVolumes[:last] {
+		if v.Node != b.Node || v.Reason != StaleUnknown || v.Since < t.now-Time(hour) {
+			continue
+		} else if v.Name == b.Name { // a group has one generation of each volume
+			return
+		}
+		sibling = &p.StaleVolumes[i]
+	}
+	if sibling != nil {
+		since := sibling.Since
+		p.StaleVolumes = slices.Clone(p.StaleVolumes)
+		p.StaleVolumes[last].Since = since
+		put(t, tableProjects, &p, &p.Indexes)
+	}
 }

@@ -3,41 +3,48 @@ package agent
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"kontiki/fsm"
-	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/engine"
 )
 
-// findUnknownVolumes runs once at the start. If the data directories were restored without Docker's disk, the node can have volumes that are
-// newer than the state. A move or failover to this node would overwrite them, unless they are recorded first.
+// findUnknownVolumes checks each project with volumes once, until ctx is done. If the data directories were restored without Docker's
+// disk, the node can have volumes that are newer than the state.
 func (a *Agent) findUnknownVolumes(ctx context.Context) {
-	s := a.cfg.Replica.State()
-	for p := range s.Projects("") {
-		if !s.Has(feature.Trash) || len(p.Volumes) == 0 || fsm.IsPreviewName(p.Name) {
-			continue
-		}
-		for try := 1; ; try++ {
-			err := a.reportUnknownVolumes(ctx, p.Name)
-			if err == nil {
-				break
+	checked := map[uint64]bool{} // by the project's CreateIndex
+	for range loop.Every(ctx, time.Minute) {
+		s := a.cfg.Replica.State()
+		for p := range s.Projects("") {
+			if !s.Has(feature.Trash) || len(p.Volumes) == 0 || fsm.IsPreviewName(p.Name) || checked[p.CreateIndex] {
+				continue
 			}
-			a.cfg.Logger.Debug("cannot check for unknown volumes", "project", p.Name, "error", err) // the node reports an unreachable engine or leader elsewhere
-			if backoff.For(ctx, backoff.Exponential(time.Second, try, 10*time.Second)) != nil {
-				return
+			err := a.reportStrays(ctx, p.Name, a.isUnknown)
+			if checked[p.CreateIndex] = err == nil; err != nil { // the node reports an unreachable engine or leader elsewhere
+				a.cfg.Logger.Debug("cannot check for unknown volumes", "project", p.Name, "error", err)
+				break
 			}
 		}
 	}
 }
 
-// reportUnknownVolumes reports the project's volumes that the state does not list, and that no deployment in the state has created.
-func (a *Agent) reportUnknownVolumes(ctx context.Context, project string) error {
-	return a.reportStrays(ctx, project, func(s *fsm.State, v engine.Volume) (stray, unknown bool) {
-		unknown = s.Deployment(v.Deployment) == nil && v.Index >= s.Project(project).CreateIndex && !(fsm.Volume{Name: v.Name}).OfPreview()
-		return unknown, unknown
-	})
+// isUnknown selects the volumes that were created by an operation, or for a generation, that the state does not have.
+func (a *Agent) isUnknown(s *fsm.State, v engine.Volume) (stray, unknown bool) {
+	p := s.Project(v.Project)
+	switch {
+	case v.Index < p.CreateIndex || (fsm.Volume{Name: v.Name}).OfPreview() || slices.Contains(p.Incoming(a.cfg.Node), v.Name):
+	case v.Generation > p.VolumeGeneration(v.Name, a.cfg.Node), strings.HasPrefix(v.Deployment, engine.StageOwner):
+		unknown = true
+	case v.Deployment != "" && s.Deployment(v.Deployment) == nil: // an operator's copy for kontiki volume restore --manual has none
+		for d := range s.DeploymentsOf(p.Name, 0) { // a pruned deployment is older than all of these
+			unknown = unknown || d.CreateIndex <= v.Index || d.Number == 1
+		}
+	}
+	return unknown, unknown
 }
 
 // reportStrayVolumes runs after a repair that leaves this node without a container of a deployment. It reports the volumes that

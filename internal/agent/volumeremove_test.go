@@ -148,8 +148,8 @@ func TestTheVolumeOfALateStartIsReported(t *testing.T) {
 	})
 }
 
-// A move creates volumes without a deployment. If the state is then restored from before the move, the next one must not overwrite them.
-func TestAVolumeThatIsNewerThanTheStateIsSetAsideAtTheStart(t *testing.T) {
+// After the state was restored, the node finds volumes that later operations had created.
+func TestVolumesThatAreNewerThanTheStateAreRecorded(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
 		s.run(1, withVolume)
@@ -157,14 +157,17 @@ func TestAVolumeThatIsNewerThanTheStateIsSetAsideAtTheStart(t *testing.T) {
 		s.stop()
 		created := s.f.State().Project("shop").CreateIndex
 		s.disk.set(func() {
-			s.disk.volumes = append(s.disk.volumes, engine.Volume{Project: "shop", Index: created, Name: "data", Generation: 1},
+			s.disk.volumes = append(s.disk.volumes, engine.Volume{Project: "shop", Deployment: id(1), Index: created, Name: "data", Generation: 1},
+				engine.Volume{Project: "shop", Deployment: engine.StageOwner + "moved", Index: created, Name: "uploads"},
+				engine.Volume{Project: "shop", Deployment: id(2), Index: created + 100, Name: "cache"},
+				engine.Volume{Project: "shop", Index: created, Name: "manual"},
 				engine.Volume{Project: "shop", Index: created - 1, Name: "predecessor"})
 		})
 		s.disk.failing("Containers.RemoveVolumes", 2, errs.New(errs.Unavailable, "the engine is starting"))
 		s.start()
-		pass(time.Minute)
+		pass(5 * time.Minute)
 		p := s.f.State().Project("shop")
-		if len(p.Volumes) != 1 || len(p.StaleVolumes) != 1 || p.StaleVolumes[0].Generation != 1 || p.StaleVolumes[0].Reason != fsm.StaleUnknown {
+		if len(p.Volumes) != 3 || len(p.StaleVolumes) != 1 || p.StaleVolumes[0].Generation != 1 || p.StaleVolumes[0].Reason != fsm.StaleUnknown {
 			t.Errorf("the project has the volumes %+v and the stale volumes %+v", p.Volumes, p.StaleVolumes)
 		}
 	})

@@ -73,6 +73,9 @@ type Volume struct {
 	Generation uint64 // see fsm.VolumeGeneration
 }
 
+// StageOwner, followed by the ID of a Stage, is the Deployment of a volume that a restore, move or failover has created.
+const StageOwner = "stage-"
+
 // FilesCopy is a container's copy of the files that it mounts from the source.
 type FilesCopy struct {
 	ID      string

@@ -45,7 +45,7 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 		// The project may never have been deleted, but missing from a restored state. It has then started without its data.
 		p := o.State.Project(e.Project)
 		displaced := e.Reason == fsm.TrashedLeftover && p != nil && e.CreateIndex > p.CreateIndex && o.State.VolumeInUse(p.Name, e.Name)
-		if ((e.FromContainer() || e.Reason == fsm.TrashedAfterFailure) && !o.State.ProjectDeleted(e) || displaced) && !e.Purging {
+		if ((e.FromContainer() || e.Reason == fsm.TrashedAfterFailure) && !o.State.ProjectDeleted(e) || displaced || e.Changed) && !e.Purging {
 			newest[e.Project] = e
 			count[e.Project]++
 		}
@@ -59,6 +59,12 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 			Message: fmt.Sprintf("project %s has data in the trash that was %s", project, e.Reason),
 			Hint: fmt.Sprintf("download it before %s with kontiki volume trash export %s -o data.tar, and %s. If you do not need it, run kontiki volume trash purge %[2]s",
 				e.ExpiresAt.Std().UTC().Format(time.DateOnly), e.ID, then)}
+		if e.Changed {
+			a.Message = fmt.Sprintf("volume %s of project %s has changed since it went to the trash, so it is kept longer", e.Name, project)
+		}
+		if o.State.ProjectDeleted(e) { // rights on a project with the same name do not apply to the entry
+			a.Project = ""
+		}
 		if count[project] > 1 {
 			a.Hint = fmt.Sprintf("there are %d such entries, and an older one may have more data; list them with kontiki volume trash list %s. For the newest, %s", count[project], project, a.Hint)
 		}

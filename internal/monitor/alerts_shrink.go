@@ -71,14 +71,15 @@ func describeLoss(reinitialized bool, before, after int64) string {
 	return fmt.Sprintf("shrank from %s to %s", bytesize.Format(before), bytesize.Format(after))
 }
 
-// unknownVolumeAlerts returns an alert for each volume that a node recently found although the state did not list it.
+// unknownVolumeAlerts returns an alert for each group of volumes that a node recently found although the state did not list them.
 func (o View) unknownVolumeAlerts(p *fsm.Project) (out []api.Alert) {
-	for _, v := range p.StaleVolumes {
-		if v.Reason == fsm.StaleUnknown && !v.Deleting && o.now() < v.Since+shrinkAlertFor {
+	for i, v := range p.StaleVolumes {
+		reported := slices.ContainsFunc(p.StaleVolumes[:i], func(o fsm.StaleVolume) bool { return !o.Deleting && o.SetAsideWith(v) })
+		if v.Reason == fsm.StaleUnknown && !v.Deleting && !reported && o.now() < v.Since+shrinkAlertFor {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_rolled_back", Object: fmt.Sprintf("%s/%s/%s/%d", p.Name, v.Name, v.Node, v.Generation), Project: p.Name,
 				Message: fmt.Sprintf("volume %s of project %s may have newer data on node %s: the node has a copy that the cluster's state did not list, which is kept as a stale volume", v.Name, p.Name, v.Node),
-				Hint: fmt.Sprintf("if the nodes' data directories were restored from before the volume moved there, restore the newer data: kontiki volume restore %s --stale --node %s --volume %s --generation %d. "+
-					"Otherwise the copy is probably left by an interrupted move", p.Name, v.Node, v.Name, v.Generation)})
+				Hint: fmt.Sprintf("if the nodes' data directories were restored from before the volume moved there, restore the newer data: kontiki volume restore %s --stale --node %s --generation %d. "+
+					"Otherwise it is probably an old copy", p.Name, v.Node, v.Generation)})
 		}
 	}
 	return out

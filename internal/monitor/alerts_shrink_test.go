@@ -178,11 +178,15 @@ func TestDataThatTheStateDidNotListRaisesAlerts(t *testing.T) {
 	}
 	log.Must(t, fsm.VolumeStray{Project: "db", Name: "data", Node: "n1", Generation: 1})
 	want("")
-	log.Must(t, fsm.VolumeStray{Project: "db", Name: "data", Node: "n1", Generation: 2, Unknown: true})
-	want("kontiki volume restore db --stale --node n1 --volume data --generation 2")
-	log.Must(t, fsm.StaleVolumeDelete{Project: "db", Name: "data", Node: "n1", Generation: 2},
+	log.Must(t, fsm.VolumeStray{Project: "db", Name: "data", Node: "n1", Generation: 2, Unknown: true},
+		fsm.VolumeStray{Project: "db", Name: "wal", Node: "n1", Generation: 2, Unknown: true})
+	want("kontiki volume restore db --stale --node n1 --generation 2")
+	log.Must(t, fsm.StaleVolumeDelete{Project: "db", Name: "data", Node: "n1", Generation: 2}, fsm.StaleVolumeDelete{Project: "db", Name: "wal", Node: "n1", Generation: 2},
 		fsm.TrashAdd{Project: "db", Name: "unused", Node: "n1", Reason: fsm.TrashedLeftover})
 	want("")
 	log.Must(t, fsm.TrashAdd{Project: "db", Name: "data", Node: "n1", Generation: 3, Reason: fsm.TrashedLeftover})
-	want("current data of volume data")
+	want("") // only those with rights on the cluster can read the entry
+	if got := (View{State: log.State()}).savedDataAlerts(); len(got) != 1 || !strings.Contains(got[0].Hint, "current data of volume data") {
+		t.Errorf("got %+v", got)
+	}
 }

@@ -39,7 +39,7 @@ func measure(root string, out io.Writer) error {
 	linked := map[inode]bool{}
 	err := walkTree(root, func(path string, info fs.FileInfo) error {
 		if path != root {
-			u.Entries++
+			u.Entries, u.Modified = u.Entries+1, max(u.Modified, info.ModTime().UnixMilli())
 		}
 		if !info.Mode().IsRegular() {
 			return nil

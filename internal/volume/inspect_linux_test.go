@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"time"
 )
 
 // withHelper calls session with the input and output of a helper that serves root.
@@ -38,7 +39,11 @@ func TestMeasureAndExport(t *testing.T) {
 	if err := errors.Join(os.Mkdir(root+"/dir", 0o700), os.WriteFile(root+"/dir/a", []byte("hello"), 0o600), os.Link(root+"/dir/a", root+"/link")); err != nil {
 		t.Fatal(err)
 	}
-	wantUsage(Usage{Bytes: 5, Entries: 3})
+	modified := time.Now().Add(time.Hour).Truncate(time.Second)
+	if err := os.Chtimes(root+"/dir/a", modified, modified); err != nil {
+		t.Fatal(err)
+	}
+	wantUsage(Usage{Bytes: 5, Entries: 3, Modified: modified.UnixMilli()})
 
 	var archive bytes.Buffer
 	withHelper(t, root, func(in io.Writer, out *bufio.Reader) error { return Export(in, out, &archive) })

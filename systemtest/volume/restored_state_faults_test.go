@@ -63,7 +63,7 @@ func TestAMoveAfterARestoreOfTheDataDirectoriesKeepsTheNewerData(t *testing.T) {
 	var restore string
 	harness.Await(t, "the alert", 2*time.Minute, func() error {
 		alerts := c.CLI(t, first, "alerts", "--json")
-		if restore = regexp.MustCompile(`volume restore store --stale [\w -]+`).FindString(alerts); restore == "" {
+		if restore = regexp.MustCompile(`volume restore store --stale --node n2 --generation \d+`).FindString(alerts); restore == "" {
 			return fmt.Errorf("the alerts are %s", alerts)
 		}
 		return nil

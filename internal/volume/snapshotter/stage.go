@@ -145,11 +145,14 @@ func (w *stageWriter) switchTo(ctx context.Context, root string, targets []strin
 		return fsm.NotFound("project", w.project)
 	}
 	// No deployment owns a volume that is created here, so it is removed only with its project.
-	owner := &fsm.Deployment{Project: p.Name}
+	owner := &fsm.Deployment{ID: engine.StageOwner + w.id, Project: p.Name}
 	owner.CreateIndex = p.CreateIndex
 	// The new data must not replace that of a deleted project with the same name.
 	leftovers := trash.Leftovers{Node: w.m.Node, Replica: w.m.Replica, Propose: w.m.Propose, RemoveVolumes: w.m.Engine.RemoveVolumes}
 	if err := leftovers.Collect(ctx, p.Name, p.CreateIndex); err != nil {
+		return err
+	}
+	if err := leftovers.SetAsideUnknown(ctx, p.Name, targets, owner.ID); err != nil {
 		return err
 	}
 	return w.Switch(ctx, stageVersion(root, w.volumes), owner, targets, w.volumes)

@@ -3,6 +3,7 @@ package trash
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"kontiki/fsm"
 	"kontiki/internal/base/feature"
@@ -49,6 +50,33 @@ func (l Leftovers) Collect(ctx context.Context, project string, before uint64) e
 	}
 	if err != nil {
 		return fmt.Errorf("failed to clean up the volumes of the deleted project %s: %w", project, err)
+	}
+	return nil
+}
+
+// SetAsideUnknown makes stale volumes of those targets that exist although the state has them only on other nodes, unless owner or a
+// deployment in the state has created them. They may be newer than a restored state, and would be overwritten without a snapshot.
+func (l Leftovers) SetAsideUnknown(ctx context.Context, project string, targets []string, owner string) error {
+	var found []fsm.VolumeStray
+	s := l.Replica.State()
+	if !s.Has(feature.Trash) {
+		return nil
+	}
+	err := l.RemoveVolumes(ctx, project, func(v engine.Volume) bool {
+		stray := fsm.VolumeStray{Project: project, Name: v.Name, Node: l.Node, Generation: v.Generation, Unknown: true}
+		if slices.Contains(targets, v.Name) && v.Generation == s.Project(project).VolumeGeneration(v.Name, l.Node) &&
+			v.Deployment != owner && s.Deployment(v.Deployment) == nil && s.IsStray(stray) {
+			found = append(found, stray)
+		}
+		return true
+	})
+	for _, stray := range found {
+		if err == nil {
+			err = commit(ctx, l.Replica, l.Propose, l.Node, stray)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("failed to check for other data in the volumes of project %s: %w", project, err)
 	}
 	return nil
 }

@@ -81,14 +81,14 @@ func (t *Trash) pass(ctx context.Context) (failed error) {
 
 func (t *Trash) step(ctx context.Context, e *fsm.TrashEntry) (err error) {
 	report := fsm.TrashReport{ID: e.ID, Event: fsm.TrashExpired}
-	switch {
-	case e.Purging:
+	if e.Purging {
 		report.Event, err = fsm.TrashGone, t.purge(ctx, e)
-	case !e.Measured:
+	} else {
 		usage, failed := t.Engine.MeasureVolume(ctx, refOf(e))
-		switch {
+		switch modified := fsm.Time(usage.Modified); {
+		case e.Measured && (failed == nil && !e.ChangedSinceMeasured(modified) || errs.CodeOf(failed) == errs.NotFound): // it expires
 		case errs.CodeOf(failed) != errs.NotFound:
-			report.Event, report.Size, err = fsm.TrashMeasured, usage.Bytes, failed
+			report.Event, report.Size, report.Modified, err = fsm.TrashMeasured, usage.Bytes, modified, failed
 		case !e.Missing:
 			report.Event = fsm.TrashMissing
 		case !t.Replica.State().TrashExpired(e, fsm.Now()):

@@ -69,3 +69,55 @@ func TestAMissingEntryExpires(t *testing.T) {
 		}
 	})
 }
+
+// writtenAt is an engine whose volumes were last modified at a fixed time.
+type writtenAt struct {
+	equalVolumes
+	at time.Time
+}
+
+func (w writtenAt) MeasureVolume(context.Context, engine.VolumeRef) (volume.Usage, error) {
+	return volume.Usage{Entries: 1, Modified: w.at.UnixMilli()}, nil
+}
+
+// With a state from before the entry was restored, its volume may be in use again.
+func TestAnEntryThatWasWrittenToGetsAnotherRetention(t *testing.T) {
+	for written, periods := range map[time.Duration]int{time.Minute: 1, 24 * time.Hour: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			log, bin, _ := deleteWhileUnmounted(t)
+			bin.Engine = writtenAt{at: time.Now().Add(-time.Hour)}
+			passAfter(t, bin, expiryInterval)
+			bin.Engine = writtenAt{at: time.Now().Add(written)}
+			for i := 1; i <= periods; i++ {
+				log.Must(t, fsm.ClusterUptime{Uptime: fsm.Millis(i) * (fsm.Millis(fsm.TrashRetention.Milliseconds()) + fsm.UptimeStep)})
+				passAfter(t, bin, fsm.TrashRetention)
+				if e := log.State().Trash()[0]; e.Purging != (i == periods) || e.Changed != (periods > 1) {
+					t.Fatalf("written after %s: after period %d, the entry is %+v", written, i, e)
+				}
+			}
+		})
+	}
+}
+
+func TestAMoveSetsAsideAVolumeThatItHasNotCreated(t *testing.T) {
+	for creator, stale := range map[string]int{"stage-this": 0, "stage-earlier": 1, "": 1} {
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n2", ClusterAddr: "n2:1", Engine: fsm.EngineDocker})
+		spec := fsm.DefaultSpec()
+		spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+		log.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+		log.DeployImage(t, "shop", "n1", spec)
+		log.Must(t, fsm.MoveStart{ID: fsm.NewID(), Project: "shop", From: "n1", To: "n2"})
+		for _, node := range []string{"n1", "n2"} {
+			l := Leftovers{Node: node, Replica: log.FSM, Propose: log.Propose, RemoveVolumes: func(_ context.Context, _ string, keep func(engine.Volume) bool) error {
+				keep(engine.Volume{Project: "shop", Deployment: creator, Name: "data"})
+				return nil
+			}}
+			if err := l.SetAsideUnknown(t.Context(), "shop", []string{"data"}, "stage-this"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if p := log.State().Project("shop"); len(p.Volumes) != 1 || len(p.StaleVolumes) != stale || p.VolumeGeneration("data", "n2") != uint64(stale) || !p.Restore.Moving() {
+			t.Errorf("created by %q: the project is %+v", creator, p)
+		}
+	}
+}
