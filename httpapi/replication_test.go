@@ -91,13 +91,13 @@ func TestARevertIsShownOnlyToItsProject(t *testing.T) {
 	}
 }
 
-// lagging reports that the standbys are more than a segment behind, until it has been asked a number of times.
-type lagging struct {
+// behind reports that the standbys are more than a segment behind, until it has been asked a number of times.
+type behind struct {
 	caughtUp
 	times *atomic.Int32
 }
 
-func (l lagging) Status(ctx context.Context, s *fsm.State, g *fsm.DatabaseGroup) api.Replication {
+func (l behind) Status(ctx context.Context, s *fsm.State, g *fsm.DatabaseGroup) api.Replication {
 	r := l.caughtUp.Status(ctx, s, g)
 	if l.times.Add(-1) >= 0 {
 		for _, m := range r.Members {
@@ -111,7 +111,7 @@ func TestASwitchoverWaitsForAStandbyThatIsBrieflyBehind(t *testing.T) {
 	times := new(atomic.Int32)
 	times.Store(1)
 	c, _ := replicatedAPI(t, httpapi.Operations{})
-	node := httpapi.New(httpapi.Deps{Replica: only{c.Log}, Node: newGroup(t, 1, nil).replicas[0], Operations: httpapi.Operations{Replication: lagging{times: times}}})
+	node := httpapi.New(httpapi.Deps{Replica: only{c.Log}, Node: newGroup(t, 1, nil).replicas[0], Operations: httpapi.Operations{Replication: behind{times: times}}})
 	c.Must(t, fsm.TokenCreate{Token: fsm.Token{ID: fsm.NewID(), Name: "operator", Hash: hashOf("kt_operator"), Role: fsm.TokenLimited, Grants: []fsm.Grant{in(fsm.Operator, "shop")}}})
 	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/api/projects/shop/databases/db/switchover", strings.NewReader("{}"))
 	r.Header.Set("Authorization", "Bearer kt_operator")

@@ -89,6 +89,7 @@ func TestFailoverIsUnavailableWithSeveralReplicas(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), nodes...)
 	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady}, fsm.NodeStatus{ID: "n3", State: fsm.NodeReady})
 	spec := fsm.DefaultSpec()
+	spec.Container.Overlap = true
 	spec.Replicas, spec.Container.Volumes, spec.Snapshots.Every, spec.Failover.MaxLoss = 2, []fsm.Volume{{Name: "data", Path: "/data"}}, 60_000, 120_000
 	log.DeployReplicas(t, "db", spec, "n1", "n2")
 	if got := (View{State: log.State()}).failoverAlerts(); len(got) != 1 || !strings.Contains(got[0].Message, "each of its replicas") {
