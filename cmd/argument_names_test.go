@@ -37,7 +37,6 @@ func TestEmptySelectorsAreRejected(t *testing.T) {
 		"volume restore shop --snapshot 1 --into=", "volume restore shop --snapshot 1 --volume=", "volume delete-stale shop --node=",
 		"volume accept-empty shop --volume=", "volume delete shop data --node=", "db import shop x.sql --deployment=",
 		"db import shop x.sql --database=", "db restore shop --switch --at=", "db shell shop --deployment=", "node failover n2 ",
-		"run shop --deployment= -- true", "exec shop --deployment= -- true", "cp a shop:/a --deployment=", "port-forward shop 5432 --deployment=",
 	} {
 		if code, _, problems := kontiki(t, strings.Split(line, " ")...); code != cli.ExitUsage || !strings.Contains(problems, " is empty") {
 			t.Errorf("%s: exit code %d\n%s", line, code, problems)

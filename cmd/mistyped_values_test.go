@@ -45,13 +45,13 @@ func TestAChangeThatLosesSomethingIsConfirmed(t *testing.T) {
 	}
 }
 
-func TestAnEmptyLimitOfAccessCausesAWarning(t *testing.T) {
+func TestAnEmptyLimitCausesAWarning(t *testing.T) {
 	k := &fakeCluster{t: t}
 	environment := k.env()
 	for line, warns := range map[string]bool{
 		"token create ci --role operator --project=": true, "token create ci --role=": true, "token create ci --action=": true, "token create ci --expires=": true,
 		"user add ann --role admin --project=": true, "user set ann --role admin --project=": true, "sso map staff --role admin --project=": true,
-		"token create ci --role operator --project shop": false,
+		"run shop --deployment= -- true": true, "exec shop --deployment= -- true": true, "token create ci --role operator --project shop": false,
 	} {
 		if _, _, messages := (cmdline{args: strings.Fields(line), env: environment}).run(t); strings.Contains(messages, "is empty and is ignored") != warns {
 			t.Errorf("%s:\n%s", line, messages)

@@ -32,28 +32,28 @@ func deletes(c *cobra.Command) bool {
 // selectors are the flags that narrow what a command replaces or deletes, or direct it at something other than the live data.
 var selectors = []string{"into", "deployment", "database", "volume", "node", "at"}
 
-// limits are the flags that narrow the rights that a command grants. Scripts may rely on an empty one, so it only causes a warning.
+// limits are the flags that narrow the rights that a command grants, or keep it away from the live deployment. Scripts may rely on
+// an empty one, so it only causes a warning.
 var limits = map[string][]string{
 	"token create": {"role", "project", "action", "expires"}, "user add": {"project"}, "user set": {"project"}, "sso map": {"project"}, "credential set": {"project"},
+	"exec": {"deployment"}, "run": {"deployment"}, "cp": {"deployment"}, "port-forward": {"deployment"},
 }
 
 // checkSelectors rejects an empty selector of a command that can destroy data. It is usually an unset shell variable, and the command
 // would then act on everything, or on the live data.
 func checkSelectors(a *cli.App, c *cobra.Command) error {
-	path, checked := cli.CommandPath(c), []string(nil)
-	switch {
-	case deletes(c) || slices.Contains([]string{"volume restore", "volume delete-stale", "db shell"}, path):
-		checked = selectors
-	case slices.Contains([]string{"exec", "run", "cp", "port-forward"}, path):
-		checked = []string{"deployment"}
-	}
-	for _, name := range checked {
-		if isEmpty(c, name) {
+	destroys := deletes(c) || slices.Contains([]string{"volume restore", "volume delete-stale", "db shell"}, cli.CommandPath(c))
+	for _, name := range selectors {
+		if destroys && isEmpty(c, name) {
 			return cli.Usage("specify a value, or omit the flag", "--%s is empty", name)
 		}
 	}
-	for _, name := range limits[path] {
-		if isEmpty(c, name) {
+	for _, name := range limits[cli.CommandPath(c)] {
+		switch {
+		case !isEmpty(c, name):
+		case name == "deployment":
+			a.Warn("--deployment is empty and is ignored, so the live deployment is used")
+		default:
 			a.Warn("--" + name + " is empty and is ignored, so check what access this grants")
 		}
 	}
