@@ -102,6 +102,24 @@ func (c Container) DatabaseEngine(image *Image) DatabaseEngine {
 	return ""
 }
 
+// DataVolumes returns the names of the volumes that may have the data of the deployment's database server: those at its default data
+// directory, or else all writable ones.
+func (d *Deployment) DataVolumes() []string {
+	var usual, writable []string
+	for _, v := range d.Spec.Container.Volumes {
+		if v.ReadOnly || d.DatabaseEngine() == "" {
+			continue
+		}
+		if writable = append(writable, v.Name); strings.HasPrefix(v.Path+"/", dataDirectories[d.DatabaseEngine()]+"/") {
+			usual = append(usual, v.Name)
+		}
+	}
+	if len(usual) > 0 {
+		return usual
+	}
+	return writable
+}
+
 // Database is a live service that runs a database server.
 type Database struct {
 	Service  string // "" if the database is the project's single container

@@ -63,18 +63,12 @@ var serverPrograms = map[fsm.DatabaseEngine][]string{
 	fsm.EngineRedis:    {"redis-server", "valkey-server"},
 }
 
-// CheckForeignServers returns errs.Conflict if the deployment is a database, and a foreign writer of its volumes runs the same kind of
+// CheckForeignServers returns errs.Conflict if the deployment is a database, and a foreign writer of its data runs the same kind of
 // server. The processes decide, because backup containers often use the database's image and must not keep it from starting. The
 // image decides only if the engine cannot list them. imageID is the deployment's.
 func (vm *Manager) CheckForeignServers(ctx context.Context, d *fsm.Deployment, imageID string) error {
-	kind := d.DatabaseEngine()
-	var names []string
-	for _, v := range d.Spec.Container.Volumes {
-		if !v.ReadOnly {
-			names = append(names, v.Name)
-		}
-	}
-	if kind == "" || len(names) == 0 {
+	kind, names := d.DatabaseEngine(), d.DataVolumes()
+	if len(names) == 0 {
 		return nil
 	}
 	writers, err := vm.foreignWriters(ctx, d.Project, names)
