@@ -173,6 +173,9 @@ func (u *Uploader) disownIfCopied(ctx context.Context) error {
 		u.Logger.Warn("the leader was moved or copied to another machine; starting a new generation in S3, because the original may still be running. "+
 			"If this is an older image of the machine, run kontiki volume import-snapshots to list the newer snapshots", "former", url)
 	}
+	if err := u.commit(ctx, fsm.BackupDisown{}); err != nil { // first, because the next command ends the retries
+		return err
+	}
 	return u.commit(ctx, fsm.SnapshotsDisown{})
 }
 
