@@ -46,16 +46,20 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 		p := o.State.Project(e.Project)
 		displaced := e.Reason == fsm.TrashedLeftover && p != nil && e.CreateIndex > p.CreateIndex && o.State.VolumeInUse(p.Name, e.Name)
 		if ((e.FromContainer() || e.Reason == fsm.TrashedAfterFailure) && !o.State.ProjectDeleted(e) || displaced || e.Changed) && !e.Purging {
-			newest[e.Project] = e
-			count[e.Project]++
+			object := e.Project
+			if o.State.ProjectDeleted(e) {
+				object += "/deleted"
+			}
+			newest[object] = e
+			count[object]++
 		}
 	}
-	for _, project := range slices.Sorted(maps.Keys(newest)) {
-		e, then := newest[project], "add a volume for it"
+	for _, object := range slices.Sorted(maps.Keys(newest)) {
+		e, project, then := newest[object], newest[object].Project, "add a volume for it"
 		if !e.FromContainer() {
 			then = "compare it with the current data of volume " + e.Name
 		}
-		a := api.Alert{Severity: api.SeverityWarning, Kind: api.AlertContainerDataSaved, Object: project, Project: project,
+		a := api.Alert{Severity: api.SeverityWarning, Kind: api.AlertContainerDataSaved, Object: object, Project: project,
 			Message: fmt.Sprintf("project %s has data in the trash that was %s", project, e.Reason),
 			Hint: fmt.Sprintf("download it before %s with kontiki volume trash export %s -o data.tar, and %s. If you do not need it, run kontiki volume trash purge %[2]s",
 				e.ExpiresAt.Std().UTC().Format(time.DateOnly), e.ID, then)}
@@ -65,8 +69,8 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 		if o.State.ProjectDeleted(e) { // rights on a project with the same name do not apply to the entry
 			a.Project = ""
 		}
-		if count[project] > 1 {
-			a.Hint = fmt.Sprintf("there are %d such entries, and an older one may have more data; list them with kontiki volume trash list %s. For the newest, %s", count[project], project, a.Hint)
+		if count[object] > 1 {
+			a.Hint = fmt.Sprintf("there are %d such entries, and an older one may have more data; list them with kontiki volume trash list %s. For the newest, %s", count[object], project, a.Hint)
 		}
 		out = append(out, a)
 	}

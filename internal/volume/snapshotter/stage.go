@@ -28,6 +28,9 @@ type stageWriter struct {
 
 // withStage calls use with the writer of the named volumes for the operation id.
 func (m *Snapshotter) withStage(ctx context.Context, project, id string, volumes []string, use func(*stageWriter) error) error {
+	if err := m.leftovers().SetAsideUnknown(ctx, project, id); err != nil { // even a failed operation deletes its copies on this node
+		return err
+	}
 	stage := engine.Stage{Project: project, ID: id}
 	w, err := m.Engine.OpenStage(ctx, stage)
 	if err != nil {
@@ -36,6 +39,10 @@ func (m *Snapshotter) withStage(ctx context.Context, project, id string, volumes
 	defer m.stages.Store(stage, true)
 	defer w.Close()
 	return use(&stageWriter{StageWriter: w, m: m, project: project, id: id, volumes: volumes})
+}
+
+func (m *Snapshotter) leftovers() trash.Leftovers {
+	return trash.Leftovers{Node: m.Node, Replica: m.Replica, Propose: m.Propose, RemoveVolumes: m.Engine.RemoveVolumes}
 }
 
 // stageVersion identifies staged data.
@@ -148,11 +155,7 @@ func (w *stageWriter) switchTo(ctx context.Context, root string, targets []strin
 	owner := &fsm.Deployment{ID: engine.StageOwner + w.id, Project: p.Name}
 	owner.CreateIndex = p.CreateIndex
 	// The new data must not replace that of a deleted project with the same name.
-	leftovers := trash.Leftovers{Node: w.m.Node, Replica: w.m.Replica, Propose: w.m.Propose, RemoveVolumes: w.m.Engine.RemoveVolumes}
-	if err := leftovers.Collect(ctx, p.Name, p.CreateIndex); err != nil {
-		return err
-	}
-	if err := leftovers.SetAsideUnknown(ctx, p.Name, targets, owner.ID); err != nil {
+	if err := w.m.leftovers().Collect(ctx, p.Name, p.CreateIndex); err != nil {
 		return err
 	}
 	return w.Switch(ctx, stageVersion(root, w.volumes), owner, targets, w.volumes)

@@ -35,6 +35,8 @@ const (
 	minInterval    = 200 * time.Millisecond // between passes
 	retryDelay     = 2 * time.Second        // after the first failed pass; doubles up to expiryInterval
 	expiryInterval = time.Minute
+	// measureGrace is how long an entry outlasts its expiry if it cannot be measured. On a full disk, only the expiry may help.
+	measureGrace = 24 * time.Hour
 )
 
 // Run works until ctx ends.
@@ -87,6 +89,8 @@ func (t *Trash) step(ctx context.Context, e *fsm.TrashEntry) (err error) {
 		usage, failed := t.Engine.MeasureVolume(ctx, refOf(e))
 		switch modified := fsm.Time(usage.Modified); {
 		case e.Measured && (failed == nil && !e.ChangedSinceMeasured(modified) || errs.CodeOf(failed) == errs.NotFound): // it expires
+		case e.Measured && failed != nil && t.Replica.State().TrashExpired(e, fsm.Now()-fsm.Time(measureGrace.Milliseconds())):
+			t.Logger.Warn("cannot check whether a trash entry has changed; expiring it", "entry", e.ID, "error", failed)
 		case errs.CodeOf(failed) != errs.NotFound:
 			report.Event, report.Size, report.Modified, err = fsm.TrashMeasured, usage.Bytes, modified, failed
 		case !e.Missing:

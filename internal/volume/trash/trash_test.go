@@ -2,6 +2,7 @@ package trash
 
 import (
 	"context"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -100,19 +101,20 @@ func TestAnEntryThatWasWrittenToGetsAnotherRetention(t *testing.T) {
 }
 
 func TestAMoveSetsAsideAVolumeThatItHasNotCreated(t *testing.T) {
-	for creator, stale := range map[string]int{"stage-this": 0, "stage-earlier": 1, "": 1} {
+	id := fsm.NewID()
+	for creator, stale := range map[string]int{engine.StageOwner + id: 0, "stage-earlier": 1, "": 1} {
 		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n2", ClusterAddr: "n2:1", Engine: fsm.EngineDocker})
 		spec := fsm.DefaultSpec()
 		spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
 		log.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 		log.DeployImage(t, "shop", "n1", spec)
-		log.Must(t, fsm.MoveStart{ID: fsm.NewID(), Project: "shop", From: "n1", To: "n2"})
+		log.Must(t, fsm.MoveStart{ID: id, Project: "shop", From: "n1", To: "n2"})
 		for _, node := range []string{"n1", "n2"} {
 			l := Leftovers{Node: node, Replica: log.FSM, Propose: log.Propose, RemoveVolumes: func(_ context.Context, _ string, keep func(engine.Volume) bool) error {
-				keep(engine.Volume{Project: "shop", Deployment: creator, Name: "data"})
+				keep(engine.Volume{Project: "shop", Deployment: creator, Index: log.State().Project("shop").CreateIndex, Name: "data"})
 				return nil
 			}}
-			if err := l.SetAsideUnknown(t.Context(), "shop", []string{"data"}, "stage-this"); err != nil {
+			if err := l.SetAsideUnknown(t.Context(), "shop", id); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -120,4 +122,27 @@ func TestAMoveSetsAsideAVolumeThatItHasNotCreated(t *testing.T) {
 			t.Errorf("created by %q: the project is %+v", creator, p)
 		}
 	}
+}
+
+// fullDisk is an engine that cannot start a helper.
+type fullDisk struct{ equalVolumes }
+
+func (fullDisk) MeasureVolume(context.Context, engine.VolumeRef) (volume.Usage, error) {
+	return volume.Usage{}, errs.New(errs.DiskFull, "no space left on device")
+}
+
+func TestAnEntryThatCannotBeMeasuredAgainExpiresLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, bin, _ := deleteWhileUnmounted(t)
+		bin.Engine, bin.Logger = equalVolumes{}, slog.New(slog.DiscardHandler)
+		passAfter(t, bin, expiryInterval)
+		log.Must(t, fsm.ClusterUptime{Uptime: fsm.Millis(fsm.TrashRetention.Milliseconds()) + fsm.UptimeStep})
+		time.Sleep(fsm.TrashRetention)
+		if bin.Engine = (fullDisk{}); bin.pass(t.Context()) == nil || log.State().Trash()[0].Purging {
+			t.Fatal("the entry has expired without a check")
+		}
+		if passAfter(t, bin, measureGrace); !log.State().Trash()[0].Purging {
+			t.Error("the entry does not expire")
+		}
+	})
 }
