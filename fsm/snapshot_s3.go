@@ -121,11 +121,11 @@ func generationOf(url string) string { return path.Base(path.Dir(url)) }
 // bucket may be gone without notice.
 func (s *State) KeptInS3(v *VolumeSnapshot) bool { return v.S3 != "" && s.Settings().SnapshotsTo != "" }
 
-// SafeInS3 is like KeptInS3, but false while the project's uploads fail, because its copies cannot be verified then. Use it
-// before a node's copies are given up.
+// SafeInS3 is like KeptInS3, but false while the project's uploads fail, because its copies cannot be verified then, and if
+// the bucket is on the cluster's own nodes. Use it before a node's copies are given up.
 func (s *State) SafeInS3(v *VolumeSnapshot) bool {
 	p := s.Project(v.Project)
-	return s.KeptInS3(v) && (p == nil || p.SnapshotUploadError == "")
+	return s.KeptInS3(v) && (p == nil || p.SnapshotUploadError == "") && s.S3Project() == ""
 }
 
 // WithS3Status returns v, or a copy of it with S3Unconfigured set, which must not be stored. v may be nil.

@@ -27,7 +27,7 @@ var resolveChecks = map[string]resolveCheck{
 	api.AlertWALFailing: fromState, api.AlertWALGap: fromState, api.AlertWALReplayIncomplete: fromState, api.AlertDatabaseConverted: fromState,
 	"failed_over": fromState, "failover_blocked": fromState, "failover_unavailable": fromState,
 	api.AlertFailoverPending: fromState, api.AlertLeaseExpiring: fromState, api.AlertSnapshotDamaged: fromState,
-	"backup_failing": fromState, "backup_overdue": fromState, "snapshot_failing": fromState, "snapshot_overdue": fromState, "restore_failing": fromState,
+	"backup_failing": fromState, "backup_overdue": fromState, "bucket_in_cluster": fromState, "snapshot_failing": fromState, "snapshot_overdue": fromState, "restore_failing": fromState,
 	"certificate_ends": fromCertificate, "certificate_fails": fromCertificate, "certificate_authority_away": fromState,
 
 	// These alerts need no check: the leader either has all the information or never raises them.

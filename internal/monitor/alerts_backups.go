@@ -12,7 +12,7 @@ import (
 // backupAlerts reports scheduled backups that fail or are overdue. The overdue alert depends only on whether a recent
 // backup exists, so it also catches a removed schedule and unforeseen failures.
 func (o View) backupAlerts() []api.Alert {
-	out := o.backupShrinkAlerts()
+	out := append(o.backupShrinkAlerts(), o.bucketAlerts()...)
 	if b := o.State.OpenBackup(); b != nil && b.Failures > 0 {
 		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "backup_failing",
 			Message: fmt.Sprintf("the cluster backup is failing: node %s: %s", b.Node, b.Message), Hint: orTry(b.Hint)})
@@ -63,4 +63,15 @@ func orTry(hint string) string {
 		return now
 	}
 	return hint + "; then " + now
+}
+
+// bucketAlerts reports a destination that one of the cluster's own projects serves.
+func (o View) bucketAlerts() []api.Alert {
+	settings, project := o.State.Settings(), o.State.S3Project()
+	if project == "" || settings.SnapshotsTo == "" && fsm.BucketOf(settings.BackupTo) == "" {
+		return nil
+	}
+	return []api.Alert{{Severity: api.SeverityWarning, Kind: "bucket_in_cluster",
+		Message: fmt.Sprintf("the S3 endpoint is served by project %s, so the backups and snapshots in it are lost with that project or with the cluster. The project's own volumes are not stored there", project),
+		Hint:    "use an S3 service outside the cluster, or copy the bucket to another location regularly"}}
 }

@@ -88,7 +88,7 @@ const uploadGrace = fsm.Millis(3 * 3_600_000)
 
 // awaitingUpload returns the oldest scheduled snapshot that is newer than all in S3, if it has waited for too long.
 func (o View) awaitingUpload(p *fsm.Project) (oldest *fsm.VolumeSnapshot) {
-	if o.State.Settings().SnapshotsTo == "" {
+	if o.State.Settings().SnapshotsTo == "" || p.LastSnapshot == 0 || o.State.S3Project() == p.Name {
 		return nil
 	}
 	for _, v := range slices.Backward(o.State.VolumeSnapshots(p.Name)) {

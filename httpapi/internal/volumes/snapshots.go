@@ -27,7 +27,7 @@ func snapshotsOf(state *fsm.State, project string, numbers []uint64) api.Snapsho
 				out.Hint = `to protect the volumes, add "snapshots: 1h" to kontiki.yaml and redeploy`
 			}
 		}
-		if out.S3 = state.Settings().SnapshotsTo != ""; out.S3 {
+		if out.S3 = state.Settings().SnapshotsTo != "" && state.S3Project() != project; out.S3 {
 			out.UploadError = p.SnapshotUploadError
 		}
 		for _, v := range state.VolumeSnapshots(project) {

@@ -100,7 +100,7 @@ func (p *prepared) size() int64 {
 
 // prepare collects the content of a backup. It calls progress as the work advances. If lastResort is set, it omits the volumes that
 // do not fit on this node.
-func (c *Creator) prepare(ctx context.Context, in api.Backup, lastResort bool, progress func()) (*prepared, error) {
+func (c *Creator) prepare(ctx context.Context, in api.Backup, lastResort bool, progress func(), except ...string) (*prepared, error) {
 	to, err := backup.For(in.Passphrase, in.Recipients)
 	if err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func (c *Creator) prepare(ctx context.Context, in api.Backup, lastResort bool, p
 			err = addImages(ctx, c.Images, hold, &content, progress)
 		}
 		if in.Volumes && err == nil {
-			err = AddVolumes(ctx, sameProjects{c.Volumes, c, state}, state, hold, &content, lastResort, progress)
+			err = AddVolumes(ctx, sameProjects{c.Volumes, c, state}, state, hold, &content, lastResort, progress, except...)
 		}
 		if err != nil {
 			return nil, errors.Join(err, release())

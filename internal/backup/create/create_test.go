@@ -97,6 +97,10 @@ func TestVolumesThatTheEngineDoesNotHaveAreMissing(t *testing.T) {
 	if missing := DescribeMissing(c.Manifest); len(c.DataMissing) != 1 || !strings.Contains(missing, "the volumes of project shop on node n1: the node's Docker engine has none") {
 		t.Errorf("it lacks %q", missing)
 	}
+	c = backup.Content{}
+	if err := AddVolumes(t.Context(), volumes, log.State(), nil, &c, false, func() {}, "shop"); err != nil || len(c.DataMissing) > 0 {
+		t.Errorf("a project that is omitted on purpose makes the backup incomplete: %q, %v", c.DataMissing, err)
+	}
 }
 
 func TestUnreadablePreviewVolumesDoNotMakeABackupIncomplete(t *testing.T) {

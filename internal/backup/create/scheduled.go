@@ -67,7 +67,11 @@ func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size 
 	c.removePartial(ctx, to, b)
 	s := c.Replica.State()
 	settings, everyNodeFailed := s.Settings(), b.Failures >= len(slices.Collect(s.Nodes())) && strings.Contains(b.Message, errNoSpace.Error())
-	p, err := c.prepare(ctx, api.Backup{Recipients: settings.BackupRecipients, Volumes: settings.BackupVolumes, Images: settings.BackupImages}, everyNodeFailed, func() { progress(0) })
+	var except []string
+	if fsm.BucketOf(b.To) != "" { // each backup would contain the earlier ones
+		except = []string{s.S3Project()}
+	}
+	p, err := c.prepare(ctx, api.Backup{Recipients: settings.BackupRecipients, Volumes: settings.BackupVolumes, Images: settings.BackupImages}, everyNodeFailed, func() { progress(0) }, except...)
 	if err != nil {
 		return schedule.Created{}, err
 	}

@@ -44,8 +44,8 @@ func (v sameProjects) Open(ctx context.Context, node, project string, progress f
 // AddVolumes copies the data of all volumes from their nodes into hold, the backup's temporary blob store. Data
 // that cannot be read, or whose read stalls, is listed as missing. That of a pull request's preview is not: it is disposable, and
 // closing a pull request during a backup must not make the backup incomplete. Data that does not fit is an error, unless
-// lastResort is set.
-func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.Hold, c *backup.Content, lastResort bool, progress func()) error {
+// lastResort is set. The projects in except are omitted.
+func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.Hold, c *backup.Content, lastResort bool, progress func(), except ...string) error {
 	volumes = watchedVolumes{volumes, progress}
 	add := func(data backup.VolumeData, err error) error {
 		switch {
@@ -60,6 +60,9 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 		return nil
 	}
 	for p := range s.Projects("") {
+		if slices.Contains(except, p.Name) {
+			continue
+		}
 		expected := s.ExpectedVolumes(p)
 		for _, node := range nodesWithVolumes(s, p, expected) {
 			data := backup.VolumeData{Project: p.Name, Node: node}

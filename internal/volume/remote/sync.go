@@ -250,7 +250,7 @@ func (p *pass) uploadAll(ctx context.Context, own *inventory) (failed error) {
 			_, started := own.sizes[v.Root]
 			return v.Status == fsm.SnapshotComplete && v.S3 != own.url && !tried[v.Number] && !s.InTransit(v) && (len(v.Copies) > 0 || started)
 		})
-		if i < 0 || first != 0 && all[i].Number > first {
+		if i < 0 || first != 0 && all[i].Number > first || s.S3Project() == p.project.Name {
 			return cmp.Or(failed, err)
 		}
 		v := all[i]
