@@ -27,6 +27,8 @@ type VolumeMove struct {
 	Round int              `json:"round,omitempty"` // copying and verifying are repeated if they take long
 	Done  int64            `json:"done,omitempty"`  // bytes copied in this phase
 	Total int64            `json:"total,omitempty"` // bytes of data in the volumes; 0 if unknown
+	// Warning is set in a plan if the data may need attention on the other node.
+	Warning string `json:"warning,omitempty"`
 	// Error is why the move failed or, while it is starting, why the last attempt to start a service failed.
 	Error     string   `json:"error,omitempty"`
 	CreatedAt fsm.Time `json:"created_at,omitzero"`

@@ -40,8 +40,10 @@ type FailoverPlan struct {
 	BeforeShrink uint64            `json:"before_shrink,omitempty"`
 	// OtherImage says why a database's live image cannot open the data in Snapshot, and which image can.
 	OtherImage string `json:"other_image,omitempty"`
-	MaxLoss    Millis `json:"max_loss,omitempty"` // 0 unless the project fails over automatically
-	Lease      Millis `json:"lease,omitempty"`    // duration of the lease that From holds; 0 if it holds none
+	// OtherArchitecture is the State.ArchitectureWarning for To.
+	OtherArchitecture string `json:"other_architecture,omitempty"`
+	MaxLoss           Millis `json:"max_loss,omitempty"` // 0 unless the project fails over automatically
+	Lease             Millis `json:"lease,omitempty"`    // duration of the lease that From holds; 0 if it holds none
 	// LeaseExpiry is when that lease expires, unless it is renewed.
 	LeaseExpiry Time `json:"lease_expiry,omitzero"`
 	// Digest identifies the volumes and the snapshot; see FailoverStart.PlanDigest. It is omitted if the snapshot was named, and
@@ -121,6 +123,9 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 	if f.To, f.Refused = s.failoverTarget(p, f, to); f.Refused == nil {
 		f.Refused = s.checkFailoverConflicts(p, from)
 	}
+	if s.Has(feature.Databases) {
+		f.OtherArchitecture = s.ArchitectureWarning(p, f.Volumes, from, f.To)
+	}
 	return f
 }
 
@@ -161,6 +166,9 @@ func (f FailoverPlan) Warnings() []string {
 	}
 	if f.OtherImage != "" {
 		warnings = append(warnings, f.OtherImage+"; it may not start, or may need REINDEX. To return to the earlier image, restore that snapshot after the failover, and follow the steps that the restore prints")
+	}
+	if f.OtherArchitecture != "" {
+		warnings = append(warnings, f.OtherArchitecture)
 	}
 	if len(f.Unprotected) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the replicated database %s stays down, because no standby has its data yet; %s", join(f.Unprotected), LastCopyHint(f.Project, f.From)))

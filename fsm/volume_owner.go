@@ -280,3 +280,14 @@ func (t *tx) reassignSnapshots(a reassignment) {
 		}
 	}
 }
+
+// ArchitectureWarning returns a warning if the volumes have a PostgreSQL database, and two nodes have different CPU architectures.
+// Otherwise it returns "". The server would start, but some indexes depend on the architecture.
+func (s *State) ArchitectureWarning(p *Project, volumes []string, from, to string) string {
+	source, target := s.Node(from), s.Node(to)
+	if source == nil || target == nil || source.Platform == "" || target.Platform == "" || source.Platform == target.Platform ||
+		!slices.ContainsFunc(s.volumeUsers(p, volumes), func(w *Deployment) bool { return w.DatabaseEngine() == EnginePostgres }) {
+		return ""
+	}
+	return "PostgreSQL's data moves from " + source.Platform + " to " + target.Platform + ", where indexes can return wrong results; afterwards, run REINDEX DATABASE in each database"
+}

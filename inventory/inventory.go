@@ -105,6 +105,9 @@ func (d Disk) Fits(v *fsm.VolumeSnapshot, volumes []string) bool {
 	for _, name := range volumes {
 		size += v.Sizes[name]
 	}
+	if len(volumes) == len(v.Volumes) { // Sizes omits PostgreSQL's WAL
+		size = max(size, v.Size)
+	}
 	return total <= 0 || size == 0 || size <= free-disk.ReserveOf(total)
 }
 

@@ -119,6 +119,9 @@ func RenderMove(project string, m api.VolumeMove) string {
 	if len(m.Services) > 0 {
 		text += fmt.Sprintf("\n  ! %s will be stopped during the final copy", cmp.Or(joinServices(project, m.Services), project))
 	}
+	if m.Warning != "" {
+		text += "\n  ! " + m.Warning
+	}
 	return text + fmt.Sprintf("\n    the old copy of the data stays on %s until you delete it", m.From)
 }
 

@@ -21,7 +21,8 @@ func (s *Handlers) PlanMove(c *rest.Call, state *fsm.State, p *fsm.Project) erro
 	if err != nil {
 		return err
 	}
-	return c.Reply(http.StatusOK, api.VolumeMove{From: r.From, To: r.Node, Volumes: r.Volumes, Services: r.Services, Total: movedBytes(state, p, &r)})
+	return c.Reply(http.StatusOK, api.VolumeMove{From: r.From, To: r.Node, Volumes: r.Volumes, Services: r.Services, Total: movedBytes(state, p, &r),
+		Warning: state.ArchitectureWarning(p, r.Volumes, r.From, r.Node)})
 }
 
 func (s *Handlers) StartMove(c *rest.Call, in api.MoveVolumes) error {

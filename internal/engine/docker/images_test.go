@@ -360,3 +360,14 @@ func TestAnImageThatGotAnotherNameStays(t *testing.T) {
 		t.Errorf("names are %q, left are %q", names, e.left(t))
 	}
 }
+
+func TestTheVariantOfAnotherPlatformIsNotLoaded(t *testing.T) {
+	t.Parallel()
+	e, image := open(t), own()
+	image.Architecture = "s390x"
+	archive, id := image.Archive(t)
+	err := e.Load(t.Context(), bytes.NewReader(archive), fsm.ImageRef{ID: id, Platforms: []string{"linux/amd64", "linux/arm64", "linux/s390x"}})
+	if names := e.names(t, id); errs.CodeOf(err) != errs.ImageMissing || names != nil {
+		t.Errorf("it is loaded as %q: %v", names, err)
+	}
+}

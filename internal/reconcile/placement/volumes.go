@@ -16,7 +16,7 @@ func (s *Scheduler) PlanMove(b fsm.MoveStart) (fsm.Restore, error) {
 	r.Node = s.placeVolumes(p, r.Volumes, func(n *fsm.Node) bool {
 		hasCopy := slices.ContainsFunc(p.Volumes, func(v fsm.VolumeRecord) bool { return v.Node == n.ID && slices.Contains(r.Volumes, v.Name) })
 		return !hasCopy && s.State.CheckVolumeTarget(p, r.Volumes, n.ID) == nil
-	})
+	}, s.platformOf(r.From))
 	return r, nil
 }
 
@@ -25,6 +25,7 @@ func (s *Scheduler) PlanFailover(p *fsm.Project, from, to string, snapshot uint6
 	f := s.State.PlanFailover(p, from, to, snapshot)
 	if to == "" && f.To != "" {
 		f.To = s.placeVolumes(p, f.Volumes, s.takesOver(p, f), s.failoverScores(p, f)...)
+		f.OtherArchitecture = s.State.ArchitectureWarning(p, f.Volumes, from, f.To)
 	}
 	return f
 }
@@ -43,7 +44,7 @@ func (s *Scheduler) takesOver(p *fsm.Project, f fsm.FailoverPlan) func(*fsm.Node
 }
 
 // failoverScores avoids the node on which the last attempt failed. It prefers the nodes that have disk space for the volumes,
-// then those with a copy of the snapshot, and among them one that has the images.
+// then those with the same platform, then those with a copy of the snapshot, and among them one that has the images.
 func (s *Scheduler) failoverScores(p *fsm.Project, f fsm.FailoverPlan) []Score {
 	var standbys []string
 	for _, w := range s.mounting(p, f.Volumes) {
@@ -54,8 +55,14 @@ func (s *Scheduler) failoverScores(p *fsm.Project, f fsm.FailoverPlan) []Score {
 			return p.Failover == nil || p.Failover.Phase != fsm.FailoverFailed || p.Failover.To != n.ID
 		}),
 		Prefer(func(n *fsm.Node) bool { return s.Hosts[n.ID].Disk.Fits(f.Snapshot, f.Volumes) }),
-		In(f.Snapshot.Copies), In(standbys),
+		s.platformOf(f.From), In(f.Snapshot.Copies), In(standbys),
 	}
+}
+
+// platformOf prefers the nodes with the platform of the given one. Data may depend on the CPU architecture, and an image's platforms may be unknown.
+func (s *Scheduler) platformOf(node string) Score {
+	from := s.State.Node(node)
+	return Prefer(func(n *fsm.Node) bool { return from == nil || from.Platform == "" || n.Platform == from.Platform })
 }
 
 // RecoveryNode returns the node on which a missing volume should be restored, or "" if there is none. It avoids the node on which

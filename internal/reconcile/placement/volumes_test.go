@@ -48,3 +48,20 @@ func TestAFailoverPrefersDiskSpaceToACopy(t *testing.T) {
 		}
 	}
 }
+
+func TestVolumesPreferTheirArchitecture(t *testing.T) {
+	log := withSnapshotOnN2(t)
+	for _, same := range []string{"n2", "n3"} {
+		for _, id := range []string{"n1", "n2", "n3"} {
+			platform := "linux/arm64"
+			if id == "n1" || id == same {
+				platform = "linux/amd64"
+			}
+			log.Must(t, fsm.NodeUpdate{ID: id, Engine: fsm.EngineDocker, Platform: platform})
+		}
+		move, err := New(log.State(), nil).PlanMove(fsm.MoveStart{Project: "db"})
+		if f := New(log.State(), nil).PlanFailover(log.State().Project("db"), "n1", "", 0); err != nil || move.Node != same || f.To != same {
+			t.Errorf("a move goes to %q (%v), and a failover to %q, want %s", move.Node, err, f.To, same)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package dockertest
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	_ "embed"
@@ -74,18 +75,19 @@ func compile(source string) (string, error) {
 
 // Image describes a single-layer image with a program at /app.
 type Image struct {
-	Tag        string   // "" for an untagged image
-	Program    string   // path; "" for the App program
-	Entrypoint []string // nil for /app
-	Cmd        []string
-	Env        []string
-	Ports      []string // such as 8080/tcp
-	Volumes    []string // paths of anonymous volumes
-	Check      []string // health check, such as CMD, /app, check
-	Every      time.Duration
-	Labels     map[string]string
-	StopSignal string
-	Files      map[string][]byte // additional files, by path
+	Tag          string   // "" for an untagged image
+	Program      string   // path; "" for the App program
+	Entrypoint   []string // nil for /app
+	Cmd          []string
+	Env          []string
+	Ports        []string // such as 8080/tcp
+	Volumes      []string // paths of anonymous volumes
+	Check        []string // health check, such as CMD, /app, check
+	Every        time.Duration
+	Labels       map[string]string
+	StopSignal   string
+	Architecture string            // "" for amd64
+	Files        map[string][]byte // additional files, by path
 }
 
 // Archive returns the image in the format of docker save, and its ID. The result is deterministic.
@@ -103,7 +105,7 @@ func (i Image) Archive(t testing.TB) (archive []byte, id string) {
 	maps.Copy(files, i.Files)
 	layer := pack(t, files)
 	config, err := json.Marshal(map[string]any{
-		"architecture": "amd64", "os": "linux", "created": "2020-01-01T00:00:00Z", "config": i.config(),
+		"architecture": cmp.Or(i.Architecture, "amd64"), "os": "linux", "created": "2020-01-01T00:00:00Z", "config": i.config(),
 		"rootfs": map[string]any{"type": "layers", "diff_ids": []string{"sha256:" + digest(layer)}}})
 	if err != nil {
 		t.Fatal(err)

@@ -174,7 +174,13 @@ func (st *Store) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 	if err != nil && !cerrdefs.IsNotFound(err) {
 		return err
 	}
+	var wrong error
 	if err != nil || img.ID != ref.ID && ref.Identity == "" && !slices.Contains(holds, ref.ID) {
+		wrong = errs.New(errs.Digest, "the archive contains the wrong image: expected %s, got %s", ref.ID, strings.Join(loaded, ", "))
+	} else if len(ref.Platforms) > 1 { // the archive has one variant, which would keep the node from pulling its own
+		wrong = st.checkPlatform(ctx, daemon.PlatformOf(img.Os, img.Architecture))
+	}
+	if wrong != nil {
 		for _, name := range loaded { // an image that was already present loses only the tag
 			if !slices.Contains(before, name) {
 				if err := st.RemoveImage(ctx, name); err != nil {
@@ -182,7 +188,7 @@ func (st *Store) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 				}
 			}
 		}
-		return errs.New(errs.Digest, "the archive contains the wrong image: expected %s, got %s", ref.ID, strings.Join(loaded, ", "))
+		return wrong
 	}
 	st.Flush(ctx)
 	if err := fault.Point("docker.load.after"); err != nil {
@@ -196,6 +202,15 @@ func (st *Store) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 		return st.RemoveImage(ctx, st.OwnTag(ref.ID))
 	}
 	return st.tagImage(ctx, img.ID, st.OwnTag(ref.ID)) // needed for engines that ignore the tags in the archive
+}
+
+// checkPlatform returns an error unless the engine runs images of the given platform, which may be "".
+func (st *Store) checkPlatform(ctx context.Context, platform string) error {
+	own, err := st.Platform(ctx)
+	if err == nil && platform != "" && !(&fsm.ImageRef{Platforms: []string{platform}}).RunsOn(own) {
+		return errs.New(errs.ImageMissing, "the archive contains the image for %s, but this node runs %s", platform, own)
+	}
+	return err
 }
 
 // load sends the archive to the engine with name as its image's tag. It returns what the engine reports as loaded, and
