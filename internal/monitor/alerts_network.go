@@ -19,7 +19,7 @@ func (o View) networkAlerts(node string, summary api.NodeSummary, add func(sever
 		return
 	}
 	if n.Error != "" && summary.Engine == "" { // if the engine is down, the engine_down alert reports the cause
-		add(api.SeverityCritical, "network_down", "check the node's log, and the logs of its containers kontiki_router and kontiki_guard",
+		add(api.SeverityCritical, "network_down", "check the node's log, and the logs of the containers that this lists there: docker ps -a -f name=kontiki_router -f name=kontiki_guard",
 			"cannot set up container networking: %s", n.Error)
 	}
 	if n.RestoredAt != 0 {

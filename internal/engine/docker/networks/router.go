@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
@@ -75,6 +76,11 @@ func (br *Bridge) daemonBlueprint(role, dir string, args ...string) daemon.Bluep
 	b.Host.CapAdd = []string{"DAC_OVERRIDE", "NET_ADMIN"} // DAC_OVERRIDE gives access to the shared directory, which the node's user owns
 	b.Host.SecurityOpt = append(b.Host.SecurityOpt, "label=disable")
 	b.Host.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: sharedMount}}
+	// A running container keeps the directory that it has mounted. This label replaces the container after the data directory was restored.
+	var stat syscall.Stat_t
+	if syscall.Stat(dir, &stat) == nil {
+		b.Config.Labels["kontiki.directory"] = strconv.FormatUint(stat.Ino, 10)
+	}
 	return b
 }
 
