@@ -2,6 +2,10 @@ package fsm
 
 import (
 	"slices"
+	"strings"
+	"time"
+
+	"github.com/oklog/ulid/v2"
 
 	"kontiki/errs"
 )
@@ -17,10 +21,25 @@ type VolumeStray struct {
 	// Unknown means that no deployment in the state has created the volume, so it may be newer than the state. It is then also
 	// set aside if an operation is about to overwrite it with another node's data.
 	Unknown bool `cbor:"unknown,omitempty"`
+	// Creator is the ID of the deployment or operation that has created an unknown volume, or "". It says how new the volume is.
+	Creator string `cbor:"creator,omitempty"`
 }
 
-// StaleUnknown is the reason of a stale volume that a VolumeStray has reported as unknown.
-const StaleUnknown = "found on the node, but not in the cluster's state"
+// staleUnknown begins the reason of a stale volume that a VolumeStray has reported as unknown.
+const staleUnknown = "untracked volume"
+
+// Untracked reports whether the node has found the volume although the state did not list it.
+func (v StaleVolume) Untracked() bool { return strings.HasPrefix(v.Reason, staleUnknown) }
+
+func (b VolumeStray) reason() string {
+	if !b.Unknown {
+		return "created by a container that was no longer needed"
+	}
+	if id, err := ulid.ParseStrict(b.Creator); err == nil {
+		return staleUnknown + ", created at " + Time(id.Time()).Std().UTC().Format(time.DateTime) + " UTC"
+	}
+	return staleUnknown
+}
 
 // Kind implements Body.
 func (VolumeStray) Kind() Kind { return "volume.stray" }
@@ -74,10 +93,7 @@ func applyVolumeStray(t *tx, _ Command, b VolumeStray) (any, error) {
 	if !s.IsStray(b) {
 		return nil, errs.New(errs.StaleReport, "outdated report: volume %q of project %q needs no record", clip(b.Name), clip(b.Project))
 	}
-	reason := "created by a container that was no longer needed"
-	if b.Unknown {
-		reason = StaleUnknown
-	}
+	reason := b.reason()
 	defer t.groupUnknown(b)
 	p := *s.Project(b.Project)
 	if b.Generation != p.VolumeGeneration(b.Name, b.Node) {
@@ -94,26 +110,14 @@ func applyVolumeStray(t *tx, _ Command, b VolumeStray) (any, error) {
 	return nil, nil
 }
 
-// groupUnknown gives the unknown volumes that a node has just found the same time, so that they are restored together; see SetAsideWith.
+// groupUnknown gives a node's unknown volumes with one creator the same time, so that they are restored together; see SetAsideWith.
 func (t *tx) groupUnknown(b VolumeStray) {
 	p := *t.state().Project(b.Project)
-	last := len(p.StaleVolumes) - 1
-	if !b.Unknown || last < 0 || p.StaleVolumes[last].Since != t.now {
-		return
-	}
-	var sibling *StaleVolume
-	for i, v := range p.StaleVolumes[:last] {
-		if v.Node != b.Node || v.Reason != StaleUnknown || v.Since < t.now-Time(hour) {
-			continue
-		} else if v.Name == b.Name { // a group has one generation of each volume
-			return
-		}
-		sibling = &p.StaleVolumes[i]
-	}
-	if sibling != nil {
-		since := sibling.Since
+	added := slices.IndexFunc(p.StaleVolumes, StaleVolumeDelete{Name: b.Name, Node: b.Node, Generation: b.Generation}.matches)
+	first := slices.IndexFunc(p.StaleVolumes, func(v StaleVolume) bool { return v.Node == b.Node && v.Reason == b.reason() })
+	if b.Unknown && ValidID(b.Creator) && added >= 0 && p.StaleVolumes[first].Name != b.Name {
 		p.StaleVolumes = slices.Clone(p.StaleVolumes)
-		p.StaleVolumes[last].Since = since
+		p.StaleVolumes[added].Since = p.StaleVolumes[first].Since
 		put(t, tableProjects, &p, &p.Indexes)
 	}
 }

@@ -75,7 +75,7 @@ func (a *Agent) reportStrays(ctx context.Context, project string, choose func(*f
 	var strays []fsm.VolumeStray
 	err := a.cfg.Apps.Containers.RemoveVolumes(ctx, project, func(v engine.Volume) bool {
 		chosen, unknown := choose(s, v)
-		if stray := (fsm.VolumeStray{Project: project, Name: v.Name, Node: a.cfg.Node, Generation: v.Generation, Unknown: unknown}); chosen && s.IsStray(stray) {
+		if stray := (fsm.VolumeStray{Project: project, Name: v.Name, Node: a.cfg.Node, Generation: v.Generation, Unknown: unknown, Creator: v.Creator()}); chosen && s.IsStray(stray) {
 			strays = append(strays, stray)
 		}
 		return true

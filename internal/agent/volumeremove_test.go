@@ -167,7 +167,7 @@ func TestVolumesThatAreNewerThanTheStateAreRecorded(t *testing.T) {
 		s.start()
 		pass(5 * time.Minute)
 		p := s.f.State().Project("shop")
-		if len(p.Volumes) != 3 || len(p.StaleVolumes) != 1 || p.StaleVolumes[0].Generation != 1 || p.StaleVolumes[0].Reason != fsm.StaleUnknown {
+		if len(p.Volumes) != 3 || len(p.StaleVolumes) != 1 || p.StaleVolumes[0].Generation != 1 || !p.StaleVolumes[0].Untracked() {
 			t.Errorf("the project has the volumes %+v and the stale volumes %+v", p.Volumes, p.StaleVolumes)
 		}
 	})

@@ -52,7 +52,7 @@ func TestValidationErrorIsShownAtItsFieldAndKeepsInput(t *testing.T) {
 	c.useNewestLevel(t)
 	me := c.signIn(t)
 	for _, row := range []struct{ group, name, typed, says string }{
-		{"deployments", "keep", "0", "Use 1 or more"}, {"nodes", "node_lost", "5", "5s or 5m"}, {"alerts", "alerts.disk_low", "200", "1 to 99"}, {"addresses", "base_domain", hostile, "host name"},
+		{"deployments", "keep", "0", "Use 1 or more"}, {"nodes", "node_lost", "5", "5s, 5m or 5h"}, {"alerts", "alerts.disk_low", "200", "1 to 99"}, {"addresses", "base_domain", hostile, "host name"},
 	} {
 		res, body := c.submit(t, me, "/settings/"+row.group, "/settings/"+row.group, url.Values{row.name: {row.typed}})
 		check(t, row.name, http.StatusBadRequest, res, body)

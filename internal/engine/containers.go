@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"kontiki/fsm"
@@ -75,6 +76,9 @@ type Volume struct {
 
 // StageOwner, followed by the ID of a Stage, is the Deployment of a volume that a restore, move or failover has created.
 const StageOwner = "stage-"
+
+// Creator returns the ID of the deployment or operation that has created the volume, or "".
+func (v Volume) Creator() string { return strings.TrimPrefix(v.Deployment, StageOwner) }
 
 // FilesCopy is a container's copy of the files that it mounts from the source.
 type FilesCopy struct {

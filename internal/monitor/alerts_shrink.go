@@ -3,6 +3,7 @@ package monitor
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -71,16 +72,33 @@ func describeLoss(reinitialized bool, before, after int64) string {
 	return fmt.Sprintf("shrank from %s to %s", bytesize.Format(before), bytesize.Format(after))
 }
 
-// unknownVolumeAlerts returns an alert for each group of volumes that a node recently found although the state did not list them.
+// unknownVolumeAlerts returns an alert for each group of untracked volumes that a node has recently found, until one is restored or they are deleted.
 func (o View) unknownVolumeAlerts(p *fsm.Project) (out []api.Alert) {
-	for i, v := range p.StaleVolumes {
-		reported := slices.ContainsFunc(p.StaleVolumes[:i], func(o fsm.StaleVolume) bool { return !o.Deleting && o.SetAsideWith(v) })
-		if v.Reason == fsm.StaleUnknown && !v.Deleting && !reported && o.now() < v.Since+shrinkAlertFor {
-			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_rolled_back", Object: fmt.Sprintf("%s/%s/%s/%d", p.Name, v.Name, v.Node, v.Generation), Project: p.Name,
-				Message: fmt.Sprintf("volume %s of project %s may have newer data on node %s: the node has a copy that the cluster's state did not list, which is kept as a stale volume", v.Name, p.Name, v.Node),
-				Hint: fmt.Sprintf("if the nodes' data directories were restored from before the volume moved there, restore the newer data: kontiki volume restore %s --stale --node %s --generation %d. "+
-					"Otherwise it is probably an old copy", p.Name, v.Node, v.Generation)})
-		}
+	recent := slices.DeleteFunc(slices.Clone(p.StaleVolumes), func(v fsm.StaleVolume) bool {
+		return !v.Untracked() || v.Deleting || o.now() >= v.Since+shrinkAlertFor || o.restoredFrom(p, v)
+	})
+	for len(recent) > 0 {
+		v, names := recent[0], []string(nil)
+		recent = slices.DeleteFunc(recent, func(other fsm.StaleVolume) bool {
+			if other.SetAsideWith(v) {
+				names = append(names, other.Name)
+			}
+			return other.SetAsideWith(v)
+		})
+		slices.Sort(names)
+		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_rolled_back", Object: fmt.Sprintf("%s/%s/%s/%d", p.Name, v.Name, v.Node, v.Generation), Project: p.Name,
+			Message: fmt.Sprintf("project %s may be running on outdated data: node %s has another copy of %s (%s)", p.Name, v.Node, strings.Join(names, ", "), v.Reason),
+			Hint: fmt.Sprintf("if the nodes' data directories were restored from before the volumes moved there, restore the newest such copy: kontiki volume restore %s --stale --node %s --generation %d. "+
+				"If you do not need it, delete it with kontiki volume delete-stale", p.Name, v.Node, v.Generation)})
 	}
 	return out
+}
+
+// restoredFrom reports whether a volume has been restored from a snapshot of the stale volume v.
+func (o View) restoredFrom(p *fsm.Project, v fsm.StaleVolume) bool {
+	return slices.ContainsFunc(o.State.VolumeSnapshots(p.Name), func(of *fsm.VolumeSnapshot) bool {
+		generation, found := of.Generations[v.Name]
+		return found && generation == v.Generation && of.CreatedOn() == v.Node &&
+			slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == v.Name && r.Base >= of.Number })
+	})
 }

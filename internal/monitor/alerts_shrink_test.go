@@ -169,6 +169,7 @@ func TestDataThatTheStateDidNotListRaisesAlerts(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
 	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
 	log.DeployImage(t, "db", "n1", api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}.WithDefaults())
+	move := fsm.NewID()
 	want := func(hint string) {
 		t.Helper()
 		got := api.DataAlerts(View{State: log.State(), Now: log.State().LogTime}.Alerts(), "db")
@@ -178,8 +179,8 @@ func TestDataThatTheStateDidNotListRaisesAlerts(t *testing.T) {
 	}
 	log.Must(t, fsm.VolumeStray{Project: "db", Name: "data", Node: "n1", Generation: 1})
 	want("")
-	log.Must(t, fsm.VolumeStray{Project: "db", Name: "data", Node: "n1", Generation: 2, Unknown: true},
-		fsm.VolumeStray{Project: "db", Name: "wal", Node: "n1", Generation: 2, Unknown: true})
+	log.Must(t, fsm.VolumeStray{Project: "db", Name: "data", Node: "n1", Generation: 2, Unknown: true, Creator: move},
+		fsm.VolumeStray{Project: "db", Name: "wal", Node: "n1", Generation: 2, Unknown: true, Creator: move})
 	want("kontiki volume restore db --stale --node n1 --generation 2")
 	log.Must(t, fsm.StaleVolumeDelete{Project: "db", Name: "data", Node: "n1", Generation: 2}, fsm.StaleVolumeDelete{Project: "db", Name: "wal", Node: "n1", Generation: 2},
 		fsm.TrashAdd{Project: "db", Name: "unused", Node: "n1", Reason: fsm.TrashedLeftover})

@@ -18,15 +18,20 @@ import (
 )
 
 // The data directories are restored from before a move, and Docker's disk is not. Repeating the move must not overwrite what the
-// application has written since the first one.
+// application has written since the first one. The network's containers, which keep running, must find the restored directory.
 func TestAMoveAfterARestoreOfTheDataDirectoriesKeepsTheNewerData(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 2, harness.Options{Engines: harness.SharedEngine[:2], Settings: map[string]any{"alerts": map[string]any{"hold": "1ms"}}})
+	if !harness.InNamespace(t) {
+		return
+	}
+	h := dockertest.NewHost(t)
+	engine := h.StartEngine(t, "").Host
+	c := harness.StartCluster(t, 2, harness.Options{Hosts: []*dockertest.Namespace{h, h}, Engines: []string{engine, engine}, Settings: map[string]any{"alerts": map[string]any{"hold": "1ms"}}})
 	first, second := c.Nodes[0], c.Nodes[1]
 	image := "kontiki-systemtest/volume:" + strings.ToLower(c.ID)
-	dockertest.Load(t, "", dockertest.Image{Tag: image, Ports: []string{"8080/tcp"}, Volumes: []string{"/data"}, Labels: map[string]string{"of": image}})
+	dockertest.Load(t, engine, dockertest.Image{Tag: image, Ports: []string{"8080/tcp"}, Volumes: []string{"/data"}, Labels: map[string]string{"of": image}})
 	c.CLI(t, first, "node", "drain", second.Name, "--yes")
-	c.AwaitStatus(t, c.DeployImage(t, "store", image, api.Spec{Health: harness.QuickHealthCheck(), StopGrace: new(fsm.Millis(500))}), fsm.StatusActive)
+	c.AwaitStatus(t, c.DeployImage(t, "store", image, api.Spec{Network: &fsm.Network{Private: true}, Health: harness.QuickHealthCheck(), StopGrace: new(fsm.Millis(500))}), fsm.StatusActive)
 	c.CLI(t, first, "node", "undrain", second.Name)
 	file := func(path, want string) {
 		t.Helper()
@@ -72,4 +77,10 @@ func TestAMoveAfterARestoreOfTheDataDirectoriesKeepsTheNewerData(t *testing.T) {
 	c.CLI(t, first, "volume", "move", "store", "--to", second.Name, "--yes")
 	c.CLI(t, first, append(strings.Fields(restore), "--yes")...)
 	file("/read?path=/data/file", "tuesday")
+	harness.Await(t, "the alert to end", 2*time.Minute, func() error {
+		if alerts := c.CLI(t, first, "alerts", "--json"); strings.Contains(alerts, restore) {
+			return fmt.Errorf("the alerts are %s", alerts)
+		}
+		return nil
+	})
 }

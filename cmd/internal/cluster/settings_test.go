@@ -36,7 +36,7 @@ func TestSettingChanges(t *testing.T) {
 // Durations need a unit, which the hint names; 0 needs none.
 func TestDurationSettingsRequireAUnit(t *testing.T) {
 	for _, name := range []string{"node_lost", "deadlines.building", "stuck_phases.building"} {
-		if _, err := settingChanges([]string{name + "=5"}); cli.ExitCode(err) != cli.ExitUsage || !strings.Contains(err.Error(), "such as 5s or 5m") {
+		if _, err := settingChanges([]string{name + "=5"}); cli.ExitCode(err) != cli.ExitUsage || !strings.Contains(err.Error(), "such as 5s, 5m or 5h") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -48,7 +48,11 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 	if err != nil {
 		return err
 	}
-	v.app.Notice("Snapshot %d has the data of %s (%s).", s.Number, s.DataTime().Std().Local().Format(time.DateTime+" MST"), cli.Age(s.DataTime()))
+	if s.Trigger == fsm.SnapshotStale { // its time says nothing about the data's
+		v.app.Notice("Snapshot %d has the data of a stale volume on node %s, from when that node last used it.", s.Number, s.CreatedOn())
+	} else {
+		v.app.Notice("Snapshot %d has the data of %s (%s).", s.Number, s.DataTime().Std().Local().Format(time.DateTime+" MST"), cli.Age(s.DataTime()))
+	}
 	noteOmitted(v.app, s)
 	target, volumes := cmp.Or(v.into, project), cmp.Or(v.selector.Name, strings.Join(s.Volumes, ", "))
 	current, err := c.Volumes(ctx, target)

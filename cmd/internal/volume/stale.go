@@ -68,7 +68,13 @@ func (f *staleFlags) find(stale []api.StaleVolume, project string, which api.Vol
 	}
 	var choices []string
 	for _, s := range found {
-		choices = append(choices, fmt.Sprintf("--node %s --generation %d (%s, %s, %s)", s.Node, s.Generation, s.Name, s.Reason, cli.Age(s.Since)))
+		flags := fmt.Sprintf("--node %s --generation %d", s.Node, s.Generation)
+		if slices.ContainsFunc(found, func(o api.StaleVolume) bool {
+			return o.Node == s.Node && o.Generation == s.Generation && !o.SetAsideWith(s.StaleVolume)
+		}) {
+			flags += " --volume " + s.Name
+		}
+		choices = append(choices, fmt.Sprintf("%s (%s, %s, %s)", flags, s.Name, s.Reason, cli.Age(s.Since)))
 	}
 	return api.StaleVolume{}, cli.Usage("select one with "+strings.Join(choices, " or "), "project %q has several matching stale volumes", project)
 }

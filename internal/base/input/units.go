@@ -60,7 +60,7 @@ func Duration(s string) (time.Duration, error) {
 		m := quantity.FindStringSubmatch(rest)
 		switch {
 		case m != nil && m[1] == text:
-			return 0, invalid(fmt.Sprintf("add a unit, such as %ss or %sm", text, text), "%q is not a duration: it has no unit", text)
+			return 0, invalid(fmt.Sprintf("add a unit, such as %[1]ss, %[1]sm or %[1]sh", text), "%q is not a duration: it has no unit", text)
 		case m != nil && m[2] == "M":
 			return 0, invalid("use a lowercase m for minutes, or a number of days such as 30d", "%q is not a duration: M could mean minutes or months", errs.Clip(s))
 		case m == nil || durationUnits[strings.ToLower(m[2])] == 0:
