@@ -139,5 +139,9 @@ func (s *State) checkReserved(project, host string) error {
 		return errs.New(errs.Exists, "%s is reserved: it is an IP address, or the host name of a node, the load balancer or the API", clip(host)).
 			WithField("domains").WithHint("use another host name, or ask a user with the cluster-wide deployer role to add the domain: kontiki projects domains %s", project)
 	}
+	if endpoint, _ := s.s3Address(); host == endpoint && s.Has(feature.UnconfiguredS3) && s.HostOwner(host) != project { // see S3Project
+		return errs.New(errs.Exists, "%s is reserved: it is the cluster's S3 endpoint", clip(host)).
+			WithField("domains").WithHint("use another host name, or ask a user with the cluster-wide deployer role to add the domain: kontiki projects domains %s", project)
+	}
 	return nil
 }

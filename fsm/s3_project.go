@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"net"
 	"net/url"
 	"slices"
@@ -12,19 +11,29 @@ import (
 // S3Project returns the name of the project that serves the cluster's own S3 endpoint from its volumes, or "". Storing those volumes
 // in the bucket would multiply the data. The project is recognized by a host of its own, or by a port that it publishes on the nodes.
 func (s *State) S3Project() string {
-	u, err := url.Parse(s.S3Endpoint())
-	if err != nil || u.Host == "" {
-		return ""
+	host, port := s.s3Address()
+	var name string
+	switch {
+	case host == "":
+	case port == 0 || s.reservedFor(PublishedPort{Port: port, Protocol: TCP}) != "": // the ingress
+		name = s.exactOwner(host) // a wildcard domain may cover a host that is served elsewhere
+	case s.isNodeHost(host) || s.exactOwner(host) != "":
+		name = s.publisherOf(port)
 	}
-	host := strings.ToLower(u.Hostname())
-	name := s.exactOwner(host) // a wildcard domain may cover a host that is served elsewhere
-	if port := u.Port(); port != "" && s.isNodeHost(host) {
-		name = cmp.Or(s.publisherOf(port), name)
-	}
-	if p := s.Project(name); p == nil || len(p.Volumes) == 0 {
+	if p := s.Project(name); p == nil || len(p.Volumes) == 0 || s.ActiveOf(p) == nil || s.ActiveOf(p).Stopped {
 		return ""
 	}
 	return name
+}
+
+// s3Address returns the host of the S3 endpoint, or "", and its port, or 0 for the default.
+func (s *State) s3Address() (host string, port int) {
+	u, err := url.Parse(s.S3Endpoint())
+	if err != nil {
+		return "", 0
+	}
+	port, _ = strconv.Atoi(u.Port()) // empty for the default
+	return strings.ToLower(u.Hostname()), port
 }
 
 func (s *State) isNodeHost(host string) bool {
@@ -38,9 +47,9 @@ func (s *State) isNodeHost(host string) bool {
 }
 
 // publisherOf returns the project whose live deployment publishes a TCP port, or "".
-func (s *State) publisherOf(port string) string {
+func (s *State) publisherOf(port int) string {
 	for d := range s.DeploymentsIn(StatusActive) {
-		if d.publishes() && slices.ContainsFunc(d.Spec.Network.Ports, func(p PublishedPort) bool { return strconv.Itoa(p.Port) == port && p.Protocol != "udp" }) {
+		if d.publishes() && slices.ContainsFunc(d.Spec.Network.Ports, PublishedPort{Port: port, Protocol: TCP}.collides) {
 			return d.Project
 		}
 	}

@@ -71,7 +71,7 @@ func backupState(b fsm.Backup) string {
 	case b.Missing > 0:
 		return "incomplete"
 	case b.Former:
-		return "complete (created before the cluster was restored from a backup)"
+		return "complete (created before the cluster was restored, moved or copied)"
 	case b.State == fsm.BackupWhole:
 		return "complete"
 	}

@@ -67,9 +67,12 @@ func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size 
 	c.removePartial(ctx, to, b)
 	s := c.Replica.State()
 	settings, everyNodeFailed := s.Settings(), b.Failures >= len(slices.Collect(s.Nodes())) && strings.Contains(b.Message, errNoSpace.Error())
-	var except []string
-	if fsm.BucketOf(b.To) != "" { // each backup would contain the earlier ones
-		except = []string{s.S3Project()}
+	var except, omitted []string
+	if store := s.Project(s.S3Project()); store != nil && settings.BackupVolumes && fsm.BucketOf(b.To) != "" { // each backup would contain the earlier ones
+		except = []string{store.Name}
+		for _, r := range s.CurrentVolumes(store) {
+			omitted = append(omitted, fmt.Sprintf("project %s on node %s: the project serves the bucket", store.Name, r.Node))
+		}
 	}
 	p, err := c.prepare(ctx, api.Backup{Recipients: settings.BackupRecipients, Volumes: settings.BackupVolumes, Images: settings.BackupImages}, everyNodeFailed, func() { progress(0) }, except...)
 	if err != nil {
@@ -81,8 +84,10 @@ func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size 
 		}
 		return commit()
 	})
+	described := p.Manifest // the backup counts as complete, but retention keeps the last one with those volumes
+	described.DataMissing = slices.Concat(p.DataMissing, slices.Compact(omitted))
 	return schedule.Created{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing) + len(p.MissingImages()),
-		MissingText: DescribeMissing(p.Manifest), Content: describeContent(p.Data)}, errors.Join(err, p.release())
+		MissingText: DescribeMissing(described), Content: describeContent(p.Data)}, errors.Join(err, p.release())
 }
 
 // DescribeMissing describes what a backup does not contain. It lists volumes first, including volumes whose data was

@@ -169,10 +169,8 @@ func (u *Uploader) disownIfCopied(ctx context.Context) error {
 	if err := u.CatchUp(ctx); err != nil || !u.copied(u.Replica.State()) {
 		return err
 	}
-	if url := layout.OwnGeneration(u.Replica.State()); url != "" {
-		u.Logger.Warn("the leader was moved or copied to another machine; starting a new generation in S3, because the original may still be running. "+
-			"If this is an older image of the machine, run kontiki volume import-snapshots to list the newer snapshots", "former", url)
-	}
+	u.Logger.Warn("the leader was moved or copied to another machine, and the original may still be running, so the existing backups and snapshots in S3 are no longer deleted. " +
+		"Create a backup. If this is an older image of the machine, run kontiki volume import-snapshots to list any newer snapshots")
 	if err := u.commit(ctx, fsm.BackupDisown{}); err != nil { // first, because the next command ends the retries
 		return err
 	}
