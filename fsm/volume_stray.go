@@ -110,7 +110,7 @@ func applyVolumeStray(t *tx, _ Command, b VolumeStray) (any, error) {
 	return nil, nil
 }
 
-// groupUnknown gives a node's unknown volumes with one creator the same time, so that they are restored together; see SetAsideWith.
+// groupUnknown sets the same Since on a node's unknown volumes that have one creator, so that they are restored together; see SetAsideWith.
 func (t *tx) groupUnknown(b VolumeStray) {
 	p := *t.state().Project(b.Project)
 	added := slices.IndexFunc(p.StaleVolumes, StaleVolumeDelete{Name: b.Name, Node: b.Node, Generation: b.Generation}.matches)
