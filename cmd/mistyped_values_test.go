@@ -13,8 +13,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A typo or an unset shell variable asks for confirmation on a terminal. Scripts get a warning, and keep working.
-func TestAChangeThatLosesSomethingIsConfirmed(t *testing.T) {
+// A typo or an unset shell variable causes a warning. Released scripts keep working, also on a terminal.
+func TestAChangeThatLosesSomethingCausesAWarning(t *testing.T) {
 	var writes atomic.Int32
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet {
@@ -31,16 +31,10 @@ func TestAChangeThatLosesSomethingIsConfirmed(t *testing.T) {
 		"settings set keep=1": "keep is lowered from 5 to 1", "settings set keep=10": "", "settings set keep=1 builds=0": "",
 		"env set shop KEY=": "an empty value replaces KEY", "env set shop KEY=new OTHER=": "",
 	} {
-		for _, tt := range []struct {
-			flags    string
-			terminal bool
-		}{{"", true}, {" --yes", true}, {"", false}} {
-			writes.Store(0)
-			code, _, messages := cmdline{args: strings.Fields(line + tt.flags), env: map[string]string{"KONTIKI_SERVER": node.URL, "KONTIKI_TOKEN": "x"}, terminal: tt.terminal, in: "n\n"}.run(t)
-			declined := warning != "" && tt.terminal && tt.flags == ""
-			if (code == cli.ExitOK) == declined || (writes.Load() == 0) != declined || !strings.Contains(messages, warning) || strings.Contains(messages, "warning") != (warning != "") {
-				t.Errorf("%s %+v: exit code %d after %d writes:\n%s", line, tt, code, writes.Load(), messages)
-			}
+		writes.Store(0)
+		code, _, messages := cmdline{args: strings.Fields(line), env: map[string]string{"KONTIKI_SERVER": node.URL, "KONTIKI_TOKEN": "x"}, terminal: true, in: "n\n"}.run(t)
+		if code != cli.ExitOK || writes.Load() == 0 || !strings.Contains(messages, warning) || strings.Contains(messages, "warning") != (warning != "") {
+			t.Errorf("%s: exit code %d after %d writes:\n%s", line, code, writes.Load(), messages)
 		}
 	}
 }

@@ -24,15 +24,13 @@ func newSettings(a *cli.App) *cobra.Command {
 		}
 		return printSettings(a, s)
 	})
-	var yes bool
 	set := &cobra.Command{
 		Use: "set <name>=<value>…", Short: "Change settings", Args: cobra.MinimumNArgs(1),
 		Long: `Changes the given settings. An empty value removes a per-phase setting. If stuck_phases.<phase> is not set, the "stuck" setting applies to that
 deployment phase. If deadlines.<phase> is not set, the phase has no timeout.
 
 An empty value also resets an alert setting to its default, and unsets an address, certificate, mail or backup setting. "kontiki settings"
-does not list unset settings. A change that deletes deployments, logs or backups, or turns off a protection, prints a warning, and asks for
-confirmation on a terminal. Available settings:
+does not list unset settings. A change that deletes deployments, logs or backups, or turns off a protection, prints a warning. Available settings:
 
 ` + settingsHelp(),
 		Example: `  kontiki settings set base_domain=apps.example.org keep=10
@@ -53,9 +51,7 @@ confirmation on a terminal. Available settings:
 			if err := checkHosts(old, changes); err != nil {
 				return err
 			}
-			if err := confirmLosses(a, yes, old, changes); err != nil {
-				return err
-			}
+			warnOfLosses(a, old, changes)
 			s, err := c.UpdateSettings(ctx, changes)
 			if err != nil {
 				return err
@@ -69,23 +65,20 @@ confirmation on a terminal. Available settings:
 			return printSettings(a, s)
 		}),
 	}
-	cli.AddYesFlag(set, &yes)
 	return cli.Group("settings", "Show and change the cluster's settings", get,
 		&cobra.Command{Use: "get", Short: "Show the settings", Args: cobra.NoArgs, RunE: get}, set)
 }
 
-// confirmLosses warns about what the changes delete or stop protecting.
-func confirmLosses(a *cli.App, yes bool, old fsm.Settings, changes map[string]any) error {
+// warnOfLosses says what the changes delete or stop protecting. It must not prompt: released scripts may run on a terminal.
+func warnOfLosses(a *cli.App, old fsm.Settings, changes map[string]any) {
 	now := api.SettingsChange{Settings: old}
 	now.PublicAddresses, now.BackupRecipients = nil, slices.Clone(old.BackupRecipients) // Unmarshal reuses slices
 	if body, err := json.Marshal(changes); err != nil || json.Unmarshal(body, &now) != nil || now.Validate(fsm.LevelNewest) != nil {
-		return nil // the node reports what is wrong
+		return // the node reports what is wrong
 	}
-	losses := plantext.SettingsLosses(old, now.Settings)
-	for _, loss := range losses {
+	for _, loss := range plantext.SettingsLosses(old, now.Settings) {
 		a.Warn(loss)
 	}
-	return a.ConfirmOnTerminal(yes || len(losses) == 0, "Change the settings?")
 }
 
 func printSettings(a *cli.App, s fsm.Settings) error {

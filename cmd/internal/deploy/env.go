@@ -55,7 +55,6 @@ type envSetCmd struct {
 	envScope
 	app   *cli.App
 	files []string
-	yes   bool
 }
 
 func newEnvSet(a *cli.App) *cobra.Command {
@@ -70,7 +69,6 @@ machine can see command-line arguments.`,
 	}
 	e.addFlag(c)
 	c.Flags().StringArrayVar(&e.files, "file", nil, "`file` with a NAME=VALUE or NAME on each line; repeatable")
-	cli.AddYesFlag(c, &e.yes)
 	return c
 }
 
@@ -99,9 +97,6 @@ func (e *envSetCmd) run(ctx context.Context, project string, given []string) err
 	}
 	if len(emptied) > 0 {
 		e.app.Warn("an empty value replaces " + cli.FirstNames(emptied) + "; the previous value cannot be recovered from the project")
-	}
-	if err := e.app.ConfirmOnTerminal(e.yes || len(emptied) == 0, "Change the variables of project "+project+"?"); err != nil {
-		return err
 	}
 	return e.change(ctx, e.app, c, project, api.EnvChange{Set: env})
 }
