@@ -34,7 +34,7 @@ func (w *world) volumeData() Body {
 		RecoveryStart{ID: id, Project: "blog", Volume: name, Node: node}, StaleVolumeSnapshot{Project: "blog", Name: name, Node: node, Generation: generation},
 		ImageStored{Project: "blog", Image: digest("image"), Digest: someDigests.Draw(w.T, "digest")},
 		SnapshotCreate{Project: "blog"}, MoveStart{ID: id, Project: "blog", To: node}, FailoverStart{ID: id, Project: "blog", From: node},
-		NodeMachine{ID: node, Machine: name}, VolumeStray{Project: "blog", Name: name, Node: node, Generation: generation, Unknown: true},
+		NodeMachine{ID: node, Machine: name}, VolumeStray{Project: "blog", Name: name, Node: node, Generation: generation, Untracked: true},
 		NodeRebalanced{ID: node, Index: s.Node(node).RebalanceIndex},
 		NodeStatus{ID: node, State: NodeReady}, NodeStatus{ID: node, State: rapid.SampledFrom([]NodeState{NodeReady, NodeLost}).Draw(w.T, "state")},
 	}

@@ -18,27 +18,27 @@ type VolumeStray struct {
 	Name       string `cbor:"name"`
 	Node       string `cbor:"node"`
 	Generation uint64 `cbor:"generation,omitempty"`
-	// Unknown means that no deployment in the state has created the volume, so it may be newer than the state. It is then also
+	// Untracked means that no deployment in the state has created the volume, so it may be newer than the state. It is then also
 	// set aside if an operation is about to overwrite it with another node's data.
-	Unknown bool `cbor:"unknown,omitempty"`
-	// Creator is the ID of the deployment or operation that has created an unknown volume, or "". It says how new the volume is.
+	Untracked bool `cbor:"untracked,omitempty"`
+	// Creator is the ID of the deployment or operation that has created an untracked volume, or "". It says how new the volume is.
 	Creator string `cbor:"creator,omitempty"`
 }
 
-// staleUnknown begins the reason of a stale volume that a VolumeStray has reported as unknown.
-const staleUnknown = "untracked volume"
+// staleUntracked begins the reason of a stale volume that a VolumeStray has reported as untracked.
+const staleUntracked = "untracked volume"
 
 // Untracked reports whether the node has found the volume although the state did not list it.
-func (v StaleVolume) Untracked() bool { return strings.HasPrefix(v.Reason, staleUnknown) }
+func (v StaleVolume) Untracked() bool { return strings.HasPrefix(v.Reason, staleUntracked) }
 
 func (b VolumeStray) reason() string {
-	if !b.Unknown {
+	if !b.Untracked {
 		return "created by a container that was no longer needed"
 	}
 	if id, err := ulid.ParseStrict(b.Creator); err == nil {
-		return staleUnknown + ", created at " + Time(id.Time()).Std().UTC().Format(time.DateTime) + " UTC"
+		return staleUntracked + ", created at " + Time(id.Time()).Std().UTC().Format(time.DateTime) + " UTC"
 	}
-	return staleUnknown
+	return staleUntracked
 }
 
 // Kind implements Body.
@@ -55,7 +55,7 @@ func (s *State) IsStray(v VolumeStray) bool {
 		s.HasVolumeData(v.Project, v.Name, v.Node, v.Generation) {
 		return false
 	}
-	overwritten := v.Unknown && p.volume(v.Name, v.Node) < 0 && len(nodesOf(p.Volumes, v.Name)) > 0 && slices.Contains(p.Incoming(v.Node), v.Name)
+	overwritten := v.Untracked && p.volume(v.Name, v.Node) < 0 && len(nodesOf(p.Volumes, v.Name)) > 0 && slices.Contains(p.Incoming(v.Node), v.Name)
 	return v.Generation != p.VolumeGeneration(v.Name, v.Node) || overwritten || !s.expectsVolume(p, v.Name, v.Node)
 }
 
@@ -94,7 +94,7 @@ func applyVolumeStray(t *tx, _ Command, b VolumeStray) (any, error) {
 		return nil, errs.New(errs.StaleReport, "outdated report: volume %q of project %q needs no record", clip(b.Name), clip(b.Project))
 	}
 	reason := b.reason()
-	defer t.groupUnknown(b)
+	defer t.groupUntracked(b)
 	p := *s.Project(b.Project)
 	if b.Generation != p.VolumeGeneration(b.Name, b.Node) {
 		p.StaleVolumes = append(slices.Clip(p.StaleVolumes), StaleVolume{Name: b.Name, Node: b.Node, Generation: b.Generation, Reason: reason, Since: t.now})
@@ -110,12 +110,12 @@ func applyVolumeStray(t *tx, _ Command, b VolumeStray) (any, error) {
 	return nil, nil
 }
 
-// groupUnknown sets the same Since on a node's unknown volumes that have one creator, so that they are restored together; see SetAsideWith.
-func (t *tx) groupUnknown(b VolumeStray) {
+// groupUntracked sets the same Since on a node's untracked volumes that have one creator, so that they are restored together; see SetAsideWith.
+func (t *tx) groupUntracked(b VolumeStray) {
 	p := *t.state().Project(b.Project)
 	added := slices.IndexFunc(p.StaleVolumes, StaleVolumeDelete{Name: b.Name, Node: b.Node, Generation: b.Generation}.matches)
 	first := slices.IndexFunc(p.StaleVolumes, func(v StaleVolume) bool { return v.Node == b.Node && v.Reason == b.reason() })
-	if b.Unknown && ValidID(b.Creator) && added >= 0 && p.StaleVolumes[first].Name != b.Name {
+	if b.Untracked && ValidID(b.Creator) && added >= 0 && p.StaleVolumes[first].Name != b.Name {
 		p.StaleVolumes = slices.Clone(p.StaleVolumes)
 		p.StaleVolumes[added].Since = p.StaleVolumes[first].Since
 		put(t, tableProjects, &p, &p.Indexes)

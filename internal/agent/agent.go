@@ -186,7 +186,7 @@ func (a *Agent) Run(ctx context.Context) {
 	}
 	if a.cfg.Apps.FindVolumes != nil {
 		wg.Go(func() { a.watchIdleVolumes(ctx) })
-		wg.Go(func() { a.findUnknownVolumes(ctx) })
+		wg.Go(func() { a.findUntrackedVolumes(ctx) })
 	}
 	a.resumeAll(ctx, a.cfg.Replica.State())
 	for ctx.Err() == nil {

@@ -13,9 +13,9 @@ import (
 	"kontiki/internal/engine"
 )
 
-// findUnknownVolumes checks each project with volumes once, until ctx is done. If the data directories were restored without Docker's
+// findUntrackedVolumes checks each project with volumes once, until ctx is done. If the data directories were restored without Docker's
 // disk, the node can have volumes that are newer than the state.
-func (a *Agent) findUnknownVolumes(ctx context.Context) {
+func (a *Agent) findUntrackedVolumes(ctx context.Context) {
 	checked := map[uint64]bool{} // by the project's CreateIndex
 	for range loop.Every(ctx, time.Minute) {
 		s := a.cfg.Replica.State()
@@ -23,28 +23,28 @@ func (a *Agent) findUnknownVolumes(ctx context.Context) {
 			if !s.Has(feature.Trash) || len(p.Volumes) == 0 || fsm.IsPreviewName(p.Name) || checked[p.CreateIndex] {
 				continue
 			}
-			err := a.reportStrays(ctx, p.Name, a.isUnknown)
+			err := a.reportStrays(ctx, p.Name, a.isUntracked)
 			if checked[p.CreateIndex] = err == nil; err != nil { // the node reports an unreachable engine or leader elsewhere
-				a.cfg.Logger.Debug("cannot check for unknown volumes", "project", p.Name, "error", err)
+				a.cfg.Logger.Debug("cannot check for untracked volumes", "project", p.Name, "error", err)
 				break
 			}
 		}
 	}
 }
 
-// isUnknown selects the volumes that were created by an operation, or for a generation, that the state does not have.
-func (a *Agent) isUnknown(s *fsm.State, v engine.Volume) (stray, unknown bool) {
+// isUntracked selects the volumes that were created by an operation, or for a generation, that the state does not have.
+func (a *Agent) isUntracked(s *fsm.State, v engine.Volume) (stray, untracked bool) {
 	p := s.Project(v.Project)
 	switch {
 	case v.Index < p.CreateIndex || (fsm.Volume{Name: v.Name}).OfPreview() || slices.Contains(p.Incoming(a.cfg.Node), v.Name):
 	case v.Generation > p.VolumeGeneration(v.Name, a.cfg.Node), strings.HasPrefix(v.Deployment, engine.StageOwner):
-		unknown = true
+		untracked = true
 	case v.Deployment != "" && s.Deployment(v.Deployment) == nil: // an operator's copy for kontiki volume restore --manual has none
 		for d := range s.DeploymentsOf(p.Name, 0) { // a pruned deployment is older than all of these
-			unknown = unknown || d.CreateIndex <= v.Index || d.Number == 1
+			untracked = untracked || d.CreateIndex <= v.Index || d.Number == 1
 		}
 	}
-	return unknown, unknown
+	return untracked, untracked
 }
 
 // reportStrayVolumes runs after a repair that leaves this node without a container of a deployment. It reports the volumes that
@@ -56,7 +56,7 @@ func (a *Agent) reportStrayVolumes(ctx context.Context, r *fsm.Repair) error {
 		d.Live() && (d.Serves(a.cfg.Node) || r.Kind == fsm.RepairPlace) {
 		return nil
 	}
-	return a.reportStrays(ctx, r.Project, func(s *fsm.State, v engine.Volume) (stray, unknown bool) {
+	return a.reportStrays(ctx, r.Project, func(s *fsm.State, v engine.Volume) (stray, untracked bool) {
 		maker := s.Deployment(v.Deployment)
 		if maker == nil || maker.Preview || !mounts(maker, v) {
 			return false, false
@@ -67,15 +67,15 @@ func (a *Agent) reportStrayVolumes(ctx context.Context, r *fsm.Repair) error {
 }
 
 // reportStrays reports those of the project's volumes that the state does not list and that choose selects.
-func (a *Agent) reportStrays(ctx context.Context, project string, choose func(*fsm.State, engine.Volume) (stray, unknown bool)) error {
+func (a *Agent) reportStrays(ctx context.Context, project string, choose func(*fsm.State, engine.Volume) (stray, untracked bool)) error {
 	s := a.cfg.Replica.State() // before the list, so that a volume that is being deleted is either known or gone
 	if s.Project(project) == nil {
 		return nil
 	}
 	var strays []fsm.VolumeStray
 	err := a.cfg.Apps.Containers.RemoveVolumes(ctx, project, func(v engine.Volume) bool {
-		chosen, unknown := choose(s, v)
-		if stray := (fsm.VolumeStray{Project: project, Name: v.Name, Node: a.cfg.Node, Generation: v.Generation, Unknown: unknown, Creator: v.Creator()}); chosen && s.IsStray(stray) {
+		chosen, untracked := choose(s, v)
+		if stray := (fsm.VolumeStray{Project: project, Name: v.Name, Node: a.cfg.Node, Generation: v.Generation, Untracked: untracked, Creator: v.Creator()}); chosen && s.IsStray(stray) {
 			strays = append(strays, stray)
 		}
 		return true

@@ -19,7 +19,7 @@ func (o View) shrinkAlerts(p *fsm.Project) (out []api.Alert) {
 	if p.Restore.Active() && !p.Restore.Moving() {
 		return nil
 	}
-	if out = o.unknownVolumeAlerts(p); p.LastSnapshot == 0 {
+	if out = o.untrackedVolumeAlerts(p); p.LastSnapshot == 0 {
 		return out
 	}
 	reported := map[string]bool{}
@@ -72,8 +72,8 @@ func describeLoss(reinitialized bool, before, after int64) string {
 	return fmt.Sprintf("shrank from %s to %s", bytesize.Format(before), bytesize.Format(after))
 }
 
-// unknownVolumeAlerts returns an alert for each group of untracked volumes that a node has recently found, until one is restored or they are deleted.
-func (o View) unknownVolumeAlerts(p *fsm.Project) (out []api.Alert) {
+// untrackedVolumeAlerts returns an alert for each group of untracked volumes that a node has recently found, until one is restored or they are deleted.
+func (o View) untrackedVolumeAlerts(p *fsm.Project) (out []api.Alert) {
 	recent := slices.DeleteFunc(slices.Clone(p.StaleVolumes), func(v fsm.StaleVolume) bool {
 		return !v.Untracked() || v.Deleting || o.now() >= v.Since+shrinkAlertFor || o.restoredFrom(p, v)
 	})

@@ -179,8 +179,8 @@ func TestDataThatTheStateDidNotListRaisesAlerts(t *testing.T) {
 	}
 	log.Must(t, fsm.VolumeStray{Project: "db", Name: "data", Node: "n1", Generation: 1})
 	want("")
-	log.Must(t, fsm.VolumeStray{Project: "db", Name: "data", Node: "n1", Generation: 2, Unknown: true, Creator: move},
-		fsm.VolumeStray{Project: "db", Name: "wal", Node: "n1", Generation: 2, Unknown: true, Creator: move})
+	log.Must(t, fsm.VolumeStray{Project: "db", Name: "data", Node: "n1", Generation: 2, Untracked: true, Creator: move},
+		fsm.VolumeStray{Project: "db", Name: "wal", Node: "n1", Generation: 2, Untracked: true, Creator: move})
 	want("kontiki volume restore db --stale --node n1 --generation 2")
 	log.Must(t, fsm.StaleVolumeDelete{Project: "db", Name: "data", Node: "n1", Generation: 2}, fsm.StaleVolumeDelete{Project: "db", Name: "wal", Node: "n1", Generation: 2},
 		fsm.TrashAdd{Project: "db", Name: "unused", Node: "n1", Reason: fsm.TrashedLeftover})

@@ -28,7 +28,7 @@ type stageWriter struct {
 
 // withStage calls use with the writer of the named volumes for the operation id.
 func (m *Snapshotter) withStage(ctx context.Context, project, id string, volumes []string, use func(*stageWriter) error) error {
-	if err := m.leftovers().SetAsideUnknown(ctx, project, id); err != nil { // even a failed operation deletes its copies on this node
+	if err := m.leftovers().SetAsideUntracked(ctx, project, id); err != nil { // even a failed operation deletes its copies on this node
 		return err
 	}
 	stage := engine.Stage{Project: project, ID: id}

@@ -54,10 +54,10 @@ func (l Leftovers) Collect(ctx context.Context, project string, before uint64) e
 	return nil
 }
 
-// SetAsideUnknown makes stale volumes of those that a restore, move or failover is bringing from another node, if they exist here although
+// SetAsideUntracked makes stale volumes of those that a restore, move or failover is bringing from another node, if they exist here although
 // neither that operation nor a deployment in the state has created them. They may be newer than a restored state, and would be overwritten
 // without a snapshot.
-func (l Leftovers) SetAsideUnknown(ctx context.Context, project, operation string) error {
+func (l Leftovers) SetAsideUntracked(ctx context.Context, project, operation string) error {
 	s := l.Replica.State()
 	p := s.Project(project)
 	if p == nil || !s.Has(feature.Trash) || !(p.Restore.Active() && p.Restore.ID == operation || p.Failover.Active() && p.Failover.ID == operation) {
@@ -65,7 +65,7 @@ func (l Leftovers) SetAsideUnknown(ctx context.Context, project, operation strin
 	}
 	var found []fsm.VolumeStray
 	err := l.RemoveVolumes(ctx, project, func(v engine.Volume) bool {
-		stray := fsm.VolumeStray{Project: project, Name: v.Name, Node: l.Node, Generation: v.Generation, Unknown: true, Creator: v.Creator()}
+		stray := fsm.VolumeStray{Project: project, Name: v.Name, Node: l.Node, Generation: v.Generation, Untracked: true, Creator: v.Creator()}
 		if slices.Contains(p.Incoming(l.Node), v.Name) && v.Generation == p.VolumeGeneration(v.Name, l.Node) && v.Index >= p.CreateIndex &&
 			v.Deployment != engine.StageOwner+operation && s.Deployment(v.Deployment) == nil && s.IsStray(stray) {
 			found = append(found, stray)

@@ -114,7 +114,7 @@ func TestAMoveSetsAsideAVolumeThatItHasNotCreated(t *testing.T) {
 				keep(engine.Volume{Project: "shop", Deployment: creator, Index: log.State().Project("shop").CreateIndex, Name: "data"})
 				return nil
 			}}
-			if err := l.SetAsideUnknown(t.Context(), "shop", id); err != nil {
+			if err := l.SetAsideUntracked(t.Context(), "shop", id); err != nil {
 				t.Fatal(err)
 			}
 		}
