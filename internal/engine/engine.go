@@ -180,6 +180,9 @@ type Config struct {
 
 	Lazy  bool // do not require the engine to respond yet; operations fail until it does
 	Leave bool // open only to remove the node's objects; DataDir and Binary are not needed
+	// KeepData makes TakeDown only stop a container that has databases or uploads outside its volumes. It is for a removal that no
+	// command has asked for, on an engine that has no Trash.
+	KeepData bool
 }
 
 // Change is an event of one of the node's containers or of the engine itself.

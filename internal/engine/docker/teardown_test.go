@@ -62,3 +62,31 @@ func TestSystemNodeResourcesAreRemoved(t *testing.T) {
 		t.Errorf("it still has %+v, %v", has, err)
 	}
 }
+
+// A mistyped engine setting, or the removal of a lost node, must not delete the only copy of a database.
+func TestSystemATakeDownKeepsContainersWithData(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	plain, withData := e.deploy(t, serving), e.deploy(t, serving)
+	e.ensureApp(t, plain, nil)
+	id := e.ensureApp(t, withData, nil).Container
+	e.writeFiles(t, withData, map[string]string{"data/app.sqlite": sqliteFile})
+	for _, keep := range []bool{true, false} {
+		leaver, err := Open(t.Context(), engine.Config{ClusterID: e.Config.ClusterID, NodeID: "n1", Leave: true, KeepData: keep})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer leaver.Close()
+		has, err := leaver.OwnedResources(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if gone, err := leaver.TakeDown(t.Context(), has.Containers); err != nil || len(gone) != 1 {
+			t.Fatalf("KeepData %t: removed %v, %v", keep, gone, err)
+		}
+		c, err := e.InspectContainer(t.Context(), id)
+		if (err == nil) != keep || keep && (c.State.Running || !c.HostConfig.RestartPolicy.IsNone()) {
+			t.Fatalf("KeepData %t: the container with data is %+v, %v", keep, c.ContainerJSONBase, err)
+		}
+	}
+}

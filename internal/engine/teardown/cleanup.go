@@ -37,7 +37,7 @@ func (o Owner) OpenCleanup(ctx context.Context, hosts []string) (*Cleanup, error
 }
 
 func (c *Cleanup) list(ctx context.Context, host string, o Owner) error {
-	e, err := o.open(ctx, host, nil)
+	e, err := o.open(ctx, host, nil, false)
 	if err != nil {
 		return err
 	}

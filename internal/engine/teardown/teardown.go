@@ -27,8 +27,8 @@ type Owner struct {
 // saveFunc saves a container's last output; see engine.Config.SaveOutput.
 type saveFunc = func(context.Context, engine.FinalOutput) error
 
-func (o Owner) open(ctx context.Context, host string, save saveFunc) (engine.Engine, error) {
-	return o.Open(ctx, engine.Config{Host: host, ClusterID: o.ClusterID, NodeID: o.NodeID, Leave: true, Logger: o.Logger, SaveOutput: save})
+func (o Owner) open(ctx context.Context, host string, save saveFunc, keepData bool) (engine.Engine, error) {
+	return o.Open(ctx, engine.Config{Host: host, ClusterID: o.ClusterID, NodeID: o.NodeID, Leave: true, KeepData: keepData, Logger: o.Logger, SaveOutput: save})
 }
 
 // Delays between attempts to reach a former engine.
@@ -71,9 +71,9 @@ func (o Owner) CleanFormerEngines(ctx context.Context, current engine.Engine, sa
 }
 
 // clean removes this node's containers from the engine at host. It skips containers that are also on the current
-// engine, which may be the same engine under another address. Volumes are kept and logged.
+// engine, which may be the same engine under another address. Volumes, and containers with data outside them, are kept and logged.
 func (o Owner) clean(ctx context.Context, host string, current engine.Engine, save saveFunc) error {
-	e, err := o.open(ctx, host, save)
+	e, err := o.open(ctx, host, save, true)
 	if err != nil {
 		return err
 	}

@@ -70,6 +70,18 @@ func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) er
 	return fault.Point("docker.rescue.after")
 }
 
+// StopIfItHasData stops a container permanently, and reports whether it has databases or uploads outside its volumes.
+func (sv *Supervisor) StopIfItHasData(ctx context.Context, id string, grace time.Duration) (bool, error) {
+	if err := sv.SetAutoRestart(ctx, id, false); err != nil { // otherwise the engine starts it at boot
+		return false, err
+	}
+	if err := sv.stop(ctx, id, grace); err != nil {
+		return false, daemon.IgnoreNotFound(err)
+	}
+	data, err := sv.findData(ctx, id, time.Now().Add(sv.Limits.Save))
+	return len(data.paths()) > 0, daemon.IgnoreNotFound(err)
+}
+
 // copyData copies a container's data to a project volume, at its paths in the container. It creates none if there is no data.
 func (sv *Supervisor) copyData(ctx context.Context, d *fsm.Deployment, id string) (saved engine.SavedData, err error) {
 	deadline := time.Now().Add(sv.Limits.Save)
