@@ -40,6 +40,8 @@ type VolumeDeletePlan struct {
 	Items []DeletedVolume `json:"items"`
 	// Permanent is set if the data would not go to the trash: the project is a preview, or the cluster's upgrade is unfinished.
 	Permanent bool `json:"permanent,omitempty"`
+	// ServesS3 is set if the project serves the S3 endpoint that stores the cluster's backups or snapshots.
+	ServesS3 bool `json:"serves_s3,omitempty"`
 	// Digest identifies what deleting the project would delete. A deletion with this plan_digest fails with errs.Conflict if that
 	// has changed. It is omitted for one volume, and until the cluster's upgrade is finished.
 	Digest string `json:"digest,omitempty"`

@@ -37,6 +37,9 @@ func VolumeDelete(plan api.VolumeDeletePlan) []Line {
 // deletedVolumes renders a plan. standbys formats the name of a replicated volume and the nodes of its standbys.
 func deletedVolumes(plan api.VolumeDeletePlan, standbys string) []Line {
 	var b lines
+	if plan.ServesS3 {
+		b.add(Warning, "this project serves the cluster's S3 endpoint, so its volumes may contain the backups and snapshots of all projects")
+	}
 	for _, v := range plan.Items {
 		what, details := "volume "+v.Name, "size unknown"
 		if v.Stale {

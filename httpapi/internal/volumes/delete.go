@@ -35,6 +35,9 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 	if c.Query["name"] == "" && state.Has(feature.PlanDigests) {
 		out.Digest = state.DeletionDigest(p)
 	}
+	if set := state.Settings(); set.SnapshotsTo != "" || fsm.BucketOf(set.BackupTo) != "" {
+		out.ServesS3 = state.S3Project() == p.Name
+	}
 	ctx, cancel := context.WithTimeout(c.Request.Context(), measureTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
