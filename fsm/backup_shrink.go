@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"kontiki/internal/base/feature"
+)
 
 // BackupContent describes what a backup contains.
 type BackupContent struct {
@@ -35,8 +39,27 @@ type BackupShrink struct {
 // maxBackupHolds limits the backups that are kept for a volume that is emptied routinely, such as a spool directory.
 const maxBackupHolds = 3
 
-// BackupHeld reports whether retention must keep a backup because a volume has since lost most of its content.
-func (s *State) BackupHeld(b *Backup) bool { return slices.ContainsFunc(b.Shrunk, s.holdsBackup) }
+// BackupHeld reports whether retention must keep a backup because a project has since been deleted, or a volume has lost most of its content.
+func (s *State) BackupHeld(b *Backup) bool {
+	return s.Uptime() < b.HeldUntil || slices.ContainsFunc(b.Shrunk, s.holdsBackup)
+}
+
+// minHeldProjectAge exempts short-lived projects, such as those of a test pipeline, whose backups would fill the destination.
+const minHeldProjectAge = 24 * hour
+
+// holdLastBackup keeps the last backup of a project that is being deleted for as long as its trash entries and its snapshots in S3.
+// Nothing else has its deployment, and only a backup can restore those snapshots.
+func (t *tx) holdLastBackup(p *Project) {
+	s := t.state()
+	if !t.has(feature.BackupHolds) || !s.UsesTrash(p) || len(p.Volumes) == 0 || t.now-p.CreatedAt < Time(minHeldProjectAge) {
+		return
+	}
+	if last := s.LastBackup(); last != nil && last.CreateIndex > p.CreateIndex {
+		b := *last
+		b.HeldUntil = s.Uptime() + Millis(TrashRetention.Milliseconds()) + UptimeStep
+		put(t, tableBackups, &b, &b.Indexes)
+	}
+}
 
 func (s *State) holdsBackup(x BackupShrink) bool { return Time(s.UptimeSince(x.Uptime)) < shrinkHold }
 

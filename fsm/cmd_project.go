@@ -221,6 +221,7 @@ func (t *tx) deleteProject(p *Project) {
 		t.dropGroup(g)
 	}
 	p = t.state().Project(p.Name)
+	t.holdLastBackup(p)
 	t.trashProject(p)
 	s := t.state()
 	gone := collect(s.DeploymentsOf(p.Name, 0))

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/backup/schedule"
@@ -192,6 +193,27 @@ func TestUselessBackupsDoNotDisplaceAllOthers(t *testing.T) {
 		}
 		if o := schedule.Plan(r.State(), now, never); o == nil || !o.Remove || o.ID != first {
 			t.Errorf("%s: the order is %+v, want the removal of the first of them", name, o)
+		}
+	}
+}
+
+func TestRetentionKeepsTheLastBackupOfADeletedProject(t *testing.T) {
+	for age, held := range map[time.Duration]bool{time.Hour: false, 48 * time.Hour: true} {
+		r, now := newRig(t, func(s *fsm.Settings) { s.BackupKeep = 1 }), fsm.Now()
+		r.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.ProjectCreate{Name: "shop"}, fsm.VolumeStray{Project: "shop", Name: "data", Node: "n1"})
+		last := r.made(t, "n1", now)
+		deletion := fsm.NewCommand(fsm.ProjectDelete{Name: "shop"}, "test")
+		deletion.Time += fsm.Time(age.Milliseconds())
+		if err := r.Append(deletion)[0].Err; err != nil {
+			t.Fatal(err)
+		}
+		r.made(t, "n1", now)
+		for days := range fsm.Millis(9) {
+			o := schedule.Plan(r.State(), now, never)
+			if removed := o != nil && o.Remove && o.ID == last; removed != (!held || days == 8) {
+				t.Errorf("%d days after the deletion of a project aged %s, the order is %+v", days, age, o)
+			}
+			r.Must(t, fsm.ClusterUptime{Uptime: (days + 1) * day})
 		}
 	}
 }
