@@ -22,6 +22,8 @@ type ProjectImport struct {
 	Snapshots *SnapshotsImport `cbor:"snapshots,omitempty"`
 	// Backup identifies the backup, so that only the same one can finish an interrupted restore.
 	Backup string `cbor:"backup,omitempty"`
+	// StoppedJobs names the jobs that were stopped individually.
+	StoppedJobs []string `cbor:"stopped_jobs,omitempty" level:"9,optional"`
 }
 
 // Kind implements Body.
@@ -55,7 +57,27 @@ func (s *State) ExportProject(name string) (b ProjectImport, err error) {
 		c.Spec, c.History = d.Keeping().Spec, History{}
 		b.Deployments = append(b.Deployments, c)
 	}
+	for j := range s.JobsOf(name) {
+		if j.Stopped {
+			b.StoppedJobs = append(b.StoppedJobs, j.Spec.Name)
+		}
+	}
 	return b, nil
+}
+
+// Stop makes b create the project stopped, so that no service or job runs. It has no effect on a site.
+func (b *ProjectImport) Stop() {
+	if len(b.Deployments) == 0 || !b.Deployments[0].HasContainers() {
+		return
+	}
+	b.Project.Health.Status = HealthStopped
+	for i := range b.Deployments {
+		if d := &b.Deployments[i]; !d.IsParent() && !d.OneShot && !d.Stopped {
+			if d.Stopped = true; len(d.Instances) > 0 {
+				d.Targets = d.nodes()
+			}
+		}
+	}
 }
 
 // OnlyDatabases returns the deployments that run b's attached databases without the application, as kontiki db add does before the first
@@ -236,6 +258,7 @@ func applyProjectImport(t *tx, cmd Command, b ProjectImport) (any, error) {
 	put(t, tableProjects, &p, &p.Indexes)
 	if p.Active != "" {
 		t.syncJobs(t.state().Deployment(p.Active))
+		t.setJobsStopped(p.Name, true, func(job string) bool { return slices.Contains(b.StoppedJobs, job) })
 	}
 	t.queueBackup(p.Name)
 	if b.Snapshots != nil {

@@ -258,3 +258,17 @@ func TestAnImportedSnapshotIsFoundAfterAnUnknownMove(t *testing.T) {
 		t.Errorf("the newest snapshot is %+v", v)
 	}
 }
+
+func TestAProjectIsImportedStoppedOnRequest(t *testing.T) {
+	for _, compose := range []bool{false, true} {
+		l := newSnapshotLog(t, fsm.SnapshotPolicy{}, compose)
+		l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+		b := l.exportAndDelete()
+		b.Stop()
+		l.Must(t, b)
+		running := func(w *fsm.Deployment) bool { return !w.Stopped }
+		if !l.project().Stopped() || slices.ContainsFunc(l.State().ActiveWorkloads(l.project()), running) {
+			t.Errorf("compose %t: the project is %+v", compose, l.project().Health)
+		}
+	}
+}

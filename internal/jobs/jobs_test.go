@@ -528,6 +528,27 @@ func TestAStoppedProjectRunsNoJobs(t *testing.T) {
 	c.want("01:00 cancelled, 03:00 pending on n1")
 }
 
+func TestARestoredProjectKeepsItsJobsStopped(t *testing.T) {
+	for name, stop := range map[string]struct{ job, project bool }{"neither": {}, "job": {job: true}, "project": {project: true}} {
+		job := hourly(fsm.JobSchedule{})
+		c := newCluster(t, job)
+		if c.Must(t, fsm.ClusterLevel{Level: fsm.Level9}); stop.job {
+			c.Must(t, fsm.ProjectStop{Project: ref.Project, Services: []string{ref.Job}})
+		}
+		b, err := c.State().ExportProject(ref.Project)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if b.ID, b.Project.Name = fsm.NewID(), "copy"; stop.project {
+			b.Stop()
+		}
+		c.Must(t, b)
+		if err := c.Try(fsm.JobStart{JobRef: fsm.JobRef{Project: "copy", Job: ref.Job}, ID: fsm.NewID()}); (err != nil) != (stop.job || stop.project) {
+			t.Errorf("%s stopped: starting the job returns %v", name, err)
+		}
+	}
+}
+
 func TestStoppedJobStartsNoRuns(t *testing.T) {
 	job := hourly(fsm.JobSchedule{})
 	c := newCluster(t, job)

@@ -34,13 +34,15 @@ func newProjectRestore(a *cli.App) *cobra.Command {
 project must not exist. The backup is decrypted and verified on this machine, and only this project is uploaded.
 
 Each volume is restored from the backup's volume data or from its newest snapshot in S3, whichever is newer. A service does not start until
-its volumes are restored.`,
+its volumes are restored. If the original project is still running elsewhere, use --stopped: workers and jobs would otherwise run a second
+time with its variables.`,
 		Example: "  kontiki projects restore shop cluster.age",
 		RunE:    a.WithClient(p.run),
 	}
 	p.key.Add(c)
 	c.Flags().BoolVar(&p.options.NoSnapshots, "no-snapshots", false, "do not restore volumes from snapshots in S3")
 	c.Flags().BoolVar(&p.options.NoDomains, "no-domains", false, "do not restore the project's custom domains")
+	c.Flags().BoolVar(&p.options.Stopped, "stopped", false, "restore the project and its data without starting its services and jobs")
 	cli.AddYesFlag(c, &p.yes)
 	return c
 }
@@ -73,6 +75,10 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 	}
 	p.app.Say("Restored project %s", name)
 	volume.ShowImportedProject(p.app, restored, archive.Data)
+	if o.Stopped && archive.Project.Stopped() {
+		p.app.Say("  next: kontiki start %s. To use other variables, run kontiki env set %[1]s NAME=VALUE and deploy instead", name)
+		return nil
+	}
 	p.app.Say("  next: kontiki status %s", name)
 	return nil
 }
@@ -106,7 +112,7 @@ func (p *projectRestoreCmd) showPlan(a *projectbackup.Archive) {
 	p.app.Notice("+ project %s from the backup created at %s (cluster %s)", a.Project.Name, a.Manifest.CreatedAt.Std().UTC().Format(time.RFC3339), a.Manifest.Cluster)
 	switch {
 	case a.Live != nil:
-		p.app.Notice("+ deployment #%d", a.Live.Number)
+		p.app.Notice("+ deployment #%d%s", a.Live.Number, describeStart(a))
 	case a.Project.Active != "":
 		p.app.Warn("the backup does not contain the files or image of the live deployment, so you must redeploy")
 	}
@@ -128,4 +134,15 @@ func (p *projectRestoreCmd) showPlan(a *projectbackup.Archive) {
 	for _, d := range a.Data {
 		p.app.Notice("+ volume data: %s (%s)", strings.Join(d.Names, ", "), cli.Size(d.Size))
 	}
+}
+
+// describeStart says whether the live deployment's containers start.
+func describeStart(a *projectbackup.Archive) string {
+	switch {
+	case !a.Live.HasContainers():
+		return ""
+	case a.Project.Stopped():
+		return ", stopped"
+	}
+	return "; its services and jobs start with the backup's variables (if the original project is still running, add --stopped)"
 }

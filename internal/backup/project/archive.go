@@ -54,6 +54,7 @@ type Options struct {
 	Project     string
 	NoSnapshots bool // restore volumes only from the backup's data
 	NoDomains   bool // omit the custom domains
+	Stopped     bool // start no service or job
 }
 
 // Archive is a project in a backup file. Seek to the start before reading, and call Stop afterwards.
@@ -111,6 +112,9 @@ func Open(ctx context.Context, o Options) (*Archive, error) {
 				b.Deployments[i].Artifact = &fsm.Artifact{Kind: a.Kind, Bytes: a.Bytes, Image: a.Image}
 			}
 		}
+	}
+	if o.Stopped {
+		b.Stop()
 	}
 	if o.NoDomains {
 		b.Project.Domains = nil
