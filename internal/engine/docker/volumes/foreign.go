@@ -4,9 +4,10 @@ import (
 	"context"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -19,25 +20,28 @@ type foreignWriter struct {
 	volume string // the name in the spec
 }
 
-// foreignWriters returns the foreign writers of the named volumes of a project. Bind mounts do not count.
+// foreignWriters returns the foreign writers of the named volumes of a project.
 func (vm *Manager) foreignWriters(ctx context.Context, project string, names []string) (writers []foreignWriter, err error) {
 	mounts, err := vm.existingMounts(ctx, project, names)
 	if err != nil || len(mounts) == 0 {
 		return nil, err
 	}
-	args, volumes := filters.NewArgs(), map[string]string{}
-	for _, m := range mounts {
-		args.Add("volume", m.Source)
-		volumes[m.Source] = path.Base(m.Target)
-	}
-	found, err := vm.ListContainers(ctx, "the containers that use the volumes of project "+project, container.ListOptions{Filters: args})
+	found, err := vm.ListContainers(ctx, "the containers that use the volumes of project "+project, container.ListOptions{})
 	for _, c := range found {
-		i := slices.IndexFunc(c.Mounts, func(m container.MountPoint) bool { return m.RW && volumes[m.Name] != "" })
+		i := slices.IndexFunc(mounts, func(m mount.Mount) bool { return canWrite(c, m.Source) })
 		if i >= 0 && (!vm.HasNodeLabels(c.Labels) || daemon.Copied(c.Labels, c.ImageID)) {
-			writers = append(writers, foreignWriter{c, volumes[c.Mounts[i].Name]})
+			writers = append(writers, foreignWriter{c, path.Base(mounts[i].Target)})
 		}
 	}
 	return writers, err
+}
+
+// canWrite reports whether a container has a writable mount of a Docker volume, or of a path in the volume's directory. A mount of a
+// directory above it does not count, because monitoring and backup tools have those.
+func canWrite(c container.Summary, volume string) bool {
+	return slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool {
+		return m.RW && (m.Name == volume || strings.Contains(m.Source+"/", "/"+volume+"/_data/"))
+	})
 }
 
 // conflict returns the error for an operation that the container prevents. problem says what it does with the volume.
