@@ -79,6 +79,9 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 		return err
 	}
 	if err := volume.MoveAll(ctx, d.app, c, moves); err != nil {
+		if now, failed := c.DrainPlan(ctx, id); failed == nil && now.Drain != "" {
+			d.app.Notice("node %s is still draining; to resume scheduling, run kontiki node undrain %[1]s", id)
+		}
 		return err
 	}
 	if !d.detach {
