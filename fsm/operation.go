@@ -502,7 +502,7 @@ const recoveryDeadline Millis = 60 * 60 * 1000
 // MayRecover reports whether w starts a stopped database with unchanged settings. It may have to replay its log first, as after a
 // restore. Failing the deployment would interrupt that, and every further start would repeat it.
 func (s *State) MayRecover(w *Deployment) bool {
-	if !w.RunsDatabase() || !w.HasVolumes() {
+	if !w.ManagesData() || !w.HasVolumes() {
 		return false
 	}
 	owner, live := s.Owner(w), s.ActiveFor(w)

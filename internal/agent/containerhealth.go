@@ -168,7 +168,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	if d.Replicated() || hasEnded(failed) { // a member's supervisor reports its recovery as starting
 		return c, true
 	}
-	if d.RunsDatabase() {
+	if d.ManagesData() {
 		c.Busy = c.AsSpec && !wasHealthy || a.cfg.Apps.Importing != nil && a.cfg.Apps.Importing(d.ID)
 	}
 	if h := d.Spec.Health; c.AsSpec && !found.Unhealthy { // the engine counts the retries of its own checks

@@ -402,6 +402,15 @@ func (a apps) StopContainer(ctx context.Context, project, deployment string, gra
 	})
 }
 
+// HaltContainer implements Containers.
+func (a apps) HaltContainer(ctx context.Context, project, deployment string, _ time.Duration) error {
+	return a.d.call(ctx, "Containers.HaltContainer", func() {
+		if c := a.d.containers[project+"/"+deployment]; c != nil {
+			c.Running, c.State = false, "exited"
+		}
+	})
+}
+
 // RemoveImages implements Containers.
 func (a apps) RemoveImages(ctx context.Context, dep *fsm.Deployment, keep func([]string) bool) error {
 	return a.d.call(ctx, "Containers.RemoveImages", func() {

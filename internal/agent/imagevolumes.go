@@ -36,7 +36,19 @@ func (st *step) declare(ctx context.Context, art *fsm.Artifact, spec fsm.Spec) e
 			st.log.line("info", said)
 		}
 	}
+	if storesDataWithoutVolume(&d) {
+		st.log.warn(fsm.MetadataVolumeWarning, "the container has no volume, so any data that "+d.Source.Image.Reference+
+			" stores is lost with the next deployment, restart or stop. Mount a volume at its data directory, or list that directory under tmpfs")
+	}
 	return nil
+}
+
+// storesDataWithoutVolume reports whether d is a data store that has no writable mount, and whose image declares no volume.
+func storesDataWithoutVolume(d *fsm.Deployment) bool {
+	c := d.Spec.Container
+	writable := func(m fsm.Mount) bool { return !m.ReadOnly && m.Type != fsm.MountVariable }
+	return d.RunsDataStore() && !d.DataIsDisposable() && len(d.Artifact.Image.Declares.Volumes)+len(c.Volumes)+len(c.Runtime.Tmpfs) == 0 &&
+		!slices.ContainsFunc(c.Options().Mounts, writable)
 }
 
 const (

@@ -16,7 +16,7 @@ import (
 // process saved it. Without it, a database that hangs looks like one that is recovering, and is never restarted. started is the result
 // of observeStart. The file is not synced: a reboot makes it obsolete, and one that is missing or incomplete matches no start.
 func (a *Agent) syncPassed(d *fsm.Deployment, c *inventory.ContainerState, started time.Time) {
-	if a.cfg.ChecksDir == "" || !d.RunsDatabase() || d.Replicated() || c.Started.IsZero() {
+	if a.cfg.ChecksDir == "" || !d.ManagesData() || d.Replicated() || c.Started.IsZero() {
 		return
 	}
 	path, start := filepath.Join(a.cfg.ChecksDir, d.ID), fmt.Sprintln(c.Container, c.Started.UnixNano())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -38,7 +39,7 @@ func TestRestart(t *testing.T) {
 
 // A restart would begin a database's recovery again, so one that takes longer than the repairs' backoff would never end.
 func TestADatabaseIsNotRestartedWhileItMayBeRecovering(t *testing.T) {
-	for _, image := range []string{"redis:8", "mysql:8.4", "mongo:8"} {
+	for _, image := range []string{"redis:8", "mysql:8.4", "mongo:8", "elasticsearch:8.15.0"} {
 		checkRecovery(t, "docker.io/library/"+image)
 	}
 }
@@ -62,10 +63,34 @@ func checkRecovery(t *testing.T, image string) {
 		for range 2 { // the second time, it has passed no check since its start
 			r := s.orderOf("n1", fsm.RepairOrder{Repair: fsm.RepairRestart, Project: "shop", Deployment: id(1)})
 			pass(time.Hour)
-			if s.wantDone(s.repair(r.ID)); s.disk.count("Containers.StopContainer") != 1 {
-				t.Errorf("it was stopped %d times", s.disk.count("Containers.StopContainer"))
+			s.wantDone(s.repair(r.ID))
+			if n := s.disk.count("Containers.StopContainer") + s.disk.count("Containers.HaltContainer"); n != 1 {
+				t.Errorf("it was stopped %d times", n)
 			}
 		}
+	})
+}
+
+// A repair must not delete the streams that a broker has outside volumes, and the deployment warns that other operations do.
+func TestADataStoreWithoutAVolumeIsRestartedInPlace(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		const image = "docker.io/library/nats:2"
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		_, ref := s.version(1, false)
+		s.disk.set(func() { s.disk.registry[image] = ref })
+		s.create(1, "shop", ofImage(image), appSpec())
+		s.want(1, fsm.StatusActive)
+		if got := s.get(1).PhaseMetadata[fsm.MetadataVolumeWarning]; !strings.Contains(got, "has no volume") {
+			t.Errorf("the warning is %q", got)
+		}
+		s.disk.set(func() { s.disk.check = func(c *appContainer) error { return sick(c, id(1)) } })
+		pass(time.Hour)
+		s.orderOf("n1", fsm.RepairOrder{Repair: fsm.RepairRestart, Project: "shop", Deployment: id(1)})
+		pass(time.Hour)
+		if halts, removals := s.disk.count("Containers.HaltContainer"), s.disk.count("Containers.StopContainer"); halts != 1 || removals != 0 {
+			t.Errorf("the container was stopped %d times and removed %d times", halts, removals)
+		}
+		s.wantRunning(1)
 	})
 }
 

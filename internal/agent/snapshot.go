@@ -59,7 +59,7 @@ func changesDatabaseImage(s *fsm.State, d *fsm.Deployment) bool {
 	}
 	live = s.LastStarted(live)
 	return live.Spec.SharesVolume(d.Spec) && live.IsImage() && d.IsImage() && live.Artifact.Image.ID != d.Artifact.Image.ID &&
-		(live.RunsDatabase() || live.Artifact.Image.PostgresMajor != "") // such as an image that is built FROM postgres
+		(live.ManagesData() || live.Artifact.Image.PostgresMajor != "") // such as an image that is built FROM postgres
 }
 
 // noteConversion records that d is about to open a database's files with an image that may convert them. That cannot wait for the

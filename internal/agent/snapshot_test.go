@@ -131,11 +131,17 @@ func TestASnapshotPrecedesTheMigrationOfAStart(t *testing.T) {
 }
 
 func TestDefaultSnapshotPrecedesANewDatabaseImage(t *testing.T) {
+	for _, name := range []string{"mysql", "elasticsearch"} {
+		checkSnapshotBeforeNewImage(t, name)
+	}
+}
+
+func checkSnapshotBeforeNewImage(t *testing.T, name string) {
 	onStage(t, nil, func(s *stage) {
 		attempts := s.failSnapshots(func(context.Context) error { return nil })
 		for i, version := range []int{1, 1, 2} {
 			_, ref := s.version(version, false)
-			image := fmt.Sprint("docker.io/library/mysql:8.", version)
+			image := fmt.Sprintf("docker.io/library/%s:8.%d", name, version)
 			s.disk.set(func() { s.disk.registry[image] = ref })
 			s.create(i+1, "shop", ofImage(image), appSpec(withVolume))
 			pass(time.Minute)

@@ -36,6 +36,8 @@ type Containers interface {
 	// StopContainer waits up to grace for the container's requests to finish, then stops and removes it. A missing
 	// container is not an error. grace may be OwnGrace.
 	StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error
+	// HaltContainer stops the container within grace and keeps it, so that EnsureContainer starts it again with its files.
+	HaltContainer(ctx context.Context, project, deployment string, grace time.Duration) error
 	// UnusedFilesCopies lists the project's copies of source files that no container mounts. A copy with writable folders
 	// outlives its container, so that the next container of the same fsm.Deployment.FilesOwner can mount it.
 	UnusedFilesCopies(ctx context.Context, project string) ([]FilesCopy, error)

@@ -88,6 +88,9 @@ func (n None) CheckContainer(context.Context, *fsm.Deployment) (bool, error) {
 // StopContainer implements Containers.
 func (n None) StopContainer(context.Context, string, string, time.Duration) error { return n.err() }
 
+// HaltContainer implements Containers.
+func (n None) HaltContainer(context.Context, string, string, time.Duration) error { return n.err() }
+
 // UnusedFilesCopies implements Containers.
 func (n None) UnusedFilesCopies(context.Context, string) ([]FilesCopy, error) { return nil, n.err() }
 

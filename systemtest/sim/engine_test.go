@@ -296,6 +296,11 @@ func (e nodeEngine) StopContainer(ctx context.Context, _, deployment string, _ t
 	return e.do(ctx, func() error { e.remove(containerID(deployment)); return nil })
 }
 
+// HaltContainer removes the container, because simulated ones have no files of their own.
+func (e nodeEngine) HaltContainer(ctx context.Context, project, deployment string, grace time.Duration) error {
+	return e.StopContainer(ctx, project, deployment, grace)
+}
+
 func (e nodeEngine) remove(id string) {
 	c := e.container(e.n.id, id)
 	if c == nil {

@@ -448,3 +448,23 @@ func TestAPausedContainerIsStopped(t *testing.T) {
 		t.Errorf("it says:\n%s", got)
 	}
 }
+
+func TestSystemADataStoreKeepsItsContainerAndHostName(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
+	d.Source.Image = &fsm.Image{Reference: "docker.io/library/rabbitmq:4"}
+	e.ensureApp(t, d, nil)
+	first := e.onlyApp(t)
+	if err := e.HaltContainer(t.Context(), d.Project, d.ID, time.Second); err != nil || e.onlyApp(t).State.Running {
+		t.Fatalf("the container was not stopped: %v", err)
+	}
+	if again := e.ensureApp(t, d, nil); again.Container != first.ID || !e.onlyApp(t).State.Running {
+		t.Errorf("container %s replaced %s", again.Container, first.ID)
+	}
+	e.stopApp(t, d)
+	e.ensureApp(t, d, nil)
+	if next := e.onlyApp(t); next.ID == first.ID || next.Config.Hostname != first.Config.Hostname {
+		t.Errorf("the host name was %s, and that of the new container is %s", first.Config.Hostname, next.Config.Hostname)
+	}
+}

@@ -69,7 +69,7 @@ func (rn *Runner) EnsureContainer(ctx context.Context, d *fsm.Deployment, env ma
 		return fsm.Instance{}, err
 	}
 	// After a move or failover, the repair is retried until the database is healthy. A new container would begin the recovery again.
-	b.Recovering = d.Status == fsm.StatusActive && d.RunsDatabase() && d.HasVolumes() && !d.Serves(rn.Config.NodeID)
+	b.Recovering = d.Status == fsm.StatusActive && d.ManagesData() && d.HasVolumes() && !d.Serves(rn.Config.NodeID)
 	c, err := rn.containers.Run(ctx, containers.Desired{Blueprint: b, Grace: d.Spec.Container.StopGrace.Std(), Exclusive: d.Spec.Exclusive(),
 		Limit: rn.Limits.Ready + startupTimeout(d.Spec.Health), Late: errs.Unhealthy,
 		Prepare:    func(ctx context.Context) error { return rn.prepareApp(ctx, d, env, img, b) },
@@ -164,6 +164,23 @@ func (rn *Runner) StopContainer(ctx context.Context, project, deployment string,
 	rn.timedOutChecks.Delete(p)
 	rn.supervisors.Delete(deployment)
 	return rn.volumes.RemoveFiles(ctx, p)
+}
+
+// HaltContainer implements engine.Containers.
+func (rn *Runner) HaltContainer(ctx context.Context, project, deployment string, grace time.Duration) error {
+	p := daemon.App(project, deployment)
+	unlock, err := rn.Lock(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	found, err := rn.FindContainers(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer rn.containers.InvalidateEndpoint(p)
+	rn.timedOutChecks.Delete(p)
+	return rn.containers.Halt(ctx, p, found, grace)
 }
 
 // maxExpected is the size limit of Runner.imageConfigs.

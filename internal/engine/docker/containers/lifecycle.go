@@ -172,6 +172,19 @@ func (sv *Supervisor) Unpause(ctx context.Context, p daemon.Part, all []containe
 	return nil
 }
 
+// Halt stops a part's containers, each within grace, and keeps them.
+func (sv *Supervisor) Halt(ctx context.Context, p daemon.Part, all []container.InspectResponse, grace time.Duration) error {
+	if err := sv.Unpause(ctx, p, all); err != nil {
+		return err
+	}
+	for _, c := range all {
+		if err := daemon.IgnoreNotFound(sv.stop(ctx, c.ID, grace)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // RemoveContainer stops a container within grace, saves an application's last output and data, and removes the container
 // with its anonymous volumes. A missing container is not an error.
 func (sv *Supervisor) RemoveContainer(ctx context.Context, p daemon.Part, id string, grace time.Duration) error {

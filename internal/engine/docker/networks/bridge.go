@@ -42,6 +42,9 @@ func New(cli *daemon.Client, tb *toolbox.Toolbox, sv *containers.Supervisor) *Br
 // computed, so the digest does not depend on the address.
 func (br *Bridge) JoinNetwork(ctx context.Context, d *fsm.Deployment, b *daemon.Blueprint) error {
 	if !d.Spec.Network.Private {
+		if d.RunsDataStore() && d.HasVolumes() && b.Config.Hostname == "" && !b.Host.NetworkMode.IsHost() { // RabbitMQ, for example, names its data directory after the host
+			b.Config.Hostname = network.Hostname(d)
+		}
 		return nil
 	}
 	if br.Config.Attach == nil {
