@@ -17,8 +17,11 @@ var (
 	instruction = regexp.MustCompile(`(?m)^[ \t]*(?i:(FROM|ADD|CMD|COPY|ENTRYPOINT|ENV|EXPOSE|USER|VOLUME|WORKDIR))[ \t]+((?:--\S+[ \t]+)*)(.*)$`)
 	lineBreak   = regexp.MustCompile(`\\[ \t\r]*\n`)
 	// bareImage matches the base images that expose no port and declare no volume.
-	bareImage = regexp.MustCompile(`^(scratch|(docker\.io/)?(library/)?(alpine|busybox|debian|ubuntu|golang|rust|node|python|ruby|eclipse-temurin|openjdk)|gcr\.io/distroless/[\w-]+)([:@]|$)`)
+	bareImage = regexp.MustCompile(commonImages + `|^(docker\.io/)?(oven/bun|denoland/deno|(library/)?amazoncorretto)([:@]|$)`)
 )
+
+// commonImages matches the bare images that Kontiki knows well enough to reject a deployment. The others get only warnings.
+const commonImages = `^(scratch|(docker\.io/)?(library/)?(alpine|busybox|debian|ubuntu|golang|rust|node|python|ruby|eclipse-temurin|openjdk)|gcr\.io/distroless/[\w-]+)([:@]|$)`
 
 // Stage describes a stage of a Dockerfile, including what it inherits from other stages.
 type Stage struct {
@@ -47,6 +50,8 @@ func (s Stage) abs(name string) string {
 		return path.Clean(name)
 	case s.workdir == "" && s.isApache():
 		return path.Join(apacheRoot, name)
+	case s.workdir == "" && strings.Contains(s.base, "oven/bun"):
+		return path.Join("/home/bun/app", name)
 	}
 	return path.Join("/", s.workdir, name)
 }

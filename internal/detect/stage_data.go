@@ -122,7 +122,7 @@ func (p *project) reportDatabaseBesideMounts(dockerfile string, stage Stage) {
 
 // reportUnkeptFiles warns about the directories in which the code stores data outside the volumes, and reports whether there are any.
 func (p *project) reportUnkeptFiles(stage Stage) (found bool) {
-	if strings.Contains(stage.base, "node") {
+	if find(`(node|oven/bun|denoland)`, stage.base) != "" {
 		p.runtimeImage = "node:"
 	}
 	search, sources, mounted := *p, p.readSources(p.nearestFiles()), mountedPaths(p.spec)

@@ -133,3 +133,31 @@ func TestDocumentedVolumesGetAWarning(t *testing.T) {
 		}
 	}
 }
+
+// imageCase is a Dockerfile, its source, and a part of its only warning, or "" if it has none.
+type imageCase struct{ dockerfile, tree, want string }
+
+func checkImages(t *testing.T, cases map[string]imageCase) {
+	t.Helper()
+	for name, c := range cases {
+		warnings := SourceWarnings(c.dockerfile, treeOf(c.tree), fsm.DefaultSpec(), nil)
+		if !strings.Contains(strings.Join(warnings, "\n"), c.want) || len(warnings) != min(len(c.want), 1) {
+			t.Errorf("%s: got %q, want %q", name, warnings, c.want)
+		}
+	}
+}
+
+func TestImagesOfOtherRuntimesAreChecked(t *testing.T) {
+	const rest = "\nCOPY . .\nCMD run\n"
+	database := files("db.js", "import {Database} from 'bun:sqlite'\nnew Database('shop.db')")
+	checkImages(t, map[string]imageCase{
+		"Bun":      {"FROM oven/bun:1" + rest + "EXPOSE 3000", database, "SQLite data in shop.db"},
+		"volume":   {"FROM oven/bun:1" + rest + "EXPOSE 3000\nVOLUME /home/bun/app/uploads", files("app.js", "multer({dest: 'uploads/'})"), ""},
+		"Deno":     {"FROM denoland/deno" + rest, "", "exposes no port"},
+		"Corretto": {"FROM amazoncorretto:21" + rest, "", "exposes no port"},
+		"unknown":  {"FROM oven/bundle" + rest, database, ""},
+	})
+	if move := ParseStage("FROM oven/bun"+rest, "").MovedVolumes([]fsm.Volume{{Name: "a", Path: "/app/a"}}); move == nil || move.Certain {
+		t.Errorf("got %+v, want only a warning", move)
+	}
+}

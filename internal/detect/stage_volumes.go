@@ -20,7 +20,7 @@ type Move struct {
 // its working directory nor refers to. It returns nil if there are none.
 func (s Stage) MovedVolumes(volumes []fsm.Volume) *Move {
 	workdir := s.abs(".")
-	certain := !strings.Contains(workdir, "$") && (s.workdir != "" || s.isApache() || bareImage.MatchString(s.base))
+	certain := !strings.Contains(workdir, "$") && (s.workdir != "" || s.isApache() || find(commonImages, s.base) != "")
 	where, target := "is "+errs.Clip(workdir), errs.Clip(workdir)
 	if !certain {
 		where, target = "is unknown", "WORKDIR"
