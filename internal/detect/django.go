@@ -111,13 +111,16 @@ func (p *project) checkDjangoSettings(name string) {
 	} else if variable, value := debugSwitch(text); variable != "" {
 		p.requireVariable(variable, "set it to "+value+", or "+name+" enables DEBUG, and error pages show source code and settings to visitors")
 	}
+	const checkHosts = "check that ALLOWED_HOSTS in %s has this project's domains in production; otherwise Django responds with status 400"
 	const otherHosts = `\[(?:\s*["'](?:\.?localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]|` + platformHost + `)["']\s*,?)*\s*\]`
 	if constant("ALLOWED_HOSTS", otherHosts) {
 		p.warn("ALLOWED_HOSTS in %s has none of this project's domains, so Django responds with status 400. Add them, or use [\"*\"]: Kontiki routes only the project's domains to it", name)
+	} else if find(`^(ALLOWED_HOSTS)\s*=\s*\[[^\]\n(]*\] if .* else \[[^\]\n(]*\][ \t]*(?:#.*)?$`, text) != "" { // a variable only selects a list
+		p.because(checkHosts, name)
 	} else if variable := find(`^ALLOWED_HOSTS\s*=.*?(?:getenv|environ(?:\.get)?|\benv(?:\.\w+)?|\bconfig)[(\[]\s*["'](\w+)["'][^*\n]*$`, text); variable != "" {
 		p.requireVariable(variable, "set it to the project's domains, or Django responds with status 400")
 	} else if find(`^[ \t]*(ALLOWED_HOSTS)\s*=\s*`+otherHosts, text) != "" {
-		p.because("check that ALLOWED_HOSTS in %s has this project's domains in production; otherwise Django responds with status 400", name)
+		p.because(checkHosts, name)
 	} else if constant("ALLOWED_HOSTS", `\[(?:\s*["'][\w.:\[\]-]+["']\s*,?)+\s*\]`) {
 		p.because("ALLOWED_HOSTS in %s is a fixed list; add this project's domains to it, because Django responds with status 400 on any other", name)
 	}
@@ -150,7 +153,8 @@ func debugSwitch(settings string) (variable, value string) {
 	if name := find(`^not (\w+)$`, expression); name != "" {
 		expression = "not " + find(`^`+name+`\s*=\s*(.*?)[ \t]*(?:#.*)?$`, settings)
 	}
-	if variable = cmp.Or(find(`^["'](\w+)["'] not in os\.environ$`, expression), find(`^not ["'](\w+)["'] in os\.environ$`, expression), find(`^not `+lookup+`$`, expression)); variable != "" {
+	if variable = cmp.Or(find(`^["'](\w+)["'] not in os\.environ$`, expression), find(`^not ["'](\w+)["'] in os\.environ$`, expression), find(`^not `+lookup+`$`, expression),
+		find(`^`+lookup+` (?:is|==) None$`, expression)); variable != "" {
 		return variable, "1"
 	}
 	if value = cmp.Or(find(`^[^ ]+ != ["']([\w-]{1,30})["']$`, expression), find(`^not [^ ]+ == ["']([\w-]{1,30})["']$`, expression)); value != "" {

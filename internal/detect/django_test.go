@@ -46,3 +46,13 @@ func TestInheritedListOfHostsSpansLines(t *testing.T) {
 		"any":   {hosts("    '*',\n"), []string{"!ALLOWED_HOSTS in"}},
 	})
 }
+
+func TestSettingsThatDependOnAnUnsetVariable(t *testing.T) {
+	settings := func(text string) string { return djangoFiles + files("shop/settings.py", text) }
+	checkCases(t, map[string]productionCase{
+		"DEBUG unless set": {settings(`DEBUG = os.getenv("LIVE") is None`), []string{"LIVE is required; set it to 1"}},
+		"DEBUG if set":     {settings(`DEBUG = os.getenv("LOCAL") is not None`), []string{"!LOCAL is required"}},
+		"choice of hosts":  {settings(`ALLOWED_HOSTS = ["shop.example"] if os.getenv("LIVE") else []`), []string{"check that ALLOWED_HOSTS", "!LIVE is required"}},
+		"wrapped default":  {settings("SECRET_KEY = os.getenv(\n    'SECRET_KEY',\n    default='abc',\n)"), []string{"anyone with the source can read: SECRET_KEY"}},
+	})
+}

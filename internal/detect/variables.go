@@ -76,7 +76,7 @@ func (p *project) noteVariables(sources []sourceFile) {
 
 // noteDefaultSecrets names the variables for secrets that fall back to a literal, with which the application starts and is insecure.
 func (p *project) noteDefaultSecrets(sources []sourceFile) {
-	const fallback = `(?:(?:getenv|environ\.get|ENV\.fetch|\bconfig|\benv(?:\.str)?)\(["']|ENV\[["']|process\.env\.)([A-Z0-9_]*SECRET[A-Z0-9_]*)(?:["'],(?: *default=)?|["'][)\]] (?:or|\|\||\?[?:])| (?:\|\||\?\?))\s*["'][^"'\n]`
+	const fallback = `(?:(?:getenv|environ\.get|ENV\.fetch|\bconfig|\benv(?:\.str)?)\(\s*["']|ENV\[["']|process\.env\.)([A-Z0-9_]*SECRET[A-Z0-9_]*)(?:["'],(?:\s*default=)?|["'][)\]] (?:or|\|\||\?[?:])| (?:\|\||\?\?))\s*["'][^"'\n]`
 	// Go has no operator for a default, so the code uses a helper function, cmp.Or or a condition.
 	const goFallback = `(?:[gG]et[eE]nv\w*|\benv)\("([A-Z0-9_]*SECRET[A-Z0-9_]*)"(?:, |\)(?:\nif |; )[\w.]+ == "" \{\n(?:s?log\..*\n)?[\w.]+ = )"[^"\n]`
 	var names []string
