@@ -290,6 +290,7 @@ func TestRailsJobsWithoutAWorkerGetAWarning(t *testing.T) {
 		"worker":         {queue("sidekiq") + job + files("Procfile", "web: puma\nworker: sidekiq"), []string{"!" + idle}},
 		"no jobs":        {queue("solid_queue"), []string{"!" + idle}},
 		"in the process": {queue("async") + job, []string{"!" + idle}},
+		"another queue":  {queue("delayed_job") + job + files("config/puma.rb", `plugin :solid_queue if ENV["SOLID_QUEUE_IN_PUMA"]`), []string{idle, "!SOLID_QUEUE_IN_PUMA"}},
 		"Puma's option":  {queue("solid_queue") + job + files("config/puma.rb", `plugin :solid_queue if ENV["SOLID_QUEUE_IN_PUMA"]`), []string{"unless SOLID_QUEUE_IN_PUMA is set"}},
 		"always in Puma": {queue("solid_queue") + job + files("config/puma.rb", "plugin :solid_queue"), []string{"!" + idle}},
 	})

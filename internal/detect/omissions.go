@@ -401,9 +401,11 @@ func (p *project) reportRailsWorker(start string) {
 	if railsWorkers[adapter] == "" || len(p.workers) > 0 || p.output != "" || find(`\b(puma|rails s(?:erver)?)\b`, start) == "" || find(`((?:^|[^&])&(?:[^&]|$))`, start) != "" {
 		return
 	}
-	embedded := find(`^([^#\n]*(?:plugin\W+solid_queue|configure_embed).*)`, puma)
-	variable := ""
-	if embedded != "" {
+	embedded, variable := "", ""
+	if plugin := map[string]string{"solid_queue": `plugin\W+solid_queue`, "sidekiq": "configure_embed"}[adapter]; plugin != "" {
+		embedded = find(`^([^#\n]*`+plugin+`.*)`, puma)
+	}
+	if embedded != "" && adapter == "solid_queue" {
 		variable = find(`^[^#\n]*\b(SOLID_QUEUE_IN_PUMA)\b`, puma)
 	}
 	if _, set := p.spec.Env[variable]; set || embedded != "" && (variable == "" || strings.Contains(start, variable) || find(`(unless|production|true["']\))`, embedded) != "") {
