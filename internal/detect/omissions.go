@@ -231,6 +231,11 @@ func (p *project) reportIgnoredSettings(sources []sourceFile, stage Stage, scrip
 		}
 		for _, s := range sources {
 			named := find(`["'\x60]/?((?:\.{1,2}/)*`+regexp.QuoteMeta(file)+`)["'\x60]`, s.text)
+			if stem := strings.TrimSuffix(path.Base(file), path.Ext(file)); named == "" && s.hasAny(`SetConfigName("`+stem+`")`) &&
+				p.glob(stem+".*ml", stem+".json", "*/"+stem+".*ml", "*/"+stem+".json") == nil &&
+				!slices.ContainsFunc(sources, func(s sourceFile) bool { return s.hasAny("AutomaticEnv(", "BindEnv(", "BindPFlag") }) {
+				named = file // Viper adds the extension, and has no other source of settings
+			}
 			if named == "" || isToolConfig(s.name) || p.has(path.Join(path.Dir(s.name), named)) {
 				continue
 			}

@@ -161,3 +161,13 @@ func TestImagesOfOtherRuntimesAreChecked(t *testing.T) {
 		t.Errorf("got %+v, want only a warning", move)
 	}
 }
+
+func TestIgnoredSettingsOfViperAreReported(t *testing.T) {
+	const image, read = "FROM scratch\nCOPY . .\nEXPOSE 80\nCMD run", "viper.SetConfigName(\"settings\")\n"
+	ignored := files(".gitignore", "settings.yaml")
+	checkImages(t, map[string]imageCase{
+		"only a file":    {image, ignored + files("main.go", read), "main.go names settings.yaml, which Git ignores"},
+		"variables":      {image, ignored + files("main.go", read+"viper.AutomaticEnv()"), ""},
+		"another format": {image, ignored + files("main.go", read, "conf/settings.toml", ""), ""},
+	})
+}
