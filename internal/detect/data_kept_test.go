@@ -32,3 +32,16 @@ func TestPathAfterAPrefixIsNotAbsolute(t *testing.T) {
 		"absolute":        {files("index.php", "new PDO('sqlite:' . '/srv/a.db');"), []string{"in /srv/a.db (index.php)"}},
 	})
 }
+
+func TestDatabaseDoesNotHideOtherData(t *testing.T) {
+	const home, database = "uses the home directory", "new sqlite3.Database(path.join(base, 'shop.db'))\n"
+	spring := func(properties string) string {
+		return springWith("spring.datasource.url=jdbc:h2:file:./db/shop\n"+properties) + files("src/main/java/Files.java", `@Value("${shop.storage-dir:${user.dir}/var/photos}") String dir;`)
+	}
+	checkCases(t, map[string]productionCase{
+		"home":              {expressWith(database + "const base = os.homedir()"), []string{"shop.db", home}},
+		"home elsewhere":    {expressWith(database) + files("tool.js", "os.homedir()"), []string{"shop.db", "!" + home}},
+		"property":          {spring(""), []string{"db/shop", "unless SHOP_STORAGEDIR is set", `"photos:/app/var/photos"`, "!VOLUME"}},
+		"replaced property": {spring("shop.storage-dir=/tmp/a"), []string{"!var/photos"}},
+	})
+}

@@ -34,7 +34,7 @@ const (
 	// generatedDirs matches the directories whose files can be created again.
 	generatedDirs = `(?i)(cache|log|build|dist|^\.?te?mp|node_modules|vendor|^out|^bin|^lib|^src|target|public|static|assets|cov|env|test|docs|config|gen|report|result|scripts|^\.[^d])`
 	// variableLookup matches the name of a variable that an expression reads.
-	variableLookup = `(?:(?i:env)[\w.]*?[.(\[]["']?|\$\{)([A-Z][A-Z_]+)\b`
+	variableLookup = `(?:(?i:env)[\w.]*?[.(\[]["']?|\$\{)([A-Z][A-Z0-9_]+)\b`
 	// fileWrite matches a call that writes a file, from its name to the end of the line.
 	fileWrite = `\b((?:file_put_contents|(?:[wW]rite|append)(?:File|JSON|Json)\w*|File\.write|JSONFile\w*|FileSync|TinyDB)\(.*|f?open\(.*,\s*(?:mode=)?["'][wa]b?\+?["'].*)`
 )
@@ -111,7 +111,11 @@ func (p *project) searchSources() {
 		p.findWrittenDirectories(sources)
 		if p.reportDataFiles(sources); len(p.warnings) == warned {
 			p.reportHiddenData(sources)
+		} else if p.possibleVolumes(sources) == nil { // the file that names a database may store more beside it
+			reported := strings.Join(p.warnings[warned:], "")
+			p.reportHomeData(slices.DeleteFunc(slices.Clone(sources), func(s sourceFile) bool { return !strings.Contains(reported, s.name+")") }))
 		}
+		p.findPropertyDirectories(sources)
 		p.reportRustDataFiles(sources)
 	}
 	p.findSystemData(sources) // last, because a known store ends the searches above
@@ -388,10 +392,8 @@ func (p *project) reportHiddenData(sources []sourceFile) {
 	if inMemory >= 0 && !elsewhere && first(`(jdbc:(?:[^h]|\w+:[^m])|url ?[=:] ?["']?\$)`) < 0 {
 		p.warn("%s keeps the database in memory, so its data is lost on each restart. Set SPRING_DATASOURCE_URL to a database server, or add volumes: [\"data:/data\"] to kontiki.yaml "+
 			"and replace mem: in the URL with file:/data/. With JPA, also set spring.jpa.hibernate.ddl-auto to update", sources[inMemory].name)
-	} else if p.possibleVolumes(sources) != nil {
+	} else if p.possibleVolumes(sources) != nil || p.reportHomeData(sources) {
 		return
-	} else if i := first(`\b(os\.(?:homedir|UserHomeDir|UserConfigDir)\(\)|Path\.home\(\)|dirs::(?:home|data)_dir\(\))`); i >= 0 {
-		p.warn("%s uses the home directory, which is lost when the container is replaced. If it stores data there, add volumes: [\"home:/home/app\"] to kontiki.yaml. %s", sources[i].name, save)
 	} else if slices.Contains(p.names, "Spring Boot") && !elsewhere && first(`(jdbc:|datasource)`) < 0 &&
 		p.mentions(`<artifactId>(?:h2|hsqldb|derby)</artifactId>\s*(?:<version>.*\s*)?(?:<scope>(?:runtime|compile)|</dependency>)`, "pom.xml", "*/pom.xml") {
 		p.warn("the application depends on an embedded database, whose data is lost when the container is replaced. "+
@@ -399,6 +401,35 @@ func (p *project) reportHiddenData(sources []sourceFile) {
 	} else if name := find(`^(?:\s*(?:require )?[\w./-]+/|)(sled|fjall|redb|native_db|rocksdb|b?bolt|badger|goleveldb)(?: *=|(?:/v\d+)? v\S+$)`, p.read("Cargo.toml")+"\n"+p.read("go.mod")); name != "" {
 		p.warn("the application depends on the embedded database %s, whose data is lost when the container is replaced. "+
 			"Add volumes: [\"data:/data\"] to kontiki.yaml, and configure the application to store its data there. %s", name, save)
+	}
+}
+
+// reportHomeData warns about the first file that uses the home directory, and reports whether there is one.
+func (p *project) reportHomeData(sources []sourceFile) bool {
+	for _, s := range sources {
+		if find(`\b(os\.(?:homedir|UserHomeDir|UserConfigDir)\(\)|Path\.home\(\)|dirs::(?:home|data)_dir\(\))`, s.text) != "" {
+			p.warn("%s uses the home directory, which is lost when the container is replaced. If it stores data there, add volumes: [\"home:/home/app\"] to kontiki.yaml. "+
+				"If the project is live, first save the files with kontiki exec", s.name)
+			return true
+		}
+	}
+	return false
+}
+
+// findPropertyDirectories records the directories for data that a Spring placeholder defaults to, below the working directory.
+func (p *project) findPropertyDirectories(sources []sourceFile) {
+	placeholder := regexp.MustCompile(`(?i)\$\{([\w.-]*(?:data|stor|upload|media|attach)[\w.-]*(?:dir|directory|folder|path|location)):(?:\$\{user\.dir\}/|\./)?(\w[\w/-]*)\}`)
+	for _, s := range sources {
+		if !slices.Contains(p.names, "Spring Boot") || !s.hasAny("${") {
+			continue
+		}
+		for _, m := range placeholder.FindAllStringSubmatch(s.text, 10) {
+			// A settings file may replace the default.
+			key := regexp.QuoteMeta(m[1]) + `|` + regexp.QuoteMeta(m[1][strings.LastIndex(m[1], ".")+1:])
+			if find(generatedDirs, m[2]) == "" && !p.mentions(`^[ \t]*(?:`+key+`) *[=:]`, "src/main/resources/application*") {
+				p.addGuess(m[2], s.name, "${"+strings.ToUpper(strings.NewReplacer(".", "_", "-", "").Replace(m[1])))
+			}
+		}
 	}
 }
 
