@@ -32,6 +32,7 @@ func (p *project) reportOmissions(s stack, undecided project) {
 		p.warn("the Procfile in the root is ignored, because it is outside build.context. Put this application's Procfile in %s", p.dir)
 	}
 	p.reportAppJSON()
+	p.reportDocumentedCron()
 	p.reportPlatforms(nil, `add "%s: %s" to a Procfile that also has a web process`)
 	for _, program := range findAll(`(?:^|[;&][ \t]*)(?:\./)?([\w/-]+\.sh|bin/start-[\w-]+)(?:[ \t]|$)`, p.commands()) {
 		if p.startFrom == "Procfile" && !path.IsAbs(program) && p.first(program, "bin/"+program) == "" && !p.settings.CustomizesAuto() && !calls(p.commands(), "cd") {
@@ -376,6 +377,16 @@ func (p *project) reportLaravelWorkers() {
 	if p.start != "apache2-foreground" { // another command may start them
 		return
 	}
+	p.reportLaravelSchedule()
+	_, set := p.spec.Env["QUEUE_CONNECTION"]
+	queue := find(`^\s*["']default["']\s*=>.*["'](\w+)["']`, p.read("config/queue.php"))
+	if !set && queue != "" && queue != "sync" && len(p.workers) == 0 && p.mentions(`\bimplements\b.*\bShouldQueue`, "app/*/*.php") {
+		p.warn("unless QUEUE_CONNECTION is sync, Laravel's queued jobs do not run. Add \"worker: php artisan queue:work\" to a Procfile that also has \"web: %s\"", p.start)
+	}
+}
+
+// reportLaravelSchedule warns about scheduled tasks that no job or process runs.
+func (p *project) reportLaravelSchedule() {
 	schedules := []string{"routes/console.php", "app/Console/Kernel.php", "bootstrap/app.php"}
 	resets := slices.ContainsFunc(schedules, func(name string) bool { return find(`(migrate:|db:wipe)`, p.read(name)) != "" }) // as a demo site may
 	for _, name := range schedules {
@@ -386,10 +397,23 @@ func (p *project) reportLaravelWorkers() {
 			break
 		}
 	}
-	_, set := p.spec.Env["QUEUE_CONNECTION"]
-	queue := find(`^\s*["']default["']\s*=>.*["'](\w+)["']`, p.read("config/queue.php"))
-	if !set && queue != "" && queue != "sync" && len(p.workers) == 0 && p.mentions(`\bimplements\b.*\bShouldQueue`, "app/*/*.php") {
-		p.warn("unless QUEUE_CONNECTION is sync, Laravel's queued jobs do not run. Add \"worker: php artisan queue:work\" to a Procfile that also has \"web: %s\"", p.start)
+}
+
+// reportDocumentedCron warns about a script of the source that the README says to run with cron.
+func (p *project) reportDocumentedCron() {
+	readme := p.first("README.md", "readme.md", "Readme.md", "README")
+	if len(p.spec.Jobs)+len(p.workers) > 0 || p.output != "" || find(`(?i)(cron|apscheduler|node-schedule)`, p.manifestText()+p.commands()) != "" {
+		return
+	}
+	lines := findAll(`(?i)^(.*(?:\bcron ?(?:job|tab)|(?:[\d*/,-]+ ){2}\* \* \* ).*)`, p.read(readme))
+	for _, line := range lines[:min(len(lines), 20)] {
+		names := findAll(`([\w./-]+\.(?:js|mjs|php|py|rb))\b`, line)
+		for _, name := range names[:min(len(names), 5)] {
+			if script := p.first(path.Join(".", path.Clean("/"+name)), path.Join(path.Base(path.Dir(path.Clean("/"+name))), path.Base(name)), path.Base(name)); script != "" {
+				p.warn("%s mentions a cron job for %s, which does not run. If production needs it, add its command to \"jobs\" in kontiki.yaml", readme, errs.Clip(script))
+				return
+			}
+		}
 	}
 }
 

@@ -202,6 +202,11 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string
 		p.reportServedFiles(dockerfile, stage)
 		p.reportMountedSettings(dockerfile, stage)
 		p.reportOtherTargets(dockerfile)
+		// The image may run a scheduler of its own.
+		if (stage.isApache() || bareImage.MatchString(stage.base)) && find(`(?i)(cron|schedule|supervisor|s6-|runit)`, dockerfile+p.scriptsOf(stage)+strings.Join(spec.Container.Command, " ")) == "" {
+			p.reportLaravelSchedule()
+			p.reportDocumentedCron()
+		}
 		if bareImage.MatchString(stage.base) && p.has(".gitignore") {
 			p.reportIgnoredSettings(p.readSources(p.nearestFiles()), stage, dockerfile+p.scriptsOf(stage)+stage.with(env).settings()+strings.Join(spec.Container.Command, " ")+strings.Join(p.warnings, "\n"))
 		}

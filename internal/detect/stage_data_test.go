@@ -171,3 +171,19 @@ func TestIgnoredSettingsOfViperAreReported(t *testing.T) {
 		"another format": {image, ignored + files("main.go", read, "conf/settings.toml", ""), ""},
 	})
 }
+
+func TestScheduledTasksThatDoNotRunAreReported(t *testing.T) {
+	const image, cron = "FROM php:8-apache\nCOPY . .\n", "mentions a cron job for bin/poll.js"
+	schedule := files("routes/console.php", "Schedule::command('remind')->daily();")
+	readme := func(text string) string { return expressWith(listens) + files("README.md", text, "bin/poll.js", "") }
+	checkImages(t, map[string]imageCase{
+		"Laravel":       {image, schedule, "the scheduled tasks in routes/console.php do not run"},
+		"own scheduler": {image + "CMD supervisord", schedule, ""},
+		"README":        {image, readme("Run `bin/poll.js` as a cron job."), cron},
+	})
+	checkCases(t, map[string]productionCase{
+		"crontab":      {readme("*/5 * * * * node /srv/shop/bin/poll.js"), []string{cron}},
+		"another file": {readme("A cron job can run backup.js."), []string{"!cron job"}},
+		"worker":       {readme("0 1 * * * node bin/poll.js") + files("Procfile", "web: node app.js\nclock: node bin/poll.js"), []string{"!cron job"}},
+	})
+}
