@@ -45,3 +45,16 @@ func TestDatabaseDoesNotHideOtherData(t *testing.T) {
 		"replaced property": {spring("shop.storage-dir=/tmp/a"), []string{"!var/photos"}},
 	})
 }
+
+func TestSettingsThatAnInstallerWritesBesideCode(t *testing.T) {
+	const lost = "the code writes admin/password.php"
+	site := func(code string) string {
+		return files("index.php", "", ".gitignore", "/admin/password.php", "admin/setup.php", "<?php\n"+code)
+	}
+	const write = "file_put_contents(admin_path('password.php'), $hash);"
+	checkCases(t, map[string]productionCase{
+		"written":   {site(write), []string{lost}},
+		"only read": {site("file_put_contents($copy, file_get_contents('password.php'));"), []string{"!" + lost}},
+		"volume":    {site(write) + files("kontiki.yaml", `volumes: ["data:/data"]`), []string{"!" + lost}},
+	})
+}

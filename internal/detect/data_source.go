@@ -97,6 +97,7 @@ func (p *project) searchSources() {
 		p.addStore(store{what: sqliteData, dir: path.Dir(names[committed]), file: path.Base(names[committed]), setting: "the database's path", hasCode: true})
 	}
 	p.reportWrittenEnvFile(sources)
+	p.reportWrittenSettings(sources)
 	p.noteTableSetup(sources, names)
 	p.findUploads(sources)
 	p.reportExecutableUploads(sources)

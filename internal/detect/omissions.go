@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 )
 
 // skippedScript is a build step that the project defines and the generated build does not run.
@@ -331,6 +332,28 @@ func (p *project) reportWrittenEnvFile(sources []sourceFile) {
 				"After the setup, save the file with kontiki exec and pass it to kontiki deploy with --env-file", s.name)
 			return
 		}
+	}
+}
+
+// reportWrittenSettings warns about the files that Git ignores and PHP code writes beside other code, as installers do.
+func (p *project) reportWrittenSettings(sources []sourceFile) {
+	if p.documentRoot == "" || p.possibleVolumes(sources) != nil || p.spec.Container.ImageVolumes == fsm.ImageVolumesFresh {
+		return
+	}
+	var calls string
+	for _, s := range sources {
+		if extension(s.name) == ".php" && !isToolConfig(s.name) {
+			calls += strings.Join(findAll(fileWrite, s.text), "\n") + "\n"
+		}
+	}
+	ignored := findAll(`^/?((?:[\w-]+/)*\w[\w.-]*\.(?:php|ya?ml|ini|toml))[ \t]*$`, p.read(".gitignore"))
+	written := slices.DeleteFunc(ignored[:min(len(ignored), 20)], func(file string) bool {
+		return p.has(file) || find(`(?i)(cache|te?mp)`, file) != "" || find(`^[^,\n]*(["'/]`+regexp.QuoteMeta(path.Base(file))+`["'])`, calls) == "" || !p.holdsCode(path.Dir(file))
+	})
+	if len(written) > 0 {
+		p.warn("the code writes %s, and no volume keeps what it writes there, so an installer would be open to visitors again when the container is replaced. "+
+			"Add %s, and move each file that the application writes to /data. If the project is live, first save the files with kontiki exec",
+			errs.ClipTo(strings.Join(written, ", "), 200), p.volumesFix(p.newVolume("/data")))
 	}
 }
 
