@@ -58,3 +58,12 @@ func TestSettingsThatAnInstallerWritesBesideCode(t *testing.T) {
 		"volume":    {site(write) + files("kontiki.yaml", `volumes: ["data:/data"]`), []string{"!" + lost}},
 	})
 }
+
+func TestSampleDataDoesNotCountAsMigrations(t *testing.T) {
+	const note = "migrations do not run"
+	app := flaskWith("") + files("migrations/env.py", "")
+	checkCases(t, map[string]productionCase{
+		"seed":    {app + files("utils/seed_users.py", "db.create_all()"), []string{note}},
+		"startup": {app + files("utils/db.py", "db.create_all()"), []string{"!" + note}},
+	})
+}

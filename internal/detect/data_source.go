@@ -121,7 +121,7 @@ func (p *project) searchSources() {
 	}
 	p.findSystemData(sources) // last, because a known store ends the searches above
 	if len(p.existing("migrations", "db/migrations", "db/migrate", "prisma", "alembic", "drizzle")) > 0 && !slices.ContainsFunc(sources, func(s sourceFile) bool {
-		return find(`(migrate[!(]|embed_migrations!|run_pending_migrations|AutoMigrate|goose\.Up|migrate\.(?:New|latest)|create_all\(|\bupgrade\()`, s.text) != ""
+		return find(`(?i)(fake|seed|fixture)`, path.Base(s.name)) == "" && find(`(migrate[!(]|embed_migrations!|run_pending_migrations|AutoMigrate|goose\.Up|migrate\.(?:New|latest)|create_all\(|\bupgrade\()`, s.text) != ""
 	}) && find(`("[\w:-]*(?:build|start|install)[\w:-]*"\s*:.*(?:migrate|db push))`, p.read("package.json")) == "" {
 		p.noteMigrations()
 	}
