@@ -25,7 +25,12 @@ func (p *project) django(manage string, uses func(string) bool) {
 	p.names = append(p.names, "Django")
 	p.because("Django (%s)", manage)
 	dir := path.Dir(manage)
-	file := func(module string) string { return path.Join(dir, strings.ReplaceAll(module, ".", "/")) }
+	top, _, _ := strings.Cut(module, ".")
+	root, addsSteps := dir, true
+	if dir == "." && p.glob("*/wsgi.py") == nil && p.has(path.Join("src", top, "wsgi.py")) && p.has(path.Join("src", top, "__init__.py")) { // PYTHONPATH has src
+		root, addsSteps = "src", p.needsStart() // a new step could break a project that deploys with its own command
+	}
+	file := func(module string) string { return path.Join(root, strings.ReplaceAll(module, ".", "/")) }
 	var settings string
 	modules := p.glob(file(module)+".py", file(module)+"/*.py", path.Join(path.Dir(file(module)), "base.py"))
 	for _, name := range modules {
@@ -36,16 +41,15 @@ func (p *project) django(manage string, uses func(string) bool) {
 		p.requireVariable("DJANGO_SETTINGS_MODULE", manage+" names no settings, so set it to the module for production, unless the application selects one itself")
 	}
 	p.findDjangoData(dir, modules)
-	if find(`^\s*(STATIC_ROOT)\s*=`, settings) != "" {
+	if find(`^\s*(STATIC_ROOT)\s*=`, settings) != "" && addsSteps {
 		p.build = []string{"python " + quote(manage) + " collectstatic --noinput"}
 	}
 	if zone := find(`^TIME_ZONE\s*=\s*["'](`+legacyZones+`)["']`, settings); zone != "" && !slices.Contains(p.settings.Packages, "tzdata-legacy") {
 		p.warn("TIME_ZONE is %s, a legacy name that images based on Debian 13 lack, so Django fails to start on them. Use the zone's current name, in a form such as America/New_York", zone)
 	}
 	p.noteMigrations()
-	top, _, _ := strings.Cut(module, ".")
-	wsgi := cmp.Or(p.glob(path.Join(dir, top, "wsgi.py"), path.Join(dir, "*/wsgi.py"))...)
-	application := p.pythonModule(relative(dir, wsgi))
+	wsgi := cmp.Or(p.glob(path.Join(root, top, "wsgi.py"), path.Join(dir, "*/wsgi.py"))...)
+	application := p.pythonModule(relative(root, wsgi))
 	if p.needsStart() && wsgi != "" {
 		p.start, p.startFrom = "gunicorn --bind 0.0.0.0:$PORT "+quote(application+":application"), wsgi
 		if dir != "." {
@@ -62,19 +66,19 @@ func (p *project) django(manage string, uses func(string) bool) {
 	p.checkDjangoSettings(served + ".py")
 	if choices := p.glob(served + "/[a-z]*.py"); choices != nil && strings.TrimSpace(p.read(served+"/__init__.py")) == "" {
 		for i, name := range choices {
-			choices[i] = strings.ReplaceAll(strings.TrimSuffix(relative(dir, name), ".py"), "/", ".")
+			choices[i] = strings.ReplaceAll(strings.TrimSuffix(relative(root, name), ".py"), "/", ".")
 		}
 		p.requireVariable("DJANGO_SETTINGS_MODULE", "the default, "+served+", has no settings, so set it to the module for production (one of "+
 			errs.ClipTo(strings.Join(choices, ", "), 200)+"), and add the project's domains to its ALLOWED_HOSTS")
 	} else if production := find(settingsModule, p.read(wsgi)); module != "" && production != "" && production != module {
 		p.requireVariable("DJANGO_SETTINGS_MODULE", "set it to "+production+", or the build and migrations use "+module+", the default in "+manage)
 	}
-	if urls := path.Join(dir, top, "urls.py"); find(`^[^#\n]*\b(static)\(\s*settings\.MEDIA_URL`, p.read(urls)) != "" && !strings.Contains(p.read(urls), "<path>") &&
+	if urls := path.Join(root, top, "urls.py"); find(`^[^#\n]*\b(static)\(\s*settings\.MEDIA_URL`, p.read(urls)) != "" && !strings.Contains(p.read(urls), "<path>") &&
 		slices.ContainsFunc(p.stores, func(s store) bool { return s.what == uploadData }) {
 		p.warn(`%s serves uploads with static(), which does nothing unless DEBUG is set. If they are public, add `+
 			`re_path(r"^media/(?P<path>.*)$", django.views.static.serve, {"document_root": settings.MEDIA_ROOT}) to urlpatterns, with the prefix of MEDIA_URL`, urls)
 	}
-	if strings.Contains(settings, "django.contrib.staticfiles") && find(`^[^#\n]*(?i)(whitenoise|servestatic|dj_static|(?:django_heroku|django_on_heroku)\.settings)`, settings+p.read(wsgi)) == "" {
+	if addsSteps && strings.Contains(settings, "django.contrib.staticfiles") && find(`^[^#\n]*(?i)(whitenoise|servestatic|dj_static|(?:django_heroku|django_on_heroku)\.settings)`, settings+p.read(wsgi)) == "" {
 		p.serveDjangoStatic(application, uses)
 	}
 }

@@ -1,6 +1,9 @@
 package detect
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestDjangoSettingsInAPackageAreChecked(t *testing.T) {
 	const debug = "sets DEBUG = True"
@@ -55,4 +58,14 @@ func TestSettingsThatDependOnAnUnsetVariable(t *testing.T) {
 		"choice of hosts":  {settings(`ALLOWED_HOSTS = ["shop.example"] if os.getenv("LIVE") else []`), []string{"check that ALLOWED_HOSTS", "!LIVE is required"}},
 		"wrapped default":  {settings("SECRET_KEY = os.getenv(\n    'SECRET_KEY',\n    default='abc',\n)"), []string{"anyone with the source can read: SECRET_KEY"}},
 	})
+}
+
+func TestDjangoPackageInSrc(t *testing.T) {
+	project := strings.ReplaceAll(djangoWith(`BASE_DIR / "db.sqlite3"`, "DEBUG = True\nSTATIC_ROOT = BASE_DIR / 'static'"), "-- shop/", "-- src/shop/") + files("src/shop/__init__.py", "")
+	const debug = "src/shop/settings.py sets DEBUG"
+	checkCases(t, map[string]productionCase{
+		"detected":    {project, []string{"$PORT shop.wsgi:application (", "PYTHONPATH=/app/src", "collectstatic", debug, "/app/src/db.sqlite3"}},
+		"own command": {project + files("Procfile", "web: gunicorn shop.wsgi"), []string{"!collectstatic", debug, "/app/src/db.sqlite3"}},
+	})
+	checkImages(t, map[string]imageCase{"Dockerfile": {"FROM python\nCOPY . .\nEXPOSE 80\nVOLUME /data\nCMD gunicorn shop.wsgi", project, debug}})
 }

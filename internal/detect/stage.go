@@ -280,6 +280,9 @@ func (p *project) checkSettings(dockerfile string, stage Stage, env map[string]s
 		dir := path.Dir(manage)
 		module = cmp.Or(module, find(settingsModule, p.read(cmp.Or(p.glob(path.Join(dir, "*/wsgi.py"))...))), find(settingsModule, p.read(manage)))
 		name := path.Join(dir, strings.ReplaceAll(module, ".", "/"))
+		if top, _, _ := strings.Cut(module, "."); dir == "." && !p.hasDir(top) && p.hasDir("src/"+top) {
+			name = path.Join("src", name)
+		}
 		if p.lacksIgnoredModule(name, p.ignoredModules()) && !strings.Contains(image, path.Base(name)+".py") {
 			p.warn("%s names %s.py, which Git ignores and the source lacks, so Django does not start. "+
 				"Create the file, read its secrets from variables, and remove it from .gitignore, or set the variable to another module", variable, errs.Clip(name))
