@@ -3,6 +3,7 @@ package detect
 import (
 	"cmp"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -158,6 +159,20 @@ func (p *project) findLaravelData() {
 		p.addStore(store{what: uploadData, dir: "storage/app", setting: "the local disks in config/filesystems.php"})
 		// The link is usually ignored by Git, and the public disk is not served without it.
 		p.prepare = append(p.prepare, "mkdir -p public storage/app/public", "{ [ -e public/storage ] || ln -sfn ../storage/app/public public/storage; }")
+	}
+}
+
+// findLaravelDirectories records the directories outside storage/app that are the root of a disk, or that uploads are moved to.
+func (p *project) findLaravelDirectories() {
+	use := regexp.MustCompile(`(?:["']root["']\s*=>|->move\()\s*(public|storage|base)_path\(\s*["']/?(\w[\w/-]*)["']`)
+	names := p.glob("config/filesystems.php", "app/Http/Controllers/*.php", "app/Http/Controllers/*/*.php", "app/Services/*.php")
+	for _, s := range p.readSources(names) {
+		for _, m := range use.FindAllStringSubmatch(s.text, 10) {
+			dir := path.Join(strings.TrimPrefix(m[1], "base"), m[2])
+			if !within(dir, "storage/app") && !within(dir, "public/storage") && find(`(?i)(cache|\blogs?\b|te?mp|framework)`, dir) == "" && dir != "storage" {
+				p.addStore(store{what: uploadData, dir: dir, setting: "the upload directory in " + s.name, guessed: true})
+			}
+		}
 	}
 }
 

@@ -67,3 +67,15 @@ func TestSampleDataDoesNotCountAsMigrations(t *testing.T) {
 		"startup": {app + files("utils/db.py", "db.create_all()"), []string{"!" + note}},
 	})
 }
+
+func TestLaravelFilesOutsideStorageApp(t *testing.T) {
+	disk := func(root string) string { return laravelFiles + files("config/filesystems.php", "'root' => "+root+",") }
+	moved := laravelFiles + files("app/Http/Controllers/Photos.php", "$photo->move(public_path('photos'), $name);")
+	checkCases(t, map[string]productionCase{
+		"moved":        {moved, []string{`["photos:/app/public/photos"]`, "!VOLUME"}},
+		"volume":       {moved + files("kontiki.yaml", `volumes: ["photos:/app/public/photos"]`), []string{"!uploaded files"}},
+		"disk":         {disk("storage_path('invoices')"), []string{`["invoices:/app/storage/invoices"]`}},
+		"default disk": {disk("storage_path('app/public')"), []string{"!uploaded files"}},
+		"logs":         {disk("storage_path('logs')"), []string{"!uploaded files"}},
+	})
+}

@@ -64,7 +64,9 @@ func (p *project) searchSources() {
 	if is("Rails", "Laravel", "Strapi") { // their settings have been read, and variables override them
 		sources := p.readSources(p.glob("app/Providers/*.php", "app/models/*.rb"))
 		p.addEnvFile(sources)
-		p.findIgnoredData(sources)
+		if p.findIgnoredData(sources); is("Laravel") {
+			p.findLaravelDirectories()
+		}
 		return
 	}
 	names := p.nearestFiles()
