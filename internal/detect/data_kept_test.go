@@ -79,3 +79,14 @@ func TestLaravelFilesOutsideStorageApp(t *testing.T) {
 		"logs":         {disk("storage_path('logs')"), []string{"!uploaded files"}},
 	})
 }
+
+func TestFixedRedisAddressBesideAVariable(t *testing.T) {
+	const warning, database = "connects to Redis on localhost", "url = os.environ['DATABASE_URL']\n"
+	checkCases(t, map[string]productionCase{
+		"client":   {flaskWith(database + "redis.Redis(host='localhost')"), []string{warning, "REDIS_URL", "!a database on localhost"}},
+		"broker":   {flaskWith(database + "BROKER_URL = 'redis://127.0.0.1:6379/0'"), []string{warning}},
+		"Go":       {goWith(`redis.NewClient(&redis.Options{Addr: "localhost:6379"})`), []string{warning}},
+		"default":  {flaskWith("BROKER_URL = os.getenv('BROKER', 'redis://localhost')"), []string{"!" + warning}},
+		"override": {flaskWith("url = os.getenv('REDIS_URL')\nr = redis.from_url(url) if url else redis.Redis('localhost')"), []string{"!" + warning}},
+	})
+}

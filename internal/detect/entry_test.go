@@ -73,7 +73,7 @@ func TestUnreachableServerGetsAWarning(t *testing.T) {
 		"after the fix":   {other + files("kontiki.yaml", "port: 7000"), []string{silent}},
 		"reads PORT":      {other + files("env.go", "package main\nos.Getenv(\"PORT\")"), []string{silent}},
 		"constant":        {files("go.mod", "module a", "main.go", "package main\nconst DEFAULT_PORT = 7000\nusage(n, \"PORT\")"), []string{"add port: 7000 to"}},
-		"client":          {server("redis.Options{Addr: \"localhost:6379\"}\nport := 5432"), []string{silent}},
+		"client":          {server("redis.Options{Addr: \"localhost:6379\"}\nport := 5432"), []string{"!sets port", "!loopback", "Redis on localhost"}},
 		"profiler":        {server("import _ \"net/http/pprof\"\nhttp.ListenAndServe(\"localhost:6060\", nil)"), []string{silent}},
 		"Rust's default":  {crate("", "let port = args.port.unwrap_or(7000);"), []string{"add port: 7000 to"}},
 		"Rust's loopback": {crate("", `.bind(format!("127.0.0.1:{n}"))`), []string{"listens only on the loopback"}},

@@ -16,6 +16,9 @@ const (
 	// localDatabase matches the address of a database server on the loopback interface: a URL, or the host among a driver's options.
 	localDatabase = `(?i)((?:(?:mongodb|postgres(?:ql)?|mysql|mariadb|redis)(?:\+\w+)?://(?:[^\s/]*@)?|@tcp\(|mysqli(?:_connect)?\(\s*["']|` +
 		`(?:host|server)(?:name)?["'\]]*\s*(?:=>|[:=,])\s*["']?)(?:localhost|127\.0\.0\.1)\b)`
+	// localRedis matches an address of Redis on the loopback interface that is a whole argument or setting, and not a default.
+	localRedis = `((?:\bAddr:|"LOCATION":|'LOCATION':|(?:BROKER_URL|REDIS_URL|broker) ?=|(?:from_url|Redis|Client::open)\(|"tcp",) ?["'](?:redis://(?:localhost|127\.0\.0\.1)\b|(?:localhost|127\.0\.0\.1):6379)|` +
+		`Redis\((?:host=)?["'](?:localhost|127\.0\.0\.1)["']|["'](?:localhost|127\.0\.0\.1)["'], ?6379\))`
 	// localURL matches a URL on the loopback interface that is requested, or assigned to a name for an address.
 	localURL = `(?i)(?:(?:url|urlroot|host|endpoint)["']?\s*(?:=>|[:=,])|\b(?:fetch|axios(?:\.\w+)?|io)\()\s*["'\x60](https?://(?:localhost|127\.0\.0\.1)(?::\d{2,5})?)[/"'\x60]`
 )
@@ -30,13 +33,17 @@ func (s sourceFile) mayUseLoopback() bool {
 // reportLocalDatabase warns about the files that connect to a database on localhost, if no variable can select another server.
 func (p *project) reportLocalDatabase(sources []sourceFile) {
 	const lookup = `(?i)((?:env|\$\{|\bconfig\().{0,40}(?:db|database|mongo|sql|redis|postgres|pg|ur[il]|host)|dj_database_url|heroku|BaseSettings)`
-	var found []string
+	var found, redis []string
 	create, fix := "Create one with kontiki db add", "read its address from a variable such as DATABASE_URL"
 	for _, s := range sources {
 		if !s.mayUseLoopback() {
 			continue
 		}
 		address := find(localDatabase, regexp.MustCompile(`(?i)\b(mail|smtp)[^\n/]*\n?[^\n/]*host.*`).ReplaceAllString(s.text, ""))
+		if find(localRedis, s.text) != "" && find(`(?i)((?:env|\$\{|\bconfig\().{0,40}redis|BaseSettings)`, s.text) == "" && extension(s.name) != ".properties" && !slices.Contains(p.names, "Spring Boot") {
+			redis = append(redis, s.name) // a variable for another database does not override it
+			address = find(localDatabase, regexp.MustCompile(localRedis).ReplaceAllString(s.text, ""))
+		}
 		if address == "" || find(lookup, s.text) != "" || !strings.Contains(address, "//") && find(`(?i)(mysql|postgres|psycopg|mongo|redis|["']pg["']|db_?(?:name|host)|database)`, s.text) == "" {
 			continue
 		}
@@ -54,6 +61,10 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 			create, fix = "Run MongoDB as a service of a compose file", "read its address from a variable such as MONGODB_URI"
 		}
 		found = append(found, s.name)
+	}
+	if redis != nil {
+		p.warn("%s connects to Redis on localhost, and none runs in the container. Create one with kontiki db add PROJECT redis or use another server, "+
+			"and read its address from a variable such as REDIS_URL", errs.ClipTo(strings.Join(redis, ", "), 200))
 	}
 	if found == nil {
 		return
