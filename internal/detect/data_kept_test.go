@@ -90,3 +90,15 @@ func TestFixedRedisAddressBesideAVariable(t *testing.T) {
 		"override": {flaskWith("url = os.getenv('REDIS_URL')\nr = redis.from_url(url) if url else redis.Redis('localhost')"), []string{"!" + warning}},
 	})
 }
+
+func TestIgnoredContentIsReported(t *testing.T) {
+	const warning = "Git ignores content, so the site"
+	ignored := files(".gitignore", "/content/")
+	site := ignored + files("hugo.toml", "baseURL = '/'")
+	checkCases(t, map[string]productionCase{
+		"site":        {site, []string{warning}},
+		"archive":     {site + files("content/a.md", ""), []string{"!" + warning}},
+		"fetched":     {ignored + nodeFiles("astro", "build", "node fetch.js && astro build"), []string{"!" + warning}},
+		"application": {ignored + expressWith("const dir = path.join(__dirname, 'content')"), []string{`"content:/app/content"`, "!VOLUME"}},
+	})
+}

@@ -51,6 +51,7 @@ func (s sourceFile) hasAny(words ...string) bool {
 func (p *project) searchSources() {
 	if p.output != "" {
 		p.reportLocalSiteURL()
+		p.reportIgnoredContent()
 		if p.hasDir("src") && p.has("package.json") {
 			sources := p.readSources(slices.DeleteFunc(p.nearestFiles(), func(name string) bool { return !within(name, "src") }))
 			p.reportLocalURLs(sources)
@@ -250,7 +251,7 @@ func (p *project) findIgnoredData(sources []sourceFile) {
 	if p.workspace != "" {
 		ignored += "\n" + (&project{tree: p.tree, dir: p.workspace}).read(".gitignore")
 	}
-	dirs := findAll(`^/?(\.?data|files|attachments)(?:/\*?)?[ \t]*$`, ignored)
+	dirs := findAll(`^/?(\.?data|files|attachments|content)(?:/\*?)?[ \t]*$`, ignored)
 	usual := len(dirs) // any other name counts only in code that writes files
 	dirs = append(dirs, slices.DeleteFunc(findAll(`^/?([\w-]+)/\*?[ \t]*$`, ignored), func(dir string) bool { return find(generatedDirs, dir) != "" })...)
 	for n, dir := range dirs[:min(len(dirs), 10)] {

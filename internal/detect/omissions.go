@@ -255,6 +255,14 @@ func (p *project) reportIgnoredSettings(sources []sourceFile, stage Stage, scrip
 	}
 }
 
+// reportIgnoredContent warns about a site whose pages Git ignores, unless a script or a module may provide them during the build.
+func (p *project) reportIgnoredContent() {
+	dir := find(`^/?((?:src/)?(?:content|_?posts))(?:/\*{0,2})?[ \t]*$`, p.read(".gitignore"))
+	if dir != "" && !p.hasContent(dir) && p.settings.Command == "" && !p.has("go.mod") && find(`("(?:pre|post)(?:build|install)"|"build": *".*&&)`, p.read("package.json")) == "" {
+		p.warn("Git ignores %s, so the site is built without those pages. Unless the build creates them, remove the directory from .gitignore", dir)
+	}
+}
+
 // mayMount reports whether a volume or mount may provide a file of the application. The application's directory in an image is
 // uncertain, so the name of the file or of its folder is enough.
 func (p *project) mayMount(stage Stage, file string) bool {
