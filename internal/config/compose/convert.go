@@ -266,6 +266,7 @@ func (s *service) image() {
 	default:
 		s.out.Image.Pull = fsm.PullAlways
 	}
+	s.warnOfLocalImage()
 }
 
 // build sets the build settings of s from the build section of the service named from, which may be s itself. It

@@ -210,3 +210,22 @@ func (l *loader) noteProductionFile() {
 		}
 	}
 }
+
+// warnOfLocalImage points out an image that the source's instructions build by hand. A name with a slash may also be published.
+func (s *service) warnOfLocalImage() {
+	if s.in.Image == "" || strings.Contains(s.in.Image, "/") || s.out.Image.Pull == fsm.PullNever {
+		return
+	}
+	image := regexp.QuoteMeta(strings.TrimSuffix(s.in.Image, ":latest"))
+	build, err := regexp.Compile(`(?m)\b(?:docker|podman) (?:buildx |image )?build .*(?:-t|--tag)[ =]["']?` + image + `(?::latest)?(?:["'\x60\s]|$)`)
+	if err != nil { // the name is invalid, which image reports
+		return
+	}
+	scripts, _ := fs.Glob(s.tree, "*.sh") // the pattern is valid
+	for _, name := range append([]string{"README.md", "readme.md", "Makefile"}, scripts[:min(len(scripts), 10)]...) {
+		if text, _ := readRegular(s.tree, name, MaxSealedFile); build.Match(text) { // the files are optional
+			s.warn(s.at("image"), `%s builds this image locally, but a deployment pulls it from Docker Hub. To build it from the source, add "build" with its Dockerfile's folder to the service`, name)
+			return
+		}
+	}
+}

@@ -295,3 +295,19 @@ func TestDataOfABuiltServiceIsChecked(t *testing.T) {
 		equal(t, service, strings.Contains(got, "no volume keeps"), want != "")
 	}
 }
+
+func TestLocallyBuiltImageIsReported(t *testing.T) {
+	for service, want := range map[string]bool{
+		"image: shop":                     true,
+		"image: 'shop:latest'":            true,
+		"image: 'shop:2'":                 false,
+		"image: sho":                      false,
+		"image: example/shop":             false,
+		"image: shop, build: .":           false,
+		"image: shop, pull_policy: never": false,
+	} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {" + service + "}}", "Dockerfile": "FROM a",
+			"Makefile": "image:\n\tdocker build -t shop .\n\tdocker build -t example/shop ."}, Options{})
+		equal(t, service, strings.Contains(strings.Join(app.Warnings, "\n"), "Makefile builds this image locally"), want)
+	}
+}
