@@ -106,8 +106,9 @@ func run(command []string) error {
 		err = s.runAlone(ctx)
 	}
 	s.publish(func(r *failover.Report) { r.Ready = false })
+	deadline := time.Now().Add(s.grace * 8 / 10) // the rest is for an immediate shutdown, after which unlogged tables are empty
 	s.checkpoint(context.Background(), s.grace*4/10)
-	s.stop(s.grace * 4 / 10)
+	s.stop(time.Until(deadline))
 	return err
 }
 
