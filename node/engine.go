@@ -173,7 +173,7 @@ func (n *Node) agentApps() agent.Apps {
 		apps.ArchiveWAL = func(ctx context.Context, w *fsm.Deployment) { n.archive.BeforeStop(ctx, w) }
 		apps.Postgres, apps.SealSecret, apps.ReadyMembers = n.containers, n.secrets.SealSecret, n.readyMembers
 		apps.CheckHostPaths, apps.CoveredHostPath = n.mounts().Check, n.coveredHostPath
-		apps.Snapshot = n.snapshots.BeforeDeployment
+		apps.Snapshot, apps.SaveMemory = n.snapshots.BeforeDeployment, n.snapshots.SaveMemory
 	}
 	return apps
 }

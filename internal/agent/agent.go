@@ -65,6 +65,8 @@ type Apps struct {
 	PutBack func(ctx context.Context, d *fsm.Deployment) error
 	// Snapshot snapshots the project's volumes before a deployment, and returns the numbers of the snapshots. It may be nil.
 	Snapshot func(ctx context.Context, d *fsm.Deployment) ([]uint64, error)
+	// SaveMemory makes a database write the changes that it has only in memory, before a stop that may end in a kill. It may be nil.
+	SaveMemory func(ctx context.Context, d *fsm.Deployment)
 	// FindVolumes looks up a project's volumes in the engine and returns one result per name, in order. It is nil if
 	// the node has no container engine.
 	FindVolumes func(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error)

@@ -246,6 +246,7 @@ func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog)
 		if deadline, ok := ctx.Deadline(); ok && other != nil && other.Service == d.Service {
 			grace = max(grace, min(a.graceOf(d), time.Until(deadline)/3))
 		}
+		a.saveMemory(ctx, other)
 		if err := a.stopApp(ctx, d.Project, c.Deployment, other, grace); err != nil {
 			return fmt.Errorf("failed to stop the container of deployment %s: %w", c.Deployment, err)
 		}

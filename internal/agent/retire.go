@@ -90,6 +90,7 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 	if err := fault.Point("agent.retire.before"); err != nil {
 		return err
 	}
+	a.saveMemory(ctx, d)
 	if err := a.stopApp(ctx, r.Project, r.Deployment, d, a.graceOf(d)); err != nil {
 		return fmt.Errorf("failed to shut down the old container of deployment %s: %w", r.Deployment, err)
 	}
@@ -97,6 +98,18 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 		return err
 	}
 	return fault.Point("agent.retire.after")
+}
+
+// saveMemory precedes the planned stop of a deployment's container. A Redis server saves its data when it stops, but the grace period may be
+// too short for that, and a shell does not pass the signal on. d may be nil.
+func (a *Agent) saveMemory(ctx context.Context, d *fsm.Deployment) {
+	if d == nil || a.cfg.Apps.SaveMemory == nil || d.DatabaseEngine() != fsm.EngineRedis {
+		return
+	}
+	all, _ := a.cfg.Apps.Containers.Containers(ctx, d.Project) // the stop reports an engine that fails
+	if c := best(all, d.Project, d.ID, ""); c != nil && c.Running {
+		a.cfg.Apps.SaveMemory(ctx, d)
+	}
 }
 
 // hasEngine reports whether this node has a Docker engine. Without an engine it has no containers or images.

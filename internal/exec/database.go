@@ -15,7 +15,6 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/database/dump"
-	"kontiki/internal/engine"
 )
 
 // OfDatabase reports whether a session of this kind uses a database's client programs.
@@ -52,23 +51,13 @@ func SelectDatabase(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) 
 }
 
 func (x *session) database(ctx context.Context, start api.ExecMessage) (int, error) {
-	server := dump.Server{Engine: x.Workload.DatabaseEngine(), Database: start.Database.Database, Log: x.conn.Writer(api.ExecStderr),
-		Start: func(ctx context.Context, c api.ExecCommand) (engine.Process, error) {
-			return x.cfg.Engine.StartExec(ctx, x.Workload, c)
-		}}
-	if err := server.Check(); err != nil {
+	server, err := dump.ServerOf(ctx, x.Workload, x.cfg.Engine, x.conn.Writer(api.ExecStderr), x.cfg.Env)
+	if err != nil {
 		return 0, err
 	}
-	spec := x.Workload.Spec
-	server.Command = slices.Concat(spec.Container.Runtime.Entrypoint, spec.Container.Command)
-	if server.Engine == fsm.EngineRedis && len(spec.Env) > 0 { // the command may refer to a sealed password
-		env, err := x.cfg.Env(ctx, spec.Env)
-		if err != nil {
-			return 0, err
-		}
-		for i, word := range server.Command {
-			server.Command[i] = fsm.ExpandPrivate(word, env)
-		}
+	server.Database = start.Database.Database
+	if err := server.Check(); err != nil {
+		return 0, err
 	}
 	switch x.Kind {
 	case DatabaseShell:

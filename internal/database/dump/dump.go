@@ -39,6 +39,27 @@ type Server struct {
 	LockSwitch func(context.Context) (release func(), err error)
 }
 
+// Executor starts commands in containers.
+type Executor interface {
+	StartExec(ctx context.Context, d *fsm.Deployment, c api.ExecCommand) (engine.Process, error)
+}
+
+// ServerOf returns the server in a workload's container on this node. unseal decrypts the workload's variables.
+func ServerOf(ctx context.Context, w *fsm.Deployment, e Executor, log io.Writer, unseal func(context.Context, map[string]fsm.Sealed) (map[string]string, error)) (Server, error) {
+	s := Server{Engine: w.DatabaseEngine(), Command: slices.Concat(w.Spec.Container.Runtime.Entrypoint, w.Spec.Container.Command), Log: log,
+		Start: func(ctx context.Context, c api.ExecCommand) (engine.Process, error) { return e.StartExec(ctx, w, c) }}
+	if s.Engine == fsm.EngineRedis && len(w.Spec.Env) > 0 { // the command may refer to a sealed password
+		env, err := unseal(ctx, w.Spec.Env)
+		if err != nil {
+			return s, err
+		}
+		for i, word := range s.Command {
+			s.Command[i] = fsm.ExpandPrivate(word, env)
+		}
+	}
+	return s, nil
+}
+
 // The databases that exist during an import. One that a killed import leaves behind is removed by the next, unless
 // it may hold the only copy of the previous data.
 const (

@@ -37,6 +37,12 @@ func (r redis) activate(ctx context.Context) error {
 	return r.run(ctx, step{name: "switch", what: "switch to the imported data", env: []string{"KONTIKI_IMPORT_PASSWORD=" + rand.Text()}})
 }
 
+// SaveRedis makes a Redis or Valkey server write its dump file, if it has save points, unsaved changes and no append-only file. The
+// server keeps serving meanwhile.
+func (s Server) SaveRedis(ctx context.Context) error {
+	return s.run(ctx, step{name: "save", what: "write the current data to disk"})
+}
+
 var (
 	shellWord     = regexp.MustCompile(`"[^"]*"|'[^']*'|[^\s;]+`)
 	shellVariable = regexp.MustCompile(`^\$\{?([A-Za-z_]\w*)\}?$`)

@@ -69,8 +69,9 @@ func (m *Snapshotter) pausedHere(q pauseQuery) bool {
 	return m.Engine != nil && m.Engine.PausedSince(q.Project, time.Now().Add(-q.Within))
 }
 
-// scanBetweenSwitches is like Engine.ScanVolumes, but its pause waits until no import is replacing the content of one of the project's databases.
+// scanBetweenSwitches is like Engine.ScanVolumes, but first saves the databases' memory, and its pause waits until no import is replacing the content of one of the project's databases.
 func (m *Snapshotter) scanBetweenSwitches(ctx context.Context, project string, names, pausing []string, maxPause time.Duration, session engine.ScanSession) error {
+	m.saveMemories(ctx, project, pausing)
 	return m.Engine.ScanVolumes(ctx, project, names, pausing, maxPause, func(in io.Writer, out io.Reader, pause engine.Pause) error {
 		return session(in, out, func(during func() error) (time.Duration, error) {
 			release, err := m.Switches.Shared(ctx, project, nil)

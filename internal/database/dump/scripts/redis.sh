@@ -97,6 +97,16 @@ step_flush() {
 	fi
 }
 
+step_save() {
+	[ "$(info persistence aof_enabled)" = 0 ] && [ -n "$(config save)" ] || return 0
+	await_idle # a save that is running lacks the latest changes
+	[ "$(info persistence rdb_changes_since_last_save)" != 0 ] || return 0
+	reply=$(cli bgsave)
+	case $reply in *[Bb]ackground*) ;; *) fail "$reply" ;; esac
+	await_idle
+	[ "$(info persistence rdb_last_bgsave_status)" = ok ] || fail "the background save failed; see the server's log"
+}
+
 # The server refuses to detach while it loads data, and would stay read-only.
 detach() {
 	while [ "$(info persistence loading)" = 1 ] || [ "$(info persistence async_loading)" = 1 ]; do sleep 0.1; done
