@@ -43,7 +43,8 @@ node_lost. A node that is away or lost is removed at once, and those snapshots a
 After kontiki restore, the first node holds the backup's volume data until the volumes are restored. To remove that node before then and discard the data, pass
 --discard-kept-volumes. The command lists what is lost.
 
-The node removes its containers before it stops. If it is unreachable, this command prints a cleanup command to run on its machine.
+The node removes its containers before it stops, except those with databases or uploads outside their volumes. If it is unreachable,
+this command prints a cleanup command to run on its machine.
 
 The removal continues if you interrupt the command, or if it stops waiting after a minute.`,
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },

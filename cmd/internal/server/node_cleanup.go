@@ -33,7 +33,7 @@ func NewNodeCleanup(a *cli.App) *cobra.Command {
 labels, so neither the node nor the cluster has to be running.
 
 Use it if a node was removed while unreachable, or if its data is lost. A node that is removed while running, or restarted with another
-engine, removes its own containers.
+engine, removes its own containers, except those with databases or uploads outside their volumes. This command removes those too.
 
 Volumes are listed and kept. --volumes deletes them too, with all their data.`,
 		Example: "  kontiki node cleanup --data /var/lib/kontiki\n  kontiki node cleanup --cluster 01JZX3V8Q4 --node n2",

@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/inventory"
@@ -47,14 +48,15 @@ func (e *Engine) TakeDown(ctx context.Context, which []inventory.Belonging) (gon
 	}
 	all = slices.DeleteFunc(all, func(c container.Summary) bool { return !includes(which, c) })
 	failed := make([]error, len(all))
-	kept := make([]bool, len(all))
+	kept := make([][]string, len(all))
 	daemon.Concurrently(len(all), 8, func(i int) { kept[i], failed[i] = e.takeDown(ctx, all[i]) })
 	for i, c := range all {
 		if failed[i] != nil {
 			err = errors.Join(err, fmt.Errorf("failed to remove container %s: %w", daemon.NameOf(c), failed[i]))
-		} else if kept[i] {
+		} else if len(kept[i]) > 0 {
 			e.Config.Logger.Warn("keeping a stopped container, because it has databases or uploads outside its volumes", "engine", e.Host(),
-				"project", c.Labels[daemon.LabelProject], "container", daemon.NameOf(c), "next", "copy them with docker cp, and then remove it with docker rm")
+				"project", c.Labels[daemon.LabelProject], "container", daemon.NameOf(c), "paths", kept[i][:min(len(kept[i]), 10)],
+				"next", "copy them with docker cp, and then remove it with docker rm")
 		} else {
 			gone = append(gone, daemon.NameOf(c))
 		}
@@ -71,27 +73,28 @@ func (e *Engine) TakeDown(ctx context.Context, which []inventory.Belonging) (gon
 	return gone, err
 }
 
-func (e *Engine) takeDown(ctx context.Context, listed container.Summary) (kept bool, err error) {
+// takeDown removes a container, or returns the paths of the data for which it was kept.
+func (e *Engine) takeDown(ctx context.Context, listed container.Summary) (kept []string, err error) {
 	c, err := e.InspectContainer(ctx, listed.ID)
 	if err != nil {
-		return false, daemon.IgnoreNotFound(err)
+		return nil, daemon.IgnoreNotFound(err)
 	}
 	p := daemon.Part{Role: c.Config.Labels[daemon.LabelRole], Project: c.Config.Labels[daemon.LabelProject], Deployment: c.Config.Labels[daemon.LabelDeployment]}
 	if err := e.Unpause(ctx, p, []container.InspectResponse{c}); err != nil {
-		return false, err
+		return nil, err
 	}
-	if e.Config.KeepData && p.Role == daemon.RoleApp {
-		if kept, err := e.StopIfItHasData(ctx, c.ID, e.StopTimeout(c)); kept || err != nil {
+	if e.Config.KeepData && p.Role == daemon.RoleApp && !fsm.IsPreviewName(p.Project) {
+		if kept, err := e.StopAndFindData(ctx, c.ID, e.StopTimeout(c)); len(kept) > 0 || err != nil {
 			return kept, err
 		}
 	}
 	if err := e.RemoveContainer(ctx, p, c.ID, e.StopTimeout(c)); err != nil {
-		return false, err
+		return nil, err
 	}
 	if p.Role == daemon.RoleStatic {
 		e.DropServerImage(ctx, c.Image)
 	}
-	return false, e.RemoveFiles(ctx, p)
+	return nil, e.RemoveFiles(ctx, p)
 }
 
 func includes(which []inventory.Belonging, c container.Summary) bool {

@@ -70,16 +70,16 @@ func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) er
 	return fault.Point("docker.rescue.after")
 }
 
-// StopIfItHasData stops a container permanently, and reports whether it has databases or uploads outside its volumes.
-func (sv *Supervisor) StopIfItHasData(ctx context.Context, id string, grace time.Duration) (bool, error) {
+// StopAndFindData stops a container permanently, and returns the paths of the databases and uploads that it has outside its volumes.
+func (sv *Supervisor) StopAndFindData(ctx context.Context, id string, grace time.Duration) ([]string, error) {
 	if err := sv.SetAutoRestart(ctx, id, false); err != nil { // otherwise the engine starts it at boot
-		return false, err
+		return nil, err
 	}
 	if err := sv.stop(ctx, id, grace); err != nil {
-		return false, daemon.IgnoreNotFound(err)
+		return nil, daemon.IgnoreNotFound(err)
 	}
 	data, err := sv.findData(ctx, id, time.Now().Add(sv.Limits.Save))
-	return len(data.paths()) > 0, daemon.IgnoreNotFound(err)
+	return data.paths(), daemon.IgnoreNotFound(err)
 }
 
 // copyData copies a container's data to a project volume, at its paths in the container. It creates none if there is no data.

@@ -101,6 +101,9 @@ func (br *Bridge) connect(b *daemon.Blueprint, bridge string, addr netip.Addr, k
 func (br *Bridge) AttachedAddresses(ctx context.Context) (addrs []netip.Addr, err error) {
 	apps, err := br.ProjectContainers(ctx)
 	for _, c := range apps {
+		if br.Config.KeepData && c.State == container.StateExited { // it stays, and must not keep the router running
+			continue
+		}
 		text, _, _ := strings.Cut(c.Labels[daemon.LabelAddress], "@")
 		if addr, err := netip.ParseAddr(text); err == nil && c.HostConfig.NetworkMode == network.BridgeName(br.Config.ClusterID) {
 			addrs = append(addrs, addr)

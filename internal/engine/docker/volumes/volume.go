@@ -202,6 +202,9 @@ func (vm *Manager) OwnedVolumes(ctx context.Context) (out []inventory.Belonging,
 		if v.Labels[daemon.LabelRole] == roleFiles && v.Labels[labelTemporary] == "" {
 			b.Name = "mounted source files"
 		}
+		if v.Labels[labelStage] != "" {
+			b.Name = "data of an unfinished restore"
+		}
 		if b.Name == "" || !vm.HasNodeLabels(v.Labels) {
 			continue
 		}
