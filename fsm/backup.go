@@ -44,7 +44,8 @@ type Backup struct {
 	Volumes []BackupVolume `json:"-" cbor:"volumes,omitempty" level:"9,optional"`
 	// Shrunk lists the volumes that lost most of their content after this backup. Retention then keeps this one for 30 days.
 	Shrunk []BackupShrink `json:"shrunk,omitempty" level:"9,optional"`
-	// HeldUntil is the cluster's uptime until which retention keeps this backup, because it is the last one of a deleted project.
+	// HeldFor names a deleted project of which this is the last backup. Retention keeps it until the cluster's uptime is HeldUntil.
+	HeldFor   string `json:"held_for,omitempty" level:"9,optional"`
 	HeldUntil Millis `json:"-" cbor:"held_until,omitempty" level:"9,optional"`
 	// Former marks a backup of the cluster that this cluster was restored or recovered from. Such a backup is never
 	// removed.

@@ -47,17 +47,19 @@ func (s *State) BackupHeld(b *Backup) bool {
 // minHeldProjectAge exempts short-lived projects, such as those of a test pipeline, whose backups would fill the destination.
 const minHeldProjectAge = 24 * hour
 
-// holdLastBackup keeps the last backup of a project that is being deleted for as long as its trash entries and its snapshots in S3.
+// holdLastBackup keeps the last backup, and the last complete one, of a project that is being deleted for as long as its trash entries and its snapshots in S3.
 // Nothing else has its deployment, and only a backup can restore those snapshots.
 func (t *tx) holdLastBackup(p *Project) {
 	s := t.state()
 	if !t.has(feature.BackupHolds) || !s.UsesTrash(p) || len(p.Volumes) == 0 || t.now-p.CreatedAt < Time(minHeldProjectAge) {
 		return
 	}
-	if last := s.LastBackup(); last != nil && last.CreateIndex > p.CreateIndex {
-		b := *last
-		b.HeldUntil = s.Uptime() + Millis(TrashRetention.Milliseconds()) + UptimeStep
-		put(t, tableBackups, &b, &b.Indexes)
+	for _, last := range slices.Compact([]*Backup{s.LastBackup(), s.LastCompleteBackup()}) {
+		if last != nil && last.CreateIndex > p.CreateIndex {
+			b := *last
+			b.HeldFor, b.HeldUntil = p.Name, s.Uptime()+Millis(TrashRetention.Milliseconds())+UptimeStep
+			put(t, tableBackups, &b, &b.Indexes)
+		}
 	}
 }
 
