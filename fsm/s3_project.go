@@ -11,6 +11,14 @@ import (
 // S3Project returns the name of the project that serves the cluster's own S3 endpoint from its volumes, or "". Storing those volumes
 // in the bucket would multiply the data. The project is recognized by a host of its own, or by a port that it publishes on the nodes.
 func (s *State) S3Project() string {
+	if name := s.S3Owner(); name != "" && !s.ActiveOf(s.Project(name)).Stopped {
+		return name
+	}
+	return ""
+}
+
+// S3Owner is like S3Project, but also returns a project that is stopped.
+func (s *State) S3Owner() string {
 	host, port := s.s3Address()
 	var name string
 	switch {
@@ -20,7 +28,7 @@ func (s *State) S3Project() string {
 	case s.isNodeHost(host) || s.exactOwner(host) != "":
 		name = s.publisherOf(port)
 	}
-	if p := s.Project(name); p == nil || len(p.Volumes) == 0 || s.ActiveOf(p) == nil || s.ActiveOf(p).Stopped {
+	if p := s.Project(name); p == nil || len(p.Volumes) == 0 || s.ActiveOf(p) == nil {
 		return ""
 	}
 	return name

@@ -36,7 +36,7 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 		out.Digest = state.DeletionDigest(p)
 	}
 	if set := state.Settings(); set.SnapshotsTo != "" || fsm.BucketOf(set.BackupTo) != "" {
-		out.ServesS3 = state.S3Project() == p.Name
+		out.ServesS3 = state.S3Owner() == p.Name
 	}
 	ctx, cancel := context.WithTimeout(c.Request.Context(), measureTimeout)
 	defer cancel()
