@@ -23,7 +23,7 @@ type ProjectImport struct {
 	// Backup identifies the backup, so that only the same one can finish an interrupted restore.
 	Backup string `cbor:"backup,omitempty"`
 	// StoppedJobs names the jobs that were stopped individually.
-	StoppedJobs []string `cbor:"stopped_jobs,omitempty" level:"9,optional"`
+	StoppedJobs []string `cbor:"stopped_jobs,omitempty" level:"9"`
 }
 
 // Kind implements Body.
@@ -59,20 +59,25 @@ func (s *State) ExportProject(name string) (b ProjectImport, err error) {
 	}
 	for j := range s.JobsOf(name) {
 		if j.Stopped {
-			b.StoppedJobs = append(b.StoppedJobs, j.Spec.Name)
+			b.StoppedJobs = with(b.StoppedJobs, j.Spec.Name)
 		}
 	}
 	return b, nil
 }
 
-// Stop makes b create the project stopped, so that no service or job runs. It has no effect on a site.
+// Stop makes b create the project stopped, so that no service or job runs. The jobs are stopped individually,
+// so that starting only the database does not resume them. It has no effect on a site.
 func (b *ProjectImport) Stop() {
 	if len(b.Deployments) == 0 || !b.Deployments[0].HasContainers() {
 		return
 	}
 	b.Project.Health.Status = HealthStopped
 	for i := range b.Deployments {
-		if d := &b.Deployments[i]; !d.IsParent() && !d.OneShot && !d.Stopped {
+		d := &b.Deployments[i]
+		for _, j := range d.Spec.Jobs {
+			b.StoppedJobs = with(b.StoppedJobs, j.Name)
+		}
+		if !d.IsParent() && !d.OneShot && !d.Stopped {
 			if d.Stopped = true; len(d.Instances) > 0 {
 				d.Targets = d.nodes()
 			}

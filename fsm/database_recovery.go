@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/errs"
@@ -128,6 +129,9 @@ func applyDatabaseRecover(t *tx, _ Command, b DatabaseRecover) (any, error) {
 		}
 	}
 	nodes := s.RecoveryNodes(db.Workload) // prefer the one that has the base
+	if len(nodes) == 0 && db.Workload.Stopped {
+		return nil, stoppedError("the database", strings.TrimSpace(p.Name+" "+db.Workload.Service))
+	}
 	if len(nodes) == 0 {
 		return nil, errs.New(errs.Conflict, "no node that runs the database is ready").WithHint("start the node, or fail over first: kontiki node failover <node>")
 	}

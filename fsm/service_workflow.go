@@ -349,7 +349,7 @@ func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 	for _, w := range s.Workloads(d) {
 		status := w.Health.Status
 		if w.Stopped {
-			stopped = with(stopped, w.Service)
+			stopped = with(stopped, cmp.Or(w.Service, w.Project))
 		}
 		if w.OneShot || w.Stopped || status == HealthHealthy {
 			continue

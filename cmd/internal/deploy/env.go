@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/cmd/internal/cli"
+	"kontiki/fsm"
 )
 
 func newEnv(a *cli.App) *cobra.Command {
@@ -45,7 +46,7 @@ func (s envScope) change(ctx context.Context, a *cli.App, c *client.Client, proj
 		return err
 	}
 	if !s.previews || a.JSON {
-		return envChanged(a, project, after)
+		return envChanged(ctx, a, c, project, after)
 	}
 	a.Say("the previews of project %s have %s; changes apply to later deployments\n  next: kontiki pr redeploy %s <number>", project, cli.Count(len(after.Items), "variable", "variables"), project)
 	return nil
@@ -113,7 +114,7 @@ func hasVariable(env api.EnvNames, name string) bool {
 	return slices.ContainsFunc(env.Items, func(v api.EnvName) bool { return v.Name == name })
 }
 
-func envChanged(a *cli.App, project string, after api.EnvNames) error {
+func envChanged(ctx context.Context, a *cli.App, c *client.Client, project string, after api.EnvNames) error {
 	if a.JSON {
 		return a.PrintJSON(after)
 	}
@@ -128,7 +129,9 @@ func envChanged(a *cli.App, project string, after api.EnvNames) error {
 	}
 	next := "kontiki deploy … --project " + project
 	if after.Pending() {
-		next = "kontiki env apply " + project
+		if p, err := c.Project(ctx, project); err != nil || p.Health.Status != fsm.HealthStopped { // env apply refuses a stopped project
+			next = "kontiki env apply " + project
+		}
 	}
 	a.Say("project %s has %s; changes apply to future deployments\n  next: %s", project, cli.Count(len(after.Items), "variable", "variables"), next)
 	return nil

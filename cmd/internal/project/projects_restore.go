@@ -76,7 +76,7 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 	p.app.Say("Restored project %s", name)
 	volume.ShowImportedProject(p.app, restored, archive.Data)
 	if o.Stopped && archive.Project.Stopped() {
-		p.app.Say("  next: kontiki start %s. To use other variables, run kontiki env set %[1]s NAME=VALUE and deploy instead", name)
+		p.app.Say("  next: for a copy, run kontiki env set %s NAME=VALUE and deploy. To start all services and jobs with the backup's variables, run kontiki start %[1]s", name)
 		return nil
 	}
 	p.app.Say("  next: kontiki status %s", name)
@@ -101,7 +101,11 @@ func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, p
 			e.Name, e.Node, e.DeletedAt.Std().UTC().Format(time.RFC3339), e.ExpiresAt.Std().UTC().Format(time.RFC3339))
 		// The volumes of one deletion are restored together, so that the application never starts on a mix.
 		if ids = append(ids, e.ID); i == len(skipped)-1 || skipped[i+1].CreateIndex != e.CreateIndex {
-			p.app.Notice("  to use that data, wait for the restore to finish, then run: kontiki stop %s && kontiki volume trash restore %s && kontiki start %[1]s", project.Name, strings.Join(ids, " "))
+			commands := "kontiki volume trash restore " + strings.Join(ids, " ")
+			if !project.Stopped() {
+				commands = fmt.Sprintf("kontiki stop %s && %s && kontiki start %[1]s", project.Name, commands)
+			}
+			p.app.Notice("  to use that data, wait for the restore to finish, then run: %s", commands)
 			ids = nil
 		}
 	}
