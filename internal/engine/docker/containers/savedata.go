@@ -89,9 +89,13 @@ func (sv *Supervisor) copyData(ctx context.Context, d *fsm.Deployment, id string
 	if saved.Paths = data.paths(); err != nil || len(saved.Paths) == 0 {
 		return saved, daemon.IgnoreNotFound(err)
 	}
+	ids, err := sv.IDMap(ctx)
+	if err != nil {
+		return saved, err
+	}
 	saved.Volume = fsm.ContainerDataVolume(d.Service, id)
 	r, w := io.Pipe()
-	a := dataArchive{out: volume.NewWriter(w), volume: saved.Volume, room: sv.Limits.SaveBytes, deadline: deadline, added: map[string]bool{}}
+	a := dataArchive{out: volume.NewWriter(w), volume: saved.Volume, ids: ids, room: sv.Limits.SaveBytes, deadline: deadline, added: map[string]bool{}}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -188,6 +192,7 @@ func (sv *Supervisor) packPath(ctx context.Context, id, root string, a *dataArch
 type dataArchive struct {
 	out        *volume.Writer
 	volume     string
+	ids        daemon.IDMap
 	room       int64 // bytes
 	deadline   time.Time
 	added      map[string]bool // by path in the container
@@ -216,6 +221,7 @@ func (a *dataArchive) add(h *tar.Header, content io.Reader) error {
 		return err
 	}
 	a.room -= h.Size + entryCost
+	h.Uid, h.Gid = a.ids.Owner(h)
 	return a.write(h, content)
 }
 

@@ -139,13 +139,18 @@ func (vm *Manager) prepareFolderVolumes(ctx context.Context, d *fsm.Deployment, 
 
 // claimIfEmpty sets the owner and the mode of a volume if it is empty and belongs to root.
 func (vm *Manager) claimIfEmpty(ctx context.Context, want daemon.Blueprint, volume string, o owner, mode uint32) (empty bool, err error) {
+	ids, err := vm.IDMap(ctx)
+	if err != nil {
+		return false, err
+	}
 	h := toolbox.Helper{Purpose: "prepare a volume", Project: want.Part.Project, Image: want.Config.Image, Host: container.HostConfig{
 		Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: volume, Target: filesMount, VolumeOptions: &mount.VolumeOptions{NoCopy: true}}}}}
 	err = vm.toolbox.WithHelper(ctx, h, func(id string) error {
 		claimed := false
 		err := vm.readPath(ctx, id, filesMount, func(root *tar.Header, r *tar.Reader) error {
+			uid, _ := ids.Owner(root)
 			_, err := r.Next()
-			if empty, claimed = errors.Is(err, io.EOF), root.Uid != 0; empty {
+			if empty, claimed = errors.Is(err, io.EOF), uid != 0; empty {
 				return nil
 			}
 			return err
