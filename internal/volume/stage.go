@@ -112,7 +112,7 @@ func Switch(dir, version string, targets map[string]string) error {
 	if staged, err := stagedVersion(dir); err != nil || staged != version {
 		return errors.Join(ErrNotStaged, err)
 	}
-	if err := os.MkdirAll(filepath.Join(dir, stageOld), 0o700); err != nil {
+	if err := createOld(dir); err != nil {
 		return err
 	}
 	for name, target := range targets {
@@ -142,6 +142,19 @@ func Switch(dir, version string, targets map[string]string) error {
 		}
 	}
 	return nil
+}
+
+// createOld creates stageOld with the owner of dir. With userns-remap, Switch runs as the host's root, but Stage and Discard do not.
+func createOld(dir string) error {
+	var parent unix.Stat_t
+	if err := unix.Stat(dir, &parent); err != nil {
+		return fmt.Errorf("failed to read the owner of %s: %w", dir, err)
+	}
+	old := filepath.Join(dir, stageOld)
+	if err := os.MkdirAll(old, 0o700); err != nil {
+		return err
+	}
+	return os.Lchown(old, int(parent.Uid), int(parent.Gid))
 }
 
 // prepareSwitch reports whether a volume was re-created after its switch began, for example after docker volume prune. Its
