@@ -78,7 +78,8 @@ func start(t testing.TB, in *Namespace, root, system, config string) *Daemon {
 		d.path = filepath.Join(system, "usr/sbin") + ":" + filepath.Join(system, "usr/bin") + ":" + d.path
 	}
 	t.Cleanup(func() { d.remove(t) })
-	if err := os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o600); err != nil {
+	// With userns-remap, the containers' root must be able to reach the data root.
+	if err := errors.Join(os.Chmod(dir, 0o711), os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if root == "" {

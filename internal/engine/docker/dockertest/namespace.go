@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -204,4 +205,17 @@ func (n *Namespace) StartEngine(t testing.TB, release string, settings ...string
 		system = engineOf(t, release)
 	}
 	return start(t, n, "", system, "{"+strings.Join(append(settings, fmt.Sprintf(`"dns":[%q]`, LANGateway)), ",")+"}")
+}
+
+// StartRemappedEngine is like StartEngine, with userns-remap. Its subordinate IDs exist only in the test's mount namespace.
+func (n *Namespace) StartRemappedEngine(t testing.TB, release string) *Daemon {
+	t.Helper()
+	requireNamespace(t)
+	for target, ids := range map[string]string{"/etc/subuid": "daemon:165536:65536\n", "/etc/subgid": "daemon:296608:65536\n"} {
+		file := filepath.Join(t.TempDir(), "ids")
+		if err := errors.Join(os.WriteFile(file, []byte(ids), 0o600), unix.Mount(file, target, "", unix.MS_BIND, "")); err != nil {
+			t.Fatalf("mount %s: %v", target, err)
+		}
+	}
+	return n.StartEngine(t, release, `"userns-remap":"daemon"`)
 }
