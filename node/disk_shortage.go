@@ -1,6 +1,8 @@
 package node
 
 import (
+	"errors"
+	"io/fs"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -48,11 +50,12 @@ func (n *Node) dockerSpace() (free, total int64) {
 	if dir == nil {
 		return 0, 0
 	}
-	free, total, err := disk.Space(*dir)
-	if err != nil { // only root may enter Docker's directory
-		free, total, _ = disk.Space(filepath.Dir(*dir)) // zeros on failure
+	for at := *dir; ; at = filepath.Dir(at) { // only root may enter Docker's directory, which has one more level with userns-remap
+		free, total, err := disk.Space(at)
+		if !errors.Is(err, fs.ErrPermission) || at == filepath.Dir(at) {
+			return free, total // zeros on failure
+		}
 	}
-	return free, total
 }
 
 // addDockerDisk adds the space of the disk with Docker's volumes, unless it is the node's own.

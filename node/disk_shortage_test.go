@@ -2,9 +2,14 @@ package node
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"kontiki/errs"
 	"kontiki/inventory"
@@ -35,5 +40,44 @@ func TestACopyThatStopsAtTheReserveIsReported(t *testing.T) {
 			err = errors.New("no stopped copy is reported")
 		}
 		return err
+	})
+}
+
+func TestDockerDiskIsMeasuredAboveUnreadableDirectories(t *testing.T) {
+	var n Node
+	root := filepath.Join(t.TempDir(), "docker")
+	volumes := filepath.Join(root, "165536.165536", "volumes")
+	n.dockerVolumes.Store(&volumes)
+	if _, total := n.dockerSpace(); total != 0 {
+		t.Errorf("a directory that is not on this machine has a disk of %d bytes", total)
+	}
+	if err := os.Mkdir(root, 0); err != nil {
+		t.Fatal(err)
+	}
+	dropCapabilities(t)
+	if _, total := n.dockerSpace(); total == 0 {
+		t.Error("the disk was not measured")
+	}
+}
+
+// dropCapabilities makes file permissions apply to the test's goroutine, even if it runs as root.
+func dropCapabilities(t *testing.T) {
+	t.Helper()
+	runtime.LockOSThread()
+	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+	var held [2]unix.CapUserData
+	if err := unix.Capget(&header, &held[0]); err != nil {
+		t.Fatal(err)
+	}
+	dropped := held
+	dropped[0].Effective = 0
+	if err := unix.Capset(&header, &dropped[0]); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := unix.Capset(&header, &held[0]); err != nil {
+			t.Fatal(err)
+		}
+		runtime.UnlockOSThread()
 	})
 }
