@@ -81,6 +81,44 @@ func TestFailedHelperRemovalIsRetried(t *testing.T) {
 	}
 }
 
+// With live restore, a helper that could not be removed may still hold the lock on its staging directory.
+func TestLeftoverHelperIsRemovedBeforeAStageIsUsed(t *testing.T) {
+	stage := engine.Stage{Project: "shop", ID: "1"}
+	for name, use := range map[string]func(*Engine) error{
+		"discard": func(e *Engine) error { return e.DiscardStage(t.Context(), stage) },
+		"open": func(e *Engine) error {
+			w, err := e.OpenStage(t.Context(), stage)
+			if err == nil {
+				w.Close()
+			}
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var removals atomic.Int32
+			dockerd := newEngine(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
+				switch {
+				case r.Method != http.MethodDelete:
+					http.Error(w, "no such volume", http.StatusNotFound)
+				case removals.Add(1) <= 2:
+					http.Error(w, "the engine is shutting down", http.StatusInternalServerError)
+				}
+			})
+			e, err := Open(t.Context(), engine.Config{Host: dockerd.host(), ClusterID: "c", NodeID: "n1", Leave: true})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer e.Close()
+			if e.RemoveHelper(t.Context(), "helper", toolbox.Helper{Project: stage.Project}) == nil || use(e) == nil {
+				t.Fatal("the stage was used although its helper was not removed")
+			}
+			if err := use(e); err != nil || removals.Load() != 3 {
+				t.Errorf("returned after %d removals, want 3: %v", removals.Load(), err)
+			}
+		})
+	}
+}
+
 // fillAfterHelpersDie writes an archive to the volumes, although the helpers that were started in advance have been killed. It
 // also checks that helpers that are never used are removed.
 func (e *Engine) fillAfterHelpersDie(t *testing.T, d *fsm.Deployment, names []string, archive *bytes.Buffer) {

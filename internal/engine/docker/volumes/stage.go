@@ -35,8 +35,17 @@ func (vm *Manager) StageMount(s engine.Stage) (m mount.Mount, root string) {
 	return mount.Mount{Type: mount.TypeVolume, Source: vm.stageName(s), Target: volumesMount}, path.Join(volumesMount, volume.StagedDir)
 }
 
+// lockStage locks a stage, and removes the project's leftover helpers. With live restore, a helper survives an engine restart
+// and keeps its lock on the staging directory, for which the next helper would wait forever.
 func (vm *Manager) lockStage(ctx context.Context, s engine.Stage) (unlock func(), err error) {
-	return vm.Lock(ctx, daemon.Part{Role: roleStage, Project: s.Project, Deployment: s.ID})
+	if unlock, err = vm.Lock(ctx, daemon.Part{Role: roleStage, Project: s.Project, Deployment: s.ID}); err != nil {
+		return nil, err
+	}
+	if err := vm.toolbox.RetryHelperRemovals(ctx, s.Project); err != nil {
+		unlock()
+		return nil, err
+	}
+	return unlock, nil
 }
 
 // createStage creates a staging volume, unless it exists.
