@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/watchdog"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/volume"
@@ -169,8 +171,7 @@ func (tb *Toolbox) awaitExit(ctx context.Context, end <-chan Exit, out *copyOutp
 		case x.Err != nil:
 			return x.Err
 		case x.Code != 0:
-			return errs.New(errs.DockerError, "failed to copy volumes: %w", volume.ExitError{Code: int(x.Code), Message: errs.Line(out.stderr.String())}).
-				WithHint("check that Docker has enough free disk space")
+			return helperError(volume.ExitError{Code: int(x.Code), Message: errs.Line(out.stderr.String())})
 		case out.confirm != nil:
 			return errs.New(errs.DockerError, "failed to copy volumes: received only %d bytes from the Docker engine", out.received).WithHint("try again")
 		}
@@ -180,6 +181,15 @@ func (tb *Toolbox) awaitExit(ctx context.Context, end <-chan Exit, out *copyOutp
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// helperError returns the error of a helper that has failed. It suggests freeing disk space only if the helper ran out of it.
+func helperError(exit volume.ExitError) error {
+	err := errs.New(errs.DockerError, "failed to copy volumes: %w", exit)
+	if errors.Is(exit, disk.ErrReserve) || strings.Contains(exit.Message, "no space left on device") || strings.Contains(exit.Message, "disk quota exceeded") {
+		return err.WithHint("check that Docker has enough free disk space")
+	}
+	return err
 }
 
 // NoDetachKeys replaces Docker's default detach sequence, Ctrl-P Ctrl-Q. With the default, the engine would close the

@@ -18,7 +18,9 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/volume"
 )
 
 const (
@@ -117,4 +119,26 @@ func TestStartAttachedTimesOutIfTheEngineIgnoresTheWaitRequest(t *testing.T) {
 			t.Errorf("returned after %s: %v", time.Since(began), err)
 		}
 	})
+}
+
+func TestOnlyAFullDiskGetsTheDiskSpaceHint(t *testing.T) {
+	for _, c := range []struct {
+		code   int
+		stderr string
+		hint   bool
+	}{
+		{volume.ExitCode(disk.ErrReserve), disk.ErrReserve.Error(), true},
+		{1, "write /volumes/new/data: no space left on device", true},
+		{1, "write /volumes/new/data: disk quota exceeded", true},
+		{1, "lchown /volumes/new/data: invalid argument", false},
+		{volume.ExitCode(volume.ErrNotStaged), volume.ErrNotStaged.Error(), false},
+	} {
+		exited, out := make(chan Exit, 1), &copyOutput{}
+		exited <- Exit{Code: int64(c.code)}
+		out.stderr.WriteString(c.stderr)
+		err := fakeEngine{}.open(t).awaitExit(t.Context(), exited, out)
+		if err == nil || strings.Contains(errs.From(err).Hint, "disk space") != c.hint {
+			t.Errorf("%s: got %v", c.stderr, err)
+		}
+	}
 }
