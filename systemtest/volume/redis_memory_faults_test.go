@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/systemtest/harness"
 )
@@ -50,7 +49,7 @@ volumes: {data: {}}
 	if err != nil {
 		t.Fatal(err)
 	}
-	number := slices.MaxFunc(snapshots.Items, func(a, b api.VolumeSnapshot) int { return cmp.Compare(a.Number, b.Number) }).Number
+	number := slices.MaxFunc(snapshots.Items, func(a, b fsm.VolumeSnapshot) int { return cmp.Compare(a.Number, b.Number) }).Number
 	for _, commands := range [][]string{{"restart"}, {"stop", "start"}} {
 		ask("SET v "+commands[0], "OK")
 		for _, command := range commands {
