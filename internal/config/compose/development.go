@@ -213,7 +213,7 @@ func (l *loader) noteProductionFile() {
 
 // warnOfLocalImage points out an image that the source's instructions build by hand. A name with a slash may also be published.
 func (s *service) warnOfLocalImage() {
-	if s.in.Image == "" || strings.Contains(s.in.Image, "/") || s.out.Image.Pull == fsm.PullNever {
+	if s.in.Image == "" || s.in.Build != nil || strings.Contains(s.in.Image, "/") || s.out.Image.Pull == fsm.PullNever {
 		return
 	}
 	image := regexp.QuoteMeta(strings.TrimSuffix(s.in.Image, ":latest"))

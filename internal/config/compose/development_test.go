@@ -298,13 +298,14 @@ func TestDataOfABuiltServiceIsChecked(t *testing.T) {
 
 func TestLocallyBuiltImageIsReported(t *testing.T) {
 	for service, want := range map[string]bool{
-		"image: shop":                     true,
-		"image: 'shop:latest'":            true,
-		"image: 'shop:2'":                 false,
-		"image: sho":                      false,
-		"image: example/shop":             false,
-		"image: shop, build: .":           false,
-		"image: shop, pull_policy: never": false,
+		"image: shop":                                true,
+		"image: 'shop:latest'":                       true,
+		"image: 'shop:2'":                            false,
+		"image: sho":                                 false,
+		"image: example/shop":                        false,
+		"image: shop, build: .":                      false,
+		"image: shop, pull_policy: never":            false,
+		"image: shop, build: ., pull_policy: always": false,
 	} {
 		app := mustLoad(t, files{"compose.yaml": "services: {web: {" + service + "}}", "Dockerfile": "FROM a",
 			"Makefile": "image:\n\tdocker build -t shop .\n\tdocker build -t example/shop ."}, Options{})
