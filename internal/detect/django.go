@@ -27,7 +27,8 @@ func (p *project) django(manage string, uses func(string) bool) {
 	dir := path.Dir(manage)
 	top, _, _ := strings.Cut(module, ".")
 	root, addsSteps := dir, true
-	if dir == "." && p.glob("*/wsgi.py") == nil && p.has(path.Join("src", top, "wsgi.py")) && p.has(path.Join("src", top, "__init__.py")) { // PYTHONPATH has src
+	if dir == "." && p.glob("*/wsgi.py") == nil && p.has(path.Join("src", top, "wsgi.py")) && p.has(path.Join("src", top, "__init__.py")) && // PYTHONPATH has src
+		!(p.needsStart() && p.mayDeployAsNode()) {
 		root, addsSteps = "src", p.needsStart() // a new step could break a project that deploys with its own command
 	}
 	file := func(module string) string { return path.Join(root, strings.ReplaceAll(module, ".", "/")) }
@@ -81,6 +82,11 @@ func (p *project) django(manage string, uses func(string) bool) {
 	if addsSteps && strings.Contains(settings, "django.contrib.staticfiles") && find(`^[^#\n]*(?i)(whitenoise|servestatic|dj_static|(?:django_heroku|django_on_heroku)\.settings)`, settings+p.read(wsgi)) == "" {
 		p.serveDjangoStatic(application, uses)
 	}
+}
+
+// mayDeployAsNode reports whether the folder also has a Node.js application or a site, which a live project may run instead.
+func (p *project) mayDeployAsNode() bool {
+	return p.has("package.json") && (p.has("index.html") || find(`("start"\s*:)`, p.read("package.json")) != "")
 }
 
 // checkDjangoSettings warns about the development values of startproject. It judges only settings that are assigned once.

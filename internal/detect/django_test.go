@@ -66,6 +66,8 @@ func TestDjangoPackageInSrc(t *testing.T) {
 	checkCases(t, map[string]productionCase{
 		"detected":    {project, []string{"$PORT shop.wsgi:application (", "PYTHONPATH=/app/src", "collectstatic", debug, "/app/src/db.sqlite3"}},
 		"own command": {project + files("Procfile", "web: gunicorn shop.wsgi"), []string{"!collectstatic", debug, "/app/src/db.sqlite3"}},
+		"Node.js":     {project + nodeFiles("next", "start", "next start"), []string{"start command: next start", "!gunicorn"}},
+		"site":        {project + nodeFiles("vite", "build", "vite build") + files("index.html", ""), []string{"static site in dist", "!gunicorn"}},
 	})
 	checkImages(t, map[string]imageCase{"Dockerfile": {"FROM python\nCOPY . .\nEXPOSE 80\nVOLUME /data\nCMD gunicorn shop.wsgi", project, debug}})
 }
