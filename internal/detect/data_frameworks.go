@@ -162,14 +162,23 @@ func (p *project) findLaravelData() {
 	}
 }
 
-// findLaravelDirectories records the directories outside storage/app that are the root of a disk, or that uploads are moved to.
+// findLaravelDirectories records the directories outside storage/app that uploads are moved to, or that are the root of a disk in use.
 func (p *project) findLaravelDirectories() {
-	use := regexp.MustCompile(`(?:["']root["']\s*=>|->move\()\s*(public|storage|base)_path\(\s*["']/?(\w[\w/-]*)["']`)
-	names := p.glob("config/filesystems.php", "app/Http/Controllers/*.php", "app/Http/Controllers/*/*.php", "app/Services/*.php")
-	for _, s := range p.readSources(names) {
+	use := regexp.MustCompile(`(?:["']([\w-]{1,50})["']\s*=>\s*\[[^\[\]]*["']root["']\s*=>|->move\()\s*(public|storage|base)_path\(\s*["']/?(\w[\w/-]*)["']`)
+	sources := p.readSources(p.glob("config/filesystems.php", "config/media*.php", "app/Http/Controllers/*.php", "app/Http/Controllers/*/*.php", "app/Services/*.php"))
+	selects := func(disk string) bool {
+		return slices.ContainsFunc(sources, func(s sourceFile) bool {
+			return s.hasAny(disk) && find(`((?i:disk|default|store).*["']`+disk+`["'])`, s.text) != ""
+		})
+	}
+	for _, s := range sources {
 		for _, m := range use.FindAllStringSubmatch(s.text, 10) {
-			dir := path.Join(strings.TrimPrefix(m[1], "base"), m[2])
-			if !within(dir, "storage/app") && !within(dir, "public/storage") && find(`(?i)(cache|\blogs?\b|te?mp|framework)`, dir) == "" && dir != "storage" {
+			disk, dir := m[1], path.Join(strings.TrimPrefix(m[2], "base"), m[3])
+			switch {
+			case within(dir, "storage/app"), within(dir, "public/storage"), dir == "storage", find(`(?i)(cache|\blogs?\b|te?mp|framework)`, dir) != "":
+			case slices.ContainsFunc(p.stores, func(o store) bool { return o.what == uploadData && within(path.Join(appDir, dir), o.dir) }):
+			case disk != "" && (!selects(disk) || m[2] == "base" && p.hasContent(dir)): // a disk may only read the source, such as views
+			default:
 				p.addStore(store{what: uploadData, dir: dir, setting: "the upload directory in " + s.name, guessed: true})
 			}
 		}

@@ -43,6 +43,9 @@ func TestDatabaseDoesNotHideOtherData(t *testing.T) {
 		"home elsewhere":    {expressWith(database) + files("tool.js", "os.homedir()"), []string{"shop.db", "!" + home}},
 		"property":          {spring(""), []string{"db/shop", "unless SHOP_STORAGEDIR is set", `"photos:/app/var/photos"`, "!VOLUME"}},
 		"replaced property": {spring("shop.storage-dir=/tmp/a"), []string{"!var/photos"}},
+		"URL path":          {spring("") + files("src/main/java/Pages.java", `@RequestMapping("${shop.media.path:pictures}")`), []string{"!pictures"}},
+		"REST prefix":       {spring("") + files("src/main/java/Links.java", `@Value("${spring.data.rest.base-path:api}")`), []string{"!/app/api"}},
+		"object key":        {spring("") + files("src/main/java/Bucket.java", `@Value("${aws.s3.upload-folder:pictures}")`), []string{"!pictures"}},
 	})
 }
 
@@ -69,25 +72,34 @@ func TestSampleDataDoesNotCountAsMigrations(t *testing.T) {
 }
 
 func TestLaravelFilesOutsideStorageApp(t *testing.T) {
-	disk := func(root string) string { return laravelFiles + files("config/filesystems.php", "'root' => "+root+",") }
+	disk := func(root string) string {
+		return laravelFiles + files("config/filesystems.php", "'extra' => [\n'driver' => 'local',\n'root' => "+root+",\n],", "app/Services/Files.php", "Storage::disk('extra')")
+	}
 	moved := laravelFiles + files("app/Http/Controllers/Photos.php", "$photo->move(public_path('photos'), $name);")
 	checkCases(t, map[string]productionCase{
 		"moved":        {moved, []string{`["photos:/app/public/photos"]`, "!VOLUME"}},
 		"volume":       {moved + files("kontiki.yaml", `volumes: ["photos:/app/public/photos"]`), []string{"!uploaded files"}},
 		"disk":         {disk("storage_path('invoices')"), []string{`["invoices:/app/storage/invoices"]`}},
-		"default disk": {disk("storage_path('app/public')"), []string{"!uploaded files"}},
-		"logs":         {disk("storage_path('logs')"), []string{"!uploaded files"}},
+		"default disk": {disk("storage_path('app/public')"), []string{"!no volume keeps the uploaded"}},
+		"logs":         {disk("storage_path('logs')"), []string{"!no volume keeps the uploaded"}},
+		"source":       {disk("base_path('stubs')") + files("stubs/model.stub", ""), []string{"!no volume keeps the uploaded"}},
+		"views":        {disk("base_path('resources/views')") + files("resources/views/a.blade.php", ""), []string{"!no volume keeps the uploaded"}},
+		"unused disk":  {disk("public_path('media')") + files("app/Services/Files.php", "Storage::disk('public')"), []string{"!no volume keeps the uploaded"}},
+		"placeholder":  {disk("public_path('media')") + files("public/media/.gitignore", "*"), []string{`["media:/app/public/media"]`}},
+		"nested":       {moved + files("app/Services/Covers.php", "$cover->move(public_path('photos/covers'), $name);"), []string{"/app/public/photos,", "!photos/covers"}},
 	})
 }
 
 func TestFixedRedisAddressBesideAVariable(t *testing.T) {
 	const warning, database = "connects to Redis on localhost", "url = os.environ['DATABASE_URL']\n"
 	checkCases(t, map[string]productionCase{
-		"client":   {flaskWith(database + "redis.Redis(host='localhost')"), []string{warning, "REDIS_URL", "!a database on localhost"}},
-		"broker":   {flaskWith(database + "BROKER_URL = 'redis://127.0.0.1:6379/0'"), []string{warning}},
-		"Go":       {goWith(`redis.NewClient(&redis.Options{Addr: "localhost:6379"})`), []string{warning}},
-		"default":  {flaskWith("BROKER_URL = os.getenv('BROKER', 'redis://localhost')"), []string{"!" + warning}},
-		"override": {flaskWith("url = os.getenv('REDIS_URL')\nr = redis.from_url(url) if url else redis.Redis('localhost')"), []string{"!" + warning}},
+		"client":       {flaskWith(database + "redis.Redis(host='localhost')"), []string{warning, "REDIS_URL", "!a database on localhost"}},
+		"broker":       {flaskWith(database + "BROKER_URL = 'redis://127.0.0.1:6379/0'"), []string{warning}},
+		"Go":           {goWith(`redis.NewClient(&redis.Options{Addr: "localhost:6379"})`), []string{warning}},
+		"default":      {flaskWith("BROKER_URL = os.getenv('BROKER', 'redis://localhost')"), []string{"!" + warning}},
+		"override":     {flaskWith("url = os.getenv('REDIS_URL')\nr = redis.from_url(url) if url else redis.Redis('localhost')"), []string{"!" + warning}},
+		"another file": {flaskWith(database+"BROKER_URL = 'redis://localhost'") + files("production.py", "BROKER_URL = os.environ['REDIS_URL']"), []string{"!" + warning}},
+		"prefix":       {flaskWith(database + "REDIS_URL = 'redis://localhost'\napp.config.from_prefixed_env()"), []string{"!" + warning}},
 	})
 }
 
@@ -100,5 +112,8 @@ func TestIgnoredContentIsReported(t *testing.T) {
 		"archive":     {site + files("content/a.md", ""), []string{"!" + warning}},
 		"fetched":     {ignored + nodeFiles("astro", "build", "node fetch.js && astro build"), []string{"!" + warning}},
 		"application": {ignored + expressWith("const dir = path.join(__dirname, 'content')"), []string{`"content:/app/content"`, "!VOLUME"}},
+		"generated": {ignored + expressWith("const dir = path.join(__dirname, 'content')") +
+			files("package.json", `{"dependencies": {"express": "5"}, "scripts": {"prebuild": "node fetch.js", "start": "node app.js"}}`), []string{"!/app/content"}},
+		"beside data": {files(".gitignore", "/content/\n/data/") + expressWith("const dir = path.join(__dirname, 'content')\nconst db = path.join(__dirname, 'data')"), []string{`"data:/app/data"`}},
 	})
 }

@@ -251,7 +251,10 @@ func (p *project) findIgnoredData(sources []sourceFile) {
 	if p.workspace != "" {
 		ignored += "\n" + (&project{tree: p.tree, dir: p.workspace}).read(".gitignore")
 	}
-	dirs := findAll(`^/?(\.?data|files|attachments|content)(?:/\*?)?[ \t]*$`, ignored)
+	dirs := findAll(`^/?(\.?data|files|attachments)(?:/\*?)?[ \t]*$`, ignored)
+	if !p.hasExtraBuildSteps() { // last, because only the first directory is recorded
+		dirs = append(dirs, findAll(`^/?(content)(?:/\*?)?[ \t]*$`, ignored)...)
+	}
 	usual := len(dirs) // any other name counts only in code that writes files
 	dirs = append(dirs, slices.DeleteFunc(findAll(`^/?([\w-]+)/\*?[ \t]*$`, ignored), func(dir string) bool { return find(generatedDirs, dir) != "" })...)
 	for n, dir := range dirs[:min(len(dirs), 10)] {
@@ -422,15 +425,24 @@ func (p *project) reportHomeData(sources []sourceFile) bool {
 
 // findPropertyDirectories records the directories for data that a Spring placeholder defaults to, below the working directory.
 func (p *project) findPropertyDirectories(sources []sourceFile) {
+	// remote matches the properties whose value is part of a URL or of an object's key.
+	const remote = `(?i)((?:^|[._-])(?:rest|api|url|s3|aws|gcs|azure|oss|minio|bucket|metadata)[._-])`
+	if !slices.Contains(p.names, "Spring Boot") {
+		return
+	}
+	var keys []string
+	for _, s := range p.readSources(p.glob("src/main/resources/application*")) {
+		keys = append(keys, findAll(`^([\w.-]+) *[=:]`, s.text)...)
+	}
+	route := regexp.MustCompile(`@\w+Mapping\(.*`)
 	placeholder := regexp.MustCompile(`(?i)\$\{([\w.-]*(?:data|stor|upload|media|attach)[\w.-]*(?:dir|directory|folder|path|location)):(?:\$\{user\.dir\}/|\./)?(\w[\w/-]*)\}`)
 	for _, s := range sources {
-		if !slices.Contains(p.names, "Spring Boot") || !s.hasAny("${") {
+		if !s.hasAny("${") {
 			continue
 		}
-		for _, m := range placeholder.FindAllStringSubmatch(s.text, 10) {
-			// A settings file may replace the default.
-			key := regexp.QuoteMeta(m[1]) + `|` + regexp.QuoteMeta(m[1][strings.LastIndex(m[1], ".")+1:])
-			if find(generatedDirs, m[2]) == "" && !p.mentions(`^[ \t]*(?:`+key+`) *[=:]`, "src/main/resources/application*") {
+		for _, m := range placeholder.FindAllStringSubmatch(route.ReplaceAllString(s.text, ""), 10) {
+			replaced := slices.Contains(keys, m[1]) || slices.Contains(keys, m[1][strings.LastIndex(m[1], ".")+1:]) // YAML nests the key
+			if !replaced && find(generatedDirs, m[2])+find(remote, m[1]) == "" {
 				p.addGuess(m[2], s.name, "${"+strings.ToUpper(strings.NewReplacer(".", "_", "-", "").Replace(m[1])))
 			}
 		}

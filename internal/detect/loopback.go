@@ -34,13 +34,18 @@ func (s sourceFile) mayUseLoopback() bool {
 func (p *project) reportLocalDatabase(sources []sourceFile) {
 	const lookup = `(?i)((?:env|\$\{|\bconfig\().{0,40}(?:db|database|mongo|sql|redis|postgres|pg|ur[il]|host)|dj_database_url|heroku|BaseSettings)`
 	var found, redis []string
+	// One file often overrides the settings of another.
+	fixedRedis := !slices.Contains(p.names, "Spring Boot") && !slices.ContainsFunc(sources, func(s sourceFile) bool {
+		return s.hasAny("BaseSettings", "from_prefixed_env", "AutomaticEnv(") ||
+			s.hasAny("redis", "Redis", "REDIS") && find(`(?i)((?:env|\$\{|\bconfig\().{0,40}redis)`, s.text) != ""
+	})
 	create, fix := "Create one with kontiki db add", "read its address from a variable such as DATABASE_URL"
 	for _, s := range sources {
 		if !s.mayUseLoopback() {
 			continue
 		}
 		address := find(localDatabase, regexp.MustCompile(`(?i)\b(mail|smtp)[^\n/]*\n?[^\n/]*host.*`).ReplaceAllString(s.text, ""))
-		if find(localRedis, s.text) != "" && find(`(?i)((?:env|\$\{|\bconfig\().{0,40}redis|BaseSettings)`, s.text) == "" && extension(s.name) != ".properties" && !slices.Contains(p.names, "Spring Boot") {
+		if fixedRedis && find(localRedis, s.text) != "" {
 			redis = append(redis, s.name) // a variable for another database does not override it
 			address = find(localDatabase, regexp.MustCompile(localRedis).ReplaceAllString(s.text, ""))
 		}

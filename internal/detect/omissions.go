@@ -258,9 +258,14 @@ func (p *project) reportIgnoredSettings(sources []sourceFile, stage Stage, scrip
 // reportIgnoredContent warns about a site whose pages Git ignores, unless a script or a module may provide them during the build.
 func (p *project) reportIgnoredContent() {
 	dir := find(`^/?((?:src/)?(?:content|_?posts))(?:/\*{0,2})?[ \t]*$`, p.read(".gitignore"))
-	if dir != "" && !p.hasContent(dir) && p.settings.Command == "" && !p.has("go.mod") && find(`("(?:pre|post)(?:build|install)"|"build": *".*&&)`, p.read("package.json")) == "" {
+	if dir != "" && !p.hasContent(dir) && !p.has("go.mod") && !p.hasExtraBuildSteps() {
 		p.warn("Git ignores %s, so the site is built without those pages. Unless the build creates them, remove the directory from .gitignore", dir)
 	}
+}
+
+// hasExtraBuildSteps reports whether the build runs more than the framework's command, and so may create files that Git ignores.
+func (p *project) hasExtraBuildSteps() bool {
+	return p.settings.Command != "" || find(`("(?:pre|post)(?:build|install)"|"build": *".*&&)`, p.read("package.json")) != ""
 }
 
 // mayMount reports whether a volume or mount may provide a file of the application. The application's directory in an image is
@@ -433,11 +438,14 @@ func (p *project) reportLaravelSchedule() {
 // reportDocumentedCron warns about a script of the source that the README says to run with cron.
 func (p *project) reportDocumentedCron() {
 	readme := p.first("README.md", "readme.md", "Readme.md", "README")
-	if len(p.spec.Jobs)+len(p.workers) > 0 || p.output != "" || find(`(?i)(cron|apscheduler|node-schedule)`, p.manifestText()+p.commands()) != "" {
+	if len(p.spec.Jobs)+len(p.workers) > 0 || p.output != "" || find(`(?i)(cron|schedule)`, p.manifestText()+p.commands()) != "" {
 		return
 	}
 	lines := findAll(`(?i)^(.*(?:\bcron ?(?:job|tab)|(?:[\d*/,-]+ ){2}\* \* \* ).*)`, p.read(readme))
 	for _, line := range lines[:min(len(lines), 20)] {
+		if find(`(?i)(\b(?:no|without(?: a)?|instead of(?: a)?) cron|github.action|workflow|@reboot)`, line) != "" { // no job is required in production
+			continue
+		}
 		names := findAll(`([\w./-]+\.(?:js|mjs|php|py|rb))\b`, line)
 		for _, name := range names[:min(len(names), 5)] {
 			if script := p.first(path.Join(".", path.Clean("/"+name)), path.Join(path.Base(path.Dir(path.Clean("/"+name))), path.Base(name)), path.Base(name)); script != "" {

@@ -182,8 +182,12 @@ func TestScheduledTasksThatDoNotRunAreReported(t *testing.T) {
 		"README":        {image, readme("Run `bin/poll.js` as a cron job."), cron},
 	})
 	checkCases(t, map[string]productionCase{
-		"crontab":      {readme("*/5 * * * * node /srv/shop/bin/poll.js"), []string{cron}},
-		"another file": {readme("A cron job can run backup.js."), []string{"!cron job"}},
-		"worker":       {readme("0 1 * * * node bin/poll.js") + files("Procfile", "web: node app.js\nclock: node bin/poll.js"), []string{"!cron job"}},
+		"crontab":       {readme("*/5 * * * * node /srv/shop/bin/poll.js"), []string{cron}},
+		"another file":  {readme("A cron job can run backup.js."), []string{"!cron job"}},
+		"not needed":    {readme("No cron job is needed: the server calls bin/poll.js itself."), []string{"!cron job"}},
+		"CI":            {readme("A GitHub Actions cron job runs bin/poll.js."), []string{"!cron job"}},
+		"at boot":       {readme("Add `@reboot node app.js` to your crontab."), []string{"!cron job"}},
+		"own scheduler": {readme("The cron job is in bin/poll.js.") + files("package.json", `{"dependencies": {"@nestjs/schedule": "4"}, "scripts": {"start": "node app.js"}}`), []string{"!cron job"}},
+		"worker":        {readme("0 1 * * * node bin/poll.js") + files("Procfile", "web: node app.js\nclock: node bin/poll.js"), []string{"!cron job"}},
 	})
 }
