@@ -349,7 +349,7 @@ func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 	for _, w := range s.Workloads(d) {
 		status := w.Health.Status
 		if w.Stopped {
-			stopped = with(stopped, cmp.Or(w.Service, w.Project))
+			stopped = with(stopped, w.Service)
 		}
 		if w.OneShot || w.Stopped || status == HealthHealthy {
 			continue
@@ -366,6 +366,7 @@ func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 	case len(stopped) == len(d.serviceNames()):
 		return HealthStopped, ""
 	case len(stopped) > 0 && worst == HealthHealthy:
+		stopped[0] = cmp.Or(stopped[0], "the application") // a single container has no name
 		return worst, "stopped: " + join(stopped)
 	}
 	return worst, reason

@@ -241,12 +241,12 @@ func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog)
 		if err := fault.Point("agent.container.stop.before"); err != nil {
 			return err
 		}
+		a.saveMemory(ctx, other)
 		grace := a.graceOf(other)
 		// A deployment that raises the grace period must not kill with the old one, but needs time for its own start.
 		if deadline, ok := ctx.Deadline(); ok && other != nil && other.Service == d.Service {
 			grace = max(grace, min(a.graceOf(d), time.Until(deadline)/3))
 		}
-		a.saveMemory(ctx, other)
 		if err := a.stopApp(ctx, d.Project, c.Deployment, other, grace); err != nil {
 			return fmt.Errorf("failed to stop the container of deployment %s: %w", c.Deployment, err)
 		}

@@ -214,6 +214,7 @@ func (a *Agent) endApp(ctx context.Context, project, deployment string) error {
 	if !ends {
 		return nil
 	}
+	a.saveMemory(ctx, d)
 	if err := a.stopApp(ctx, project, deployment, d, a.graceOf(d)); err != nil {
 		return fmt.Errorf("failed to stop the container of deployment %s: %w", deployment, err)
 	}

@@ -27,7 +27,7 @@ func TestARemovedNodeKeepsAContainerWithData(t *testing.T) {
 	a := &harness.Application{Cluster: c, Project: "shop", Dir: t.TempDir(), Engines: o.Engines, CA: c.Nodes[0].Data("tls", "ca.crt")}
 	harness.ChangeFiles(t, a.Dir, map[string]string{"compose.yaml": "services:\n  app: {image: kontiki-systemtest/shell, command: [sleep, infinity], init: true, tmpfs: [/data]}\n"})
 	a.AwaitStatus(t, a.Start(t, "deploy", a.Dir), fsm.StatusActive)
-	a.CLI(t, "exec", "shop", "app", "--", "sh", "-c", `printf 'SQLite format 3\0 orders' >/srv/app.sqlite`)
+	a.CLI(t, "exec", "shop", "app", "--", "sh", "-c", `printf 'SQLite format 3\0 orders' >/app.sqlite`)
 	removed := c.Node(a.Process(t, "app").Node)
 	engine := o.Engines[slices.Index(c.Nodes, removed)]
 
@@ -38,7 +38,7 @@ func TestARemovedNodeKeepsAContainerWithData(t *testing.T) {
 	if len(left) != 1 {
 		t.Fatalf("the removed node has left the containers %v", left)
 	}
-	if got := strings.Join(harness.DockerFields(t, "--host", engine, "cp", left[0]+":/srv/app.sqlite", "-"), " "); !strings.Contains(got, "orders") {
+	if got := strings.Join(harness.DockerFields(t, "--host", engine, "cp", left[0]+":/app.sqlite", "-"), " "); !strings.Contains(got, "orders") {
 		t.Errorf("the kept container has %q", got)
 	}
 }

@@ -45,7 +45,7 @@ func runBackupList(ctx context.Context, a *cli.App) error {
 			a.Say("%s is kept for 30 days, because volume %s of project %s lost most of its content or got a new database after it", b.Name, x.Volume, x.Project)
 		}
 		if b.HeldFor != "" {
-			a.Say("%s is the last backup of project %s, and is kept for at least 7 days after that project's deletion", b.Name, b.HeldFor)
+			a.Say("%s is kept for at least 7 days after the deletion of project %s", b.Name, b.HeldFor)
 		}
 		if b.Message != "" {
 			a.Say("! %s failed on node %s and will be retried: %s\n  next: %s", b.Name, b.Node, b.Message, b.Hint)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -37,10 +38,10 @@ func (r redis) activate(ctx context.Context) error {
 	return r.run(ctx, step{name: "switch", what: "switch to the imported data", env: []string{"KONTIKI_IMPORT_PASSWORD=" + rand.Text()}})
 }
 
-// SaveRedis makes a Redis or Valkey server write its dump file, if it has save points, unsaved changes and no append-only file. The
-// server keeps serving meanwhile.
-func (s Server) SaveRedis(ctx context.Context) error {
-	return s.run(ctx, step{name: "save", what: "write the current data to disk"})
+// SaveRedis makes a Redis or Valkey server write its dump file, if it has save points, unsaved changes and no append-only file. Its
+// clients wait meanwhile, so it fails if the server uses more than maxBytes of memory, unless that is 0.
+func (s Server) SaveRedis(ctx context.Context, maxBytes int) error {
+	return s.run(ctx, step{name: "save", args: []string{strconv.Itoa(maxBytes)}, what: "write the current data to disk"})
 }
 
 var (

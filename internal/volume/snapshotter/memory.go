@@ -10,34 +10,23 @@ import (
 	"kontiki/internal/database/dump"
 )
 
-// saveTimeout limits how long a snapshot or a stop waits for a server to write its memory to disk.
-const saveTimeout = 2 * time.Minute
+// The limits of a save. One before a snapshot must be short, because the server's clients wait for it.
+const (
+	stopSaveTimeout     = 2 * time.Minute
+	snapshotSaveTimeout = 30 * time.Second
+	snapshotSaveBytes   = 256 << 20
+)
 
-// SaveMemory makes a Redis or Valkey workload write its changes to its volume. With their default settings, these servers keep up to an
-// hour of changes only in memory, which a snapshot lacks and a stop loses if it ends in a kill. A failure is only logged, because older
-// data is better than no snapshot. Attached databases have an append-only file.
+// SaveMemory makes a Redis or Valkey workload that is about to be stopped write its changes to its volume.
 func (m *Snapshotter) SaveMemory(ctx context.Context, w *fsm.Deployment) {
-	if w.DatabaseEngine() != fsm.EngineRedis || w.Attached != "" || !w.HasVolumes() {
-		return
-	}
-	limited, cancel := context.WithTimeout(ctx, saveTimeout)
-	defer cancel()
-	release, err := m.Switches.Shared(limited, w.Project, nil) // an import saves too, and fails if a save is running
-	if err != nil {
-		return
-	}
-	defer release()
-	server, err := dump.ServerOf(limited, w, m.Engine, io.Discard, m.Secrets.Env)
-	if err == nil {
-		err = server.SaveRedis(limited)
-	}
-	if err != nil && ctx.Err() == nil {
-		m.Logger.Warn("cannot save the changes that a database has only in memory", "project", w.Project, "service", w.Service, "error", err)
-	}
+	m.saveMemory(ctx, w, stopSaveTimeout, 0)
 }
 
-// saveMemories calls SaveMemory for the running workloads that mount one of the volumes.
+// saveMemories precedes a snapshot of the volumes.
 func (m *Snapshotter) saveMemories(ctx context.Context, project string, volumes []string) {
+	if len(volumes) == 0 {
+		return
+	}
 	s := m.Replica.State()
 	p := s.Project(project)
 	if p == nil {
@@ -45,7 +34,28 @@ func (m *Snapshotter) saveMemories(ctx context.Context, project string, volumes 
 	}
 	for _, w := range s.WorkloadsOn(p, m.Node) {
 		if !w.Stopped && slices.ContainsFunc(w.Spec.Container.Volumes, func(v fsm.Volume) bool { return slices.Contains(volumes, v.Name) }) {
-			m.SaveMemory(ctx, w)
+			m.saveMemory(ctx, w, snapshotSaveTimeout, snapshotSaveBytes)
 		}
+	}
+}
+
+// saveMemory does nothing unless w runs Redis or Valkey. With their default settings, these servers keep up to an hour of changes only in
+// memory, which a snapshot lacks and a stop loses if it ends in a kill. A failure is only logged, because older data is better than no
+// snapshot. Attached databases have an append-only file.
+func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, timeout time.Duration, maxBytes int) {
+	if w.DatabaseEngine() != fsm.EngineRedis || w.Attached != "" || !w.HasVolumes() {
+		return
+	}
+	if deadline, ok := ctx.Deadline(); ok { // a server that hangs must still be replaced
+		timeout = min(timeout, time.Until(deadline)/4)
+	}
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	server, err := dump.ServerOf(limited, w, m.Engine, io.Discard, m.Secrets.Env)
+	if err == nil {
+		err = server.SaveRedis(limited, maxBytes)
+	}
+	if err != nil && ctx.Err() == nil {
+		m.Logger.Warn("cannot save the changes that a database has only in memory", "project", w.Project, "service", w.Service, "error", err)
 	}
 }

@@ -22,7 +22,7 @@ config() { cli config get "$1" | sed -n 2p; }
 unset REDISCLI_AUTH VALKEYCLI_AUTH
 reply=$(cli ping)
 case $reply in NOAUTH*) export REDISCLI_AUTH="$password" VALKEYCLI_AUTH="$password" && reply=$(cli ping 2>/dev/null) ;; esac
-[ "$reply" = PONG ] || fail "$reply"
+case $reply in PONG | MISCONF*) ;; *) fail "$reply" ;; esac # after a failed save, the server still allows reads and another save
 
 step_shell() { exec "$flavor-cli" -p "$port" "$@"; }
 
@@ -97,14 +97,14 @@ step_flush() {
 	fi
 }
 
+# step_save <largest size in bytes, or 0>. It does not use BGSAVE, which needs more memory, and after a failure makes the server refuse writes.
 step_save() {
-	[ "$(info persistence aof_enabled)" = 0 ] && [ -n "$(config save)" ] || return 0
+	[ "$(info persistence aof_enabled)" = 0 ] || return 0
+	[ "$(cli config get save | tr -d '\n')" != save ] || return 0 # there are no save points
 	await_idle # a save that is running lacks the latest changes
 	[ "$(info persistence rdb_changes_since_last_save)" != 0 ] || return 0
-	reply=$(cli bgsave)
-	case $reply in *[Bb]ackground*) ;; *) fail "$reply" ;; esac
-	await_idle
-	[ "$(info persistence rdb_last_bgsave_status)" = ok ] || fail "the background save failed; see the server's log"
+	[ "$1" = 0 ] || [ "$(info memory used_memory)" -le "$1" ] || fail "the data is too large to be saved without a noticeable pause; set appendonly yes"
+	ok save
 }
 
 # The server refuses to detach while it loads data, and would stay read-only.
