@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -38,7 +39,8 @@ func TestARemovedNodeKeepsAContainerWithData(t *testing.T) {
 	if len(left) != 1 {
 		t.Fatalf("the removed node has left the containers %v", left)
 	}
-	if got := strings.Join(harness.DockerFields(t, "--host", engine, "cp", left[0]+":/app.sqlite", "-"), " "); !strings.Contains(got, "orders") {
-		t.Errorf("the kept container has %q", got)
+	extract := exec.Command("sh", "-c", `docker --host "$0" export "$1" | tar -xO app.sqlite`, engine, left[0])
+	if got, err := extract.Output(); err != nil || !strings.Contains(string(got), "orders") {
+		t.Errorf("the kept container has %q, %v", got, err)
 	}
 }

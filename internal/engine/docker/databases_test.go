@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -144,27 +145,59 @@ func TestDataOutsideVolumesIsReportedAndSaved(t *testing.T) {
 	if len(trash.saved) != 1 || !slices.Equal(trash.saved[0].Paths, paths) || !trash.saved[0].Incomplete {
 		t.Fatalf("the trash has %+v", trash.saved)
 	}
-	var exported bytes.Buffer
-	if err := e.ExportVolume(t.Context(), engine.VolumeRef{Project: d.Project, Name: trash.saved[0].Volume}, &exported); err != nil {
-		t.Fatal(err)
-	}
-	got := map[string]string{}
-	for r := tar.NewReader(&exported); ; {
-		h, err := r.Next()
-		if err != nil {
-			break
-		}
-		if content, _ := io.ReadAll(r); h.Typeflag == tar.TypeReg {
-			got[path.Clean(h.Name)] = string(content)
-		}
-	}
-	if !maps.Equal(got, want) {
+	if got := e.filesOf(t, d.Project, trash.saved[0].Volume); !maps.Equal(got, want) {
 		t.Errorf("the saved files are %q, want %q", got, want)
 	}
 
 	e.ensureApp(t, d, nil)
 	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil || len(trash.saved) != 1 {
 		t.Errorf("after removing a container without data, the trash has %+v: %v", trash.saved, err)
+	}
+}
+
+// Docker then reports every file of the container as missing.
+func TestDataIsSavedIfTheSourceOfAMountIsMissing(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	bin, err := wholeBinary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	e, host := open(t, func(c *engine.Config) { c.Binary = bin }), t.TempDir()
+	d := e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}}, func(s *fsm.Spec) {
+		s.Container.Compose = &fsm.Compose{Mounts: []fsm.Mount{{Type: fsm.MountHost, Source: host, Target: "/host"}}}
+	})
+	trash := &recordingTrash{d: d}
+	e.Config.Trash = trash
+	id := e.ensureApp(t, d, nil).Container
+	want := map[string]string{"shop.db": sqliteFile, "srv/uploads/2026/cat.jpg": "cat"}
+	e.writeFiles(t, d, want)
+	e.writeFiles(t, d, map[string]string{"srv/gone-journal": ""})
+	dockertest.Stop(t, "", id)
+	if err := errors.Join(os.Remove(host), e.StopContainer(t.Context(), d.Project, d.ID, 0)); err != nil || len(trash.saved) != 1 {
+		t.Fatalf("got %v, and the trash has %+v", err, trash.saved)
+	}
+	if got := e.filesOf(t, d.Project, trash.saved[0].Volume); !maps.Equal(got, want) {
+		t.Errorf("the saved files are %q, want %q", got, want)
+	}
+}
+
+// filesOf returns the content of a volume's regular files, by path.
+func (e *Engine) filesOf(t *testing.T, project, volume string) map[string]string {
+	t.Helper()
+	var exported bytes.Buffer
+	if err := e.ExportVolume(t.Context(), engine.VolumeRef{Project: project, Name: volume}, &exported); err != nil {
+		t.Fatal(err)
+	}
+	files := map[string]string{}
+	for r := tar.NewReader(&exported); ; {
+		h, err := r.Next()
+		if err != nil {
+			return files
+		}
+		if content, _ := io.ReadAll(r); h.Typeflag == tar.TypeReg {
+			files[path.Clean(h.Name)] = string(content)
+		}
 	}
 }
 

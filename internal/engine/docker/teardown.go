@@ -56,7 +56,7 @@ func (e *Engine) TakeDown(ctx context.Context, which []inventory.Belonging) (gon
 		} else if len(kept[i]) > 0 {
 			e.Config.Logger.Warn("keeping a stopped container, because it has databases or uploads outside its volumes", "engine", e.Host(),
 				"project", c.Labels[daemon.LabelProject], "container", daemon.NameOf(c), "paths", kept[i][:min(len(kept[i]), 10)],
-				"next", "copy them with docker cp, and then remove it with docker rm")
+				"next", "extract them from the output of docker export, and then remove the container with docker rm")
 		} else {
 			gone = append(gone, daemon.NameOf(c))
 		}

@@ -3,6 +3,7 @@ package containers
 import (
 	"archive/tar"
 	"context"
+	"errors"
 	"io"
 	"path"
 	"regexp"
@@ -171,13 +172,15 @@ func genericExtension(name string) int { return strings.Count(path.Ext(name), ".
 // isSQLite reports whether a file in a container starts with SQLite's header. A missing file does not.
 func (sv *Supervisor) isSQLite(ctx context.Context, id, name string) (is bool, err error) {
 	err = sv.Call(ctx, "read a file in container "+id, func(ctx context.Context) error {
-		r, _, err := sv.API.CopyFromContainer(ctx, id, name)
+		r, err := sv.readPath(ctx, id, name)
 		if err != nil {
 			return err
 		}
 		defer r.Close()
 		archive := tar.NewReader(r)
-		if _, err := archive.Next(); err != nil {
+		if _, err := archive.Next(); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
 			return err
 		}
 		header, err := io.ReadAll(io.LimitReader(archive, int64(len(sqliteHeader))))

@@ -150,7 +150,7 @@ func (sv *Supervisor) packPath(ctx context.Context, id, root string, a *dataArch
 	if a.expired() {
 		return nil
 	}
-	r, _, err := sv.API.CopyFromContainer(ctx, id, root)
+	r, err := sv.readPath(ctx, id, root)
 	if cerrdefs.IsNotFound(err) {
 		return nil
 	}
