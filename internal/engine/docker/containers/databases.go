@@ -13,6 +13,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
+	"kontiki/errs"
 	"kontiki/internal/engine/docker/daemon"
 )
 
@@ -99,6 +100,9 @@ func (sv *Supervisor) findData(ctx context.Context, id string, deadline time.Tim
 			break
 		}
 		is, err := sv.isSQLite(ctx, id, name)
+		if errs.CodeOf(err) == errs.DockerTimeout && !c.State.Running && ctx.Err() == nil { // the export of a large image; see readPath
+			is, err = true, nil
+		}
 		if err != nil {
 			return data, err
 		}

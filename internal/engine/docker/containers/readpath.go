@@ -7,16 +7,14 @@ import (
 	"io"
 	"path"
 	"strings"
-
-	cerrdefs "github.com/containerd/errdefs"
 )
 
-// readPath returns an archive of a path in a container, as CopyFromContainer does. That call reports every path as missing if the source
-// of a bind mount is, as the guard's marker is after a reboot. readPath then reads an export of the container, which needs no mounts; the
-// archive of a missing path is empty in that case.
+// readPath returns an archive of a path in a container, as CopyFromContainer does. That call fails if one of the container's mounts does,
+// as with an unreachable NFS server, and reports every path as missing if the source of a bind mount is, as the guard's marker is after a
+// reboot. readPath then reads an export of the container, which is slow but needs no mounts. The archive of a missing path is then empty.
 func (sv *Supervisor) readPath(ctx context.Context, id, root string) (io.ReadCloser, error) {
 	r, _, err := sv.API.CopyFromContainer(ctx, id, root)
-	if !cerrdefs.IsNotFound(err) {
+	if err == nil || ctx.Err() != nil {
 		return r, err
 	}
 	if _, failed := sv.API.ContainerStatPath(ctx, id, "/"); failed == nil {

@@ -114,7 +114,10 @@ func (sv *Supervisor) packData(ctx context.Context, id string, data writtenData,
 		return err
 	}
 	for _, name := range data.databases {
-		for _, root := range databaseParts(name) {
+		for i, root := range databaseParts(name) {
+			if i > 0 && !data.wrote(root) { // reading a missing file may require an export
+				continue
+			}
 			if err := sv.packPath(ctx, id, root, a, func(name string) bool { return !data.mounted(name) }); err != nil {
 				return err
 			}

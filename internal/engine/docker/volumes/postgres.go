@@ -138,11 +138,13 @@ func (vm *Manager) HasDatabase(ctx context.Context, project, name, dir string) (
 	h := Copier(project, helperInstall, mount.Mount{Type: mount.TypeVolume, Source: dataOf(*data), Target: volumesMount, ReadOnly: true, VolumeOptions: &mount.VolumeOptions{NoCopy: true}})
 	h.Purpose = "look for a database"
 	err = vm.toolbox.WithHelper(ctx, h, func(id string) error { // the container is never started
-		return daemon.IgnoreNotFound(vm.Call(ctx, "look for a database in volume "+name, func(ctx context.Context) error {
+		return vm.Call(ctx, "look for a database in volume "+name, func(ctx context.Context) error {
 			_, err := vm.API.ContainerStatPath(ctx, id, path.Join(volumesMount, dir, "PG_VERSION"))
-			found = err == nil
+			if found = err == nil; cerrdefs.IsNotFound(err) {
+				_, err = vm.API.ContainerStatPath(ctx, id, volumesMount) // fails if it was the container that was not found
+			}
 			return err
-		}))
+		})
 	})
 	return found, err
 }
