@@ -103,7 +103,7 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 // saveMemory precedes the planned stop of a deployment's container. A Redis server saves its data when it stops, but the grace period may be
 // too short for that, and a shell does not pass the signal on. d may be nil.
 func (a *Agent) saveMemory(ctx context.Context, d *fsm.Deployment) {
-	if d == nil || a.cfg.Apps.SaveMemory == nil || d.DatabaseEngine() != fsm.EngineRedis {
+	if d == nil || a.cfg.Apps.SaveMemory == nil || !keepsDataInMemory(d) {
 		return
 	}
 	all, _ := a.cfg.Apps.Containers.Containers(ctx, d.Project) // the stop reports an engine that fails
@@ -111,6 +111,8 @@ func (a *Agent) saveMemory(ctx context.Context, d *fsm.Deployment) {
 		a.cfg.Apps.SaveMemory(ctx, d)
 	}
 }
+
+func keepsDataInMemory(w *fsm.Deployment) bool { return w.DatabaseEngine() == fsm.EngineRedis }
 
 // hasEngine reports whether this node has a Docker engine. Without an engine it has no containers or images.
 func (a *Agent) hasEngine() bool {
@@ -256,6 +258,7 @@ func (a *Agent) stopDeleted(ctx context.Context, project string, slots *lock.Sem
 				return err
 			}
 		}
+		a.saveMemory(ctx, order.inMemory[id]) // the volume can be restored from the trash
 		if err := a.cfg.Apps.Containers.StopContainer(ctx, project, id, engine.OwnGrace); err != nil {
 			return fmt.Errorf("failed to remove the container of deployment %s: %w", id, err)
 		}

@@ -107,8 +107,9 @@ type stopOrder struct {
 
 // shutdown describes how a project's services stop.
 type shutdown struct {
-	services []fsm.Member  // in start order
-	limit    time.Duration // how long they may take to stop, one after another
+	services []fsm.Member               // in start order
+	limit    time.Duration              // how long they may take to stop, one after another
+	inMemory map[string]*fsm.Deployment // by ID, the workloads whose memory is saved first
 }
 
 // releaseTime is how long a node may take to release the address of a container that it has removed.
@@ -116,12 +117,17 @@ const releaseTime = 5 * time.Second
 
 // note records the services of an active deployment.
 func (o *stopOrder) note(s *fsm.State, d *fsm.Deployment) {
-	sh := shutdown{services: fsm.StartOrder(d.AllServices())}
+	sh := shutdown{services: fsm.StartOrder(d.AllServices()), inMemory: map[string]*fsm.Deployment{}}
 	for _, m := range sh.services {
 		for _, id := range m.Children() {
 			if w := s.Deployment(id); w != nil {
 				sh.limit += stopTime(w) + releaseTime
 			}
+		}
+	}
+	for _, w := range s.Workloads(d) {
+		if keepsDataInMemory(w) {
+			sh.inMemory[w.ID] = w
 		}
 	}
 	o.mu.Lock()

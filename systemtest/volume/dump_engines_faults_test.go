@@ -196,13 +196,14 @@ func TestRedisDumpsAndImports(t *testing.T) {
 			const ready = "redis-cli -p 7000 ping | grep NOAUTH"
 			s := startDumpServer(t, fsm.EngineRedis, "redis", ready, []string{"SECRET=hunter2"}, command...)
 			s.ask(t, "SET a 1\nHSET h f v\nSET expiring 1 EX 9999\nSELECT 3\nRPUSH l x y\n")
-			if err := s.SaveRedis(t.Context(), 1); (err == nil) != (name == "append-only") {
-				t.Errorf("a save with a limit of one byte returned %v", err)
+			for key, maxBytes := range map[string]int{"background": 1, "blocking": 0} {
+				s.ask(t, "SET "+key+" 1")
+				if err := s.SaveRedis(t.Context(), maxBytes); err != nil {
+					t.Error(err)
+				}
+				s.sh(t, "grep -rq "+key+" .")
+				s.ask(t, "DEL "+key)
 			}
-			if err := s.SaveRedis(t.Context(), 0); err != nil {
-				t.Error(err)
-			}
-			s.sh(t, "grep -rq expiring .")
 			own := s.dump(t)
 			s.ask(t, "SET a 2\nSET later 1\nCONFIG SET masterauth kept")
 			s.refuses(t, own[:len(own)-12], "the file is incomplete")

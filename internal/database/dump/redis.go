@@ -39,7 +39,7 @@ func (r redis) activate(ctx context.Context) error {
 }
 
 // SaveRedis makes a Redis or Valkey server write its dump file, if it has save points, unsaved changes and no append-only file. Its
-// clients wait meanwhile, so it fails if the server uses more than maxBytes of memory, unless that is 0.
+// clients wait meanwhile, unless the server uses more than maxBytes of memory and that is not 0.
 func (s Server) SaveRedis(ctx context.Context, maxBytes int) error {
 	return s.run(ctx, step{name: "save", args: []string{strconv.Itoa(maxBytes)}, what: "write the current data to disk"})
 }

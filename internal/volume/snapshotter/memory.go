@@ -10,16 +10,15 @@ import (
 	"kontiki/internal/database/dump"
 )
 
-// The limits of a save. One before a snapshot must be short, because the server's clients wait for it.
 const (
-	stopSaveTimeout     = 2 * time.Minute
-	snapshotSaveTimeout = 30 * time.Second
-	snapshotSaveBytes   = 256 << 20
+	saveTimeout = 2 * time.Minute
+	// blockingSaveBytes is the largest server whose clients wait for the save before a snapshot.
+	blockingSaveBytes = 256 << 20
 )
 
 // SaveMemory makes a Redis or Valkey workload that is about to be stopped write its changes to its volume.
 func (m *Snapshotter) SaveMemory(ctx context.Context, w *fsm.Deployment) {
-	m.saveMemory(ctx, w, stopSaveTimeout, 0)
+	m.saveMemory(ctx, w, 0)
 }
 
 // saveMemories precedes a snapshot of the volumes.
@@ -34,7 +33,7 @@ func (m *Snapshotter) saveMemories(ctx context.Context, project string, volumes 
 	}
 	for _, w := range s.WorkloadsOn(p, m.Node) {
 		if !w.Stopped && slices.ContainsFunc(w.Spec.Container.Volumes, func(v fsm.Volume) bool { return slices.Contains(volumes, v.Name) }) {
-			m.saveMemory(ctx, w, snapshotSaveTimeout, snapshotSaveBytes)
+			m.saveMemory(ctx, w, blockingSaveBytes)
 		}
 	}
 }
@@ -42,10 +41,11 @@ func (m *Snapshotter) saveMemories(ctx context.Context, project string, volumes 
 // saveMemory does nothing unless w runs Redis or Valkey. With their default settings, these servers keep up to an hour of changes only in
 // memory, which a snapshot lacks and a stop loses if it ends in a kill. A failure is only logged, because older data is better than no
 // snapshot. Attached databases have an append-only file.
-func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, timeout time.Duration, maxBytes int) {
+func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, maxBytes int) {
 	if w.DatabaseEngine() != fsm.EngineRedis || w.Attached != "" || !w.HasVolumes() {
 		return
 	}
+	timeout := saveTimeout
 	if deadline, ok := ctx.Deadline(); ok { // a server that hangs must still be replaced
 		timeout = min(timeout, time.Until(deadline)/4)
 	}

@@ -97,14 +97,21 @@ step_flush() {
 	fi
 }
 
-# step_save <largest size in bytes, or 0>. It does not use BGSAVE, which needs more memory, and after a failure makes the server refuse writes.
+# step_save <largest size in bytes for which clients may wait, or 0>. It prefers SAVE, because BGSAVE needs more memory, and after a failure
+# makes the server refuse writes. The server would run BGSAVE at its next save point anyway.
 step_save() {
 	[ "$(info persistence aof_enabled)" = 0 ] || return 0
 	[ "$(cli config get save | tr -d '\n')" != save ] || return 0 # there are no save points
 	await_idle # a save that is running lacks the latest changes
 	[ "$(info persistence rdb_changes_since_last_save)" != 0 ] || return 0
-	[ "$1" = 0 ] || [ "$(info memory used_memory)" -le "$1" ] || fail "the data is too large to be saved without a noticeable pause; set appendonly yes"
-	ok save
+	if [ "$1" = 0 ] || [ "$(info memory used_memory)" -le "$1" ]; then
+		ok save
+		return
+	fi
+	reply=$(cli bgsave)
+	case $reply in 'Background saving started'* | *'already in progress'*) ;; *) fail "$reply" ;; esac
+	await_idle
+	[ "$(info persistence rdb_last_bgsave_status)" = ok ] || fail "the background save failed; see the server's log"
 }
 
 # The server refuses to detach while it loads data, and would stay read-only.
