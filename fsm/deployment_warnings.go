@@ -9,6 +9,9 @@ import (
 // MetadataVolumeWarning is the key in Deployment.PhaseMetadata for a warning about data that the deployment does not keep or mount.
 const MetadataVolumeWarning = "volume_warning"
 
+// MetadataStopWarning is the key in Deployment.PhaseMetadata that says that the container which had the volumes before was killed.
+const MetadataStopWarning = "stop_warning"
+
 // MetadataSourceWarnings returns the keys in Deployment.PhaseMetadata for the warnings about the source. Each has as many as fit.
 func MetadataSourceWarnings() []string {
 	keys := []string{"warning"}
@@ -20,7 +23,7 @@ func MetadataSourceWarnings() []string {
 
 // Warnings returns the warnings that the deployment's steps have reported. For those of its services, use State.WithServices first.
 func (d *Deployment) Warnings() (out []string) {
-	for _, key := range slices.Concat(MetadataSourceWarnings(), []string{MetadataVolumeWarning, MetadataSnapshotWarning, MetadataDatabaseWarning}) {
+	for _, key := range slices.Concat(MetadataSourceWarnings(), []string{MetadataVolumeWarning, MetadataSnapshotWarning, MetadataDatabaseWarning, MetadataStopWarning}) {
 		if text := d.PhaseMetadata[key]; text != "" {
 			out = append(out, strings.TrimSuffix(text, "; …"))
 		}

@@ -53,7 +53,7 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 			status.Primary = g.PrimaryNode()
 		}
 		c.Services = append(c.Services, status)
-		for _, key := range []string{MetadataSnapshot, MetadataSnapshotWarning, MetadataDatabaseWarning, MetadataVolumeWarning, MetadataConversion} {
+		for _, key := range []string{MetadataSnapshot, MetadataSnapshotWarning, MetadataDatabaseWarning, MetadataVolumeWarning, MetadataStopWarning, MetadataConversion} {
 			text, earlier := w.PhaseMetadata[key], c.PhaseMetadata[key]
 			if text == "" || w.Number != d.Number || strings.Contains(earlier, text) {
 				continue

@@ -10,6 +10,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 )
 
 // errReplaced is returned for a container that must not start because another deployment replaces it.
@@ -247,7 +248,11 @@ func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog)
 		if deadline, ok := ctx.Deadline(); ok && other != nil && other.Service == d.Service {
 			grace = max(grace, min(a.graceOf(d), time.Until(deadline)/3))
 		}
-		if err := a.stopApp(ctx, d.Project, c.Deployment, other, grace); err != nil {
+		killed := func() {
+			log.warn(fsm.MetadataStopWarning, fmt.Sprintf("the previous container did not stop within %s and was killed, so it could not save data that it had only in "+
+				"memory. If a shell starts the program, start it with exec. If it needs more time, raise stop_grace or stop_grace_period", grace.Round(time.Second)))
+		}
+		if err := a.stopApp(engine.OnKill(ctx, killed), d.Project, c.Deployment, other, grace); err != nil {
 			return fmt.Errorf("failed to stop the container of deployment %s: %w", c.Deployment, err)
 		}
 		if err := fault.Point("agent.container.stop.after"); err != nil {

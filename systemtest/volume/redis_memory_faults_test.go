@@ -59,4 +59,11 @@ volumes: {data: {}}
 	}
 	a.CLI(t, "volume", "restore", "shop", "--snapshot", fmt.Sprint(number), "--yes")
 	ask("GET v", "snapshot")
+	u.Launch(t, nil, "restart shop").Exits(t, 0, "did not stop within 2s and was killed")
+
+	ask("SET v deleted", "OK")
+	a.CLI(t, "projects", "delete", "shop", "--yes")
+	a.CLI(t, "volume", "trash", "restore", "--project", "shop", "--yes")
+	a.AwaitStatus(t, a.Start(t, "deploy", a.Dir), fsm.StatusActive)
+	ask("GET v", "deleted")
 }

@@ -14,6 +14,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 )
 
@@ -236,6 +237,9 @@ func (sv *Supervisor) stopAndRemove(ctx context.Context, p daemon.Part, id strin
 	})
 }
 
+// exitKilled is the exit code after SIGKILL.
+const exitKilled = 137
+
 // stop stops a container within grace.
 func (sv *Supervisor) stop(ctx context.Context, id string, grace time.Duration) error {
 	if deadline, interrupted := sv.stopping.Load(id); interrupted { // many programs exit at once on a second signal
@@ -251,10 +255,13 @@ func (sv *Supervisor) stop(ctx context.Context, id string, grace time.Duration) 
 	err := daemon.CallWithin(ctx, sv.Limits.Call+grace, "stop container "+id, func(ctx context.Context) error {
 		return sv.API.ContainerStop(ctx, id, container.StopOptions{Timeout: &seconds})
 	})
-	if err == nil && grace > time.Second && time.Since(began) >= grace {
-		sv.Config.Logger.Warn("a container did not stop within its grace period and was probably killed, which loses unsaved data", "container", id, "grace", grace)
-	}
 	sv.inspections.forget(id) // the event may arrive after the next check
+	if err == nil && grace > time.Second && time.Since(began) >= grace {
+		if c, err := sv.InspectContainer(ctx, id); err == nil && c.State.ExitCode == exitKilled { // otherwise the engine was slow
+			sv.Config.Logger.Warn("a container did not stop within its grace period and was killed, which loses unsaved data", "container", id, "grace", grace)
+			engine.Killed(ctx)
+		}
+	}
 	if err == nil || cerrdefs.IsNotFound(err) {
 		sv.stopping.Delete(id)
 	} else if ctx.Err() != nil {
