@@ -88,7 +88,7 @@ func (sv *Supervisor) findData(ctx context.Context, id string, deadline time.Tim
 	}
 	for _, change := range changes {
 		// The engine lists a mount point as added.
-		if change.Kind != container.ChangeDelete && !data.mounted(change.Path) && !inDirectory(change.Path, temporaryDirs) {
+		if change.Kind != container.ChangeDelete && !data.mounted(change.Path) && (!inDirectory(change.Path, temporaryDirs) || inTemporaryStore(change.Path)) {
 			data.written = append(data.written, change.Path)
 		}
 	}
@@ -149,10 +149,15 @@ func uploadDirectories(written []string) (found []string) {
 
 // databaseCandidates returns the data files of database servers, and the files that may be SQLite databases.
 func databaseCandidates(written []string) (servers, suspects []string) {
+	dirs := map[string]bool{}
 	for _, name := range written {
 		base, ext := path.Base(name), strings.ToLower(path.Ext(name))
-		switch {
-		case base == "pg_control", base == "ibdata1", base == "WiredTiger.wt", base == "dump.rdb", base == "appendonly.aof.manifest", strings.HasSuffix(base, ".mv.db"):
+		switch dir, marks := dataDirectory(name); {
+		case marks:
+			if !dirs[dir] {
+				dirs[dir], servers = true, append(servers, name)
+			}
+		case base == "dump.rdb", base == "appendonly.aof", base == "data.mdb", strings.HasSuffix(base, ".mv.db"):
 			servers = append(servers, name)
 		case strings.HasSuffix(name, "-wal"), strings.HasSuffix(name, "-journal"): // a database of any name, which may be unchanged itself
 			suspects = append(suspects, name[:strings.LastIndex(name, "-")])

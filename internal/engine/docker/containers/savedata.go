@@ -135,15 +135,8 @@ func (sv *Supervisor) packData(ctx context.Context, id string, data writtenData,
 
 // databaseParts returns the files or the directory that make up the database that findData has named.
 func databaseParts(name string) []string {
-	dir := path.Dir(name)
-	switch path.Base(name) {
-	case "pg_control":
-		dir = path.Dir(dir)
-		fallthrough
-	case "ibdata1", "WiredTiger.wt", "appendonly.aof.manifest":
-		if dir != "/" {
-			return []string{dir}
-		}
+	if dir, ok := dataDirectory(name); ok && dir != "/" {
+		return []string{dir}
 	}
 	return []string{name, name + "-wal", name + "-journal", name + "-shm"}
 }
