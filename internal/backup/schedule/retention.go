@@ -52,6 +52,7 @@ func expired(sorted []*fsm.Backup, limit, reserved int) []*fsm.Backup {
 	keepNewest(func(*fsm.Backup) bool { return true })
 	keepNewest(func(b *fsm.Backup) bool { return b.Missing == 0 })
 	keepNewest(func(b *fsm.Backup) bool { return b.Missing == 0 && !omitsVolumes(b) })
+	keepNewest(func(b *fsm.Backup) bool { return !omitsVolumes(b) })
 	keepNewest(listsAllVolumes)
 	scheduled := slices.DeleteFunc(slices.Clone(sorted), func(b *fsm.Backup) bool { return b.Asked != "" })
 	for _, b := range scheduled[max(0, len(scheduled)-reserved):] {

@@ -76,6 +76,17 @@ func TestABackupWithoutVolumesDoesNotDisplaceTheirLastCopy(t *testing.T) {
 	}
 }
 
+func TestABackupWithoutVolumesDoesNotDisplaceAnIncompleteOne(t *testing.T) {
+	r, now := newRig(t, func(s *fsm.Settings) { s.BackupKeep = 1 }), fsm.Now()
+	for i, lacks := range []string{"the volumes of project files on node n1: unreachable", "the data of the volumes of files, shop"} {
+		id := fsm.NewID()
+		r.Must(t, fsm.BackupOrder{ID: id, At: now, Node: "n1", Attempt: 1}, fsm.BackupReport{ID: id, Attempt: 1, At: now, Size: 10, Digest: digest, Missing: 1 - i, Lacks: lacks})
+	}
+	if o := schedule.Plan(r.State(), now, never); o != nil {
+		t.Errorf("the order is %+v", o)
+	}
+}
+
 func TestRetentionFreesSpaceForAFailingOrOverdueBackup(t *testing.T) {
 	for _, failing := range []bool{false, true} {
 		r, now := newRig(t, func(s *fsm.Settings) { s.BackupKeep = 1 }), fsm.Now()
