@@ -95,7 +95,8 @@ func (d *Deployment) keepProtection(p *Project, live *Deployment) {
 	switch {
 	case live.Spec.Snapshots.Enabled():
 	case p.SnapshotsByDefault(live.Spec) && !d.Spec.Snapshots.Enabled():
-	default:
+	default: // d keeps a schedule that live lacks, but a failover can lose data
+		d.Spec.Failover = live.Spec.Failover
 		return
 	}
 	if live.Spec.Failover.Enabled() {

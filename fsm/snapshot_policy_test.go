@@ -101,6 +101,7 @@ func TestRollbackKeepsProtection(t *testing.T) {
 		"to a hook":             {fsm.Level9, hooked, failover, failover},
 		"default to off":        {fsm.Level9, off, api.Spec{}, api.Spec{}},
 		"off to a schedule":     {fsm.Level9, slow, off, slow},
+		"off to failover":       {fsm.Level9, failover, off, api.Spec{Snapshots: failover.Snapshots}},
 		"level 8":               {fsm.Level8, api.Spec{}, failover, api.Spec{}},
 	} {
 		l := newPolicyLog(t, c.level)
