@@ -57,6 +57,13 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 			out = append(out, "volume "+r.Name+": "+warning)
 		}
 	}
+	if chosen := s.VolumeSnapshot(p.Name, source.Snapshot); chosen != nil && !source.Backup {
+		db := p.VolumeWriters[r.Name]
+		if conflict := chosen.WrittenBy[r.Name].ConflictWith(db); conflict != "" && db.Declared {
+			out = append(out, "volume "+r.Name+": "+conflict+". It is restored only while the database is stopped (kontiki stop "+p.Name+
+				"). Then deploy the database with the image that wrote the data")
+		}
+	}
 	v := s.LatestSnapshotAnywhere(p.Name, r.Name, r.Node)
 	if v != nil && !s.VolumeInUse(p.Name, r.Name) && v.WrittenBy[r.Name].AddCommand(p.Name, r.Name) != "" {
 		out = append(out, "volume "+r.Name+": no restored deployment uses its database. Once the volume is restored, start it with "+v.WrittenBy[r.Name].AddCommand(p.Name, r.Name))

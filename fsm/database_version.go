@@ -146,7 +146,7 @@ func (s *State) checkPostgresData(w *Deployment) *errs.Error {
 	major := s.MajorVersionChange(w)
 	change := cmp.Or(major, s.DistributionChange(w))
 	if change == "" {
-		return nil
+		return s.checkUnusedData(w)
 	}
 	if w.Attached != "" {
 		return s.refuseUpgrade(w, change)

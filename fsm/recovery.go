@@ -153,6 +153,9 @@ func (s *State) PlanRecovery(p *Project, missing VolumeRecord) (plan RecoveryPla
 		}
 	}
 	if v := s.VolumeSnapshot(p.Name, r.Snapshot); v != nil {
+		if err := s.checkRecoverable(v, r.Volumes); err != nil {
+			return plan, err
+		}
 		r.Replays = s.PlanAllReplays(v, r.Volumes)
 	}
 	if s.Node(missing.Node) != nil {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -112,7 +113,8 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 			f.NotReplayed = append(f.NotReplayed, name)
 		}
 		if db, _ := s.checkWriter(p.Name, name, f.Snapshot.WrittenBy[name]); db != nil {
-			f.OtherImage = fmt.Sprintf("the database in snapshot %d was written by %s, and %s cannot safely open it", f.Snapshot.Number, f.Snapshot.WrittenBy[name].Image, db.Source.Image.Reference)
+			f.OtherImage = fmt.Sprintf("the database in snapshot %d was written by %s, and %s cannot safely open it", f.Snapshot.Number,
+				cmp.Or(f.Snapshot.WrittenBy[name].Image, "another image"), cmp.Or(db.Source.Image, &Image{Reference: "the current image"}).Reference)
 		}
 	}
 	if snapshot == 0 && s.Has(feature.PlanDigests) {

@@ -46,6 +46,14 @@ func (w VolumeWriter) build() postgresBuild {
 	return postgresBuild{cmp.Or(w.Major, tag.major), cmp.Or(w.Distribution, tag.distribution)}
 }
 
+// describe names the image, or its properties if the project has built it.
+func (w VolumeWriter) describe() string {
+	if w.Image != "" {
+		return "the image " + w.Image
+	}
+	return strings.TrimSuffix("an image with PostgreSQL "+w.Major+" on "+w.Distribution, " on ")
+}
+
 // setWriter records the database that wrote a volume. It modifies p, but not the map that p shares.
 func (p *Project) setWriter(volume string, w VolumeWriter) {
 	writers := map[string]VolumeWriter{}
@@ -184,7 +192,7 @@ func (w VolumeWriter) buildConflict(engine DatabaseEngine, image *Image, now pos
 
 // ConflictWith describes why the database that ran later cannot safely open w's data. It returns "" if it can, or if that is unknown.
 func (w VolumeWriter) ConflictWith(later VolumeWriter) string {
-	if later.Image == "" {
+	if later.Image == "" && later.Major == "" {
 		return ""
 	}
 	return w.buildConflict(later.Engine, &Image{Reference: later.Image}, later.build())
@@ -196,7 +204,7 @@ func (s *State) checkWriter(project, volume string, w VolumeWriter) (*Deployment
 		if !db.opens(volume) {
 			continue
 		}
-		if conflict := w.buildConflict(db.Engine, db.Workload.Source.Image, db.Workload.postgresBuild()); conflict != "" {
+		if conflict := w.buildConflict(db.Engine, cmp.Or(db.Workload.Source.Image, &Image{}), db.Workload.postgresBuild()); conflict != "" {
 			return db.Workload, errs.New(errs.Conflict, "cannot restore volume %s of the database %s: %s", volume, cmp.Or(db.Service, project), conflict)
 		}
 	}
@@ -210,14 +218,52 @@ func (s *State) checkRestorable(project, volume string, w VolumeWriter, elsewher
 	case err == nil:
 		return nil
 	case db.Attached == "":
-		return err.WithHint("run `kontiki stop %[1]s`, restore the data, and deploy the database with the image %[2]s. "+
-			"If that deployment is refused, run `kontiki volume accept-change %[1]s` and deploy again", project, w.Image)
+		return err.WithHint("run `kontiki stop %[1]s`, restore the data, and deploy the database with %[2]s. "+
+			"If that deployment is refused, run `kontiki volume accept-change %[1]s` and deploy again", project, w.describe())
 	case s.hasOneService(project):
 		return err.WithHint(hint+"run `%s --image %s`, and %s", db.addCommand("<other-project>", w.Engine), w.Image, elsewhere)
 	default:
 		return err.WithHint(hint+"run `kontiki db remove %s %s` and `%s --image %s` first, or add that database to another project and %s",
 			project, db.Service, db.addCommand(project, w.Engine), w.Image, elsewhere)
 	}
+}
+
+// checkRecoverable returns an error if a database of the project's source would start on the snapshot's data, and cannot safely open it.
+// A restored deployment can be older than its data. The message includes the steps, because it is shown without a hint.
+func (s *State) checkRecoverable(v *VolumeSnapshot, volumes []string) error {
+	for _, name := range volumes {
+		if db, err := s.checkWriter(v.Project, name, v.WrittenBy[name]); err != nil && db.Attached == "" {
+			return errs.New(errs.Conflict, "%s. Run `kontiki stop %s`, which lets the restore continue, and then deploy the database with %s",
+				err.Message, v.Project, v.WrittenBy[name].describe())
+		}
+	}
+	return nil
+}
+
+// checkUnusedData returns an error if w would open PostgreSQL's data with another C library, and no live service has that data, as
+// after a restore from the trash. checkPostgresData covers the data of live services.
+func (s *State) checkUnusedData(w *Deployment) *errs.Error {
+	p, next := s.Project(w.Project), w.postgresBuild()
+	if w.Attached != "" || w.OneShot || w.Preview || next.major == "" {
+		return nil
+	}
+	for _, r := range p.Volumes {
+		writer := cmp.Or(s.restoredWriter(p, r), p.VolumeWriters[r.Name])
+		live := slices.ContainsFunc(s.ActiveWorkloads(p), func(live *Deployment) bool { return live.mounts(r.Name) })
+		if was := writer.build(); !live && was.sortsDifferently(next) && w.mountsDataDirectory(r.Name, EnginePostgres) {
+			return errs.New(errs.Conflict, "volume %q holds the indexes of PostgreSQL on %s, and PostgreSQL on %s may sort text differently", r.Name, was.distribution, next.distribution).
+				WithField("image").WithHint("deploy the database with %s first, and change its image in a second deployment. If you do not need the data, run: kontiki volume delete %s %s",
+				writer.describe(), p.Name, r.Name)
+		}
+	}
+	return nil
+}
+
+// mountsDataDirectory reports whether d mounts the volume for writing, at or below the engine's data directory.
+func (d *Deployment) mountsDataDirectory(volume string, engine DatabaseEngine) bool {
+	return slices.ContainsFunc(d.Spec.Container.Volumes, func(v Volume) bool {
+		return v.Name == volume && !v.ReadOnly && strings.HasPrefix(v.Path+"/", dataDirectories[engine]+"/")
+	})
 }
 
 // opens reports whether the database's current image would open a volume after a restore. A database of the project's source may
@@ -227,9 +273,7 @@ func (db Database) opens(volume string) bool {
 	if db.Attached {
 		return w.mounts(volume)
 	}
-	return !w.Stopped && w.Source.Image != nil && slices.ContainsFunc(w.Spec.Container.Volumes, func(v Volume) bool {
-		return v.Name == volume && strings.HasPrefix(v.Path+"/", dataDirectories[db.Engine]+"/")
-	})
+	return !w.Stopped && w.mountsDataDirectory(volume, db.Engine)
 }
 
 // OpenedBy returns the writer of a volume whose data a live database would open after a restore, or the zero value.

@@ -1,8 +1,11 @@
 package fsm_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
@@ -27,12 +30,7 @@ func TestUpgradeDerivesVolumeWriters(t *testing.T) {
 }
 
 func TestAnImportChecksAndRecordsItsWriter(t *testing.T) {
-	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
-	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
-	db := fsmtest.Service("postgres", "postgres:17-bookworm")
-	db.Image = &fsm.Image{Reference: "postgres:17-bookworm"}
-	db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}}
-	l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), db)
+	l := newPostgresLog(t, postgresService("postgres:17-bookworm"))
 	from := func(engine fsm.DatabaseEngine, image string) fsm.VolumeImport {
 		b := importOf("db", "data")
 		b.WrittenBy = fsm.VolumeWriter{Engine: engine, Image: image}
@@ -49,4 +47,65 @@ func TestAnImportChecksAndRecordsItsWriter(t *testing.T) {
 	if w := l.project().VolumeWriters["data"]; w.Image != "postgres:16-bookworm" || !w.Restored {
 		t.Errorf("the writer is %+v", w)
 	}
+}
+
+func postgresService(image string) fsm.Service {
+	db := fsmtest.Service("postgres", image)
+	db.Image = &fsm.Image{Reference: image}
+	db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}}
+	return db
+}
+
+// newPostgresLog returns a log at level 9 in which the project "db" runs db.
+func newPostgresLog(t *testing.T, db fsm.Service) snapshotLog {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), db)
+	return l
+}
+
+// A backup's deployment can be older than the snapshot that its volume is recovered from.
+func TestARecoveryDoesNotStartADatabaseOnAnotherImagesData(t *testing.T) {
+	for image, waits := range map[string]bool{"postgres:17.2-bookworm": false, "postgres:17-trixie": true} {
+		l := newPostgresLog(t, postgresService("postgres:17-bookworm"))
+		b, snapshots := l.exportAndDelete(), catalogOf(2000)
+		snapshots.Snapshots[0].WrittenBy = map[string]fsm.VolumeWriter{"data": {Engine: fsm.EnginePostgres, Image: image, Declared: true}}
+		b.Snapshots = &snapshots
+		l.Must(t, b)
+		problem, warnings := l.State().RecoveryProblem(l.project(), l.project().Volumes[0]), api.ImportedProjectOf(l.State(), l.project()).Warnings
+		if strings.Contains(problem, "deploy the database with the image "+image) != waits || strings.Contains(fmt.Sprint(warnings), "kontiki stop db") != waits {
+			t.Errorf("%s: the problem is %q, and the warnings are %q", image, problem, warnings)
+		}
+		if waits {
+			l.refuse(errs.Conflict, fsm.RecoveryStart{ID: fsm.NewID(), Project: "db", Volume: "data", Node: "n1"})
+			l.Must(t, fsm.ProjectStop{Project: "db"})
+		}
+		l.startRecovery("data")
+		l.finishRecovery()
+		l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), postgresService(image))
+	}
+}
+
+func TestAnUnusedVolumeIsNotOpenedWithAnotherCLibrary(t *testing.T) {
+	l := newPostgresLog(t, postgresService("postgres:17-bookworm"))
+	l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "b"))
+	id, other := fsm.NewID(), []fsm.Service{postgresService("postgres:17-alpine")}
+	l.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
+		Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("a", 64), Size: 5, Format: "tar"}},
+		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	for l.State().Deployment(id).Status == fsm.StatusRunning {
+		l.Must(t, fsmtest.ServiceReports(l.State().Workloads(l.State().Deployment(id))[0], other)[0])
+	}
+	if f := l.State().Deployment(id).Failure; f == nil || !strings.Contains(f.Message, "may sort text differently") {
+		t.Errorf("the failure is %+v", f)
+	}
+	l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), postgresService("postgres:17.2-bookworm"))
+}
+
+func TestARestoreChecksADatabaseWhoseImageIsBuilt(t *testing.T) {
+	db := postgresService("built")
+	db.Image, db.Spec.Container.Postgres = nil, fsm.PostgresArchived
+	b := importOf("db", "data")
+	b.WrittenBy = fsm.VolumeWriter{Engine: fsm.EngineMariaDB, Image: "mariadb:11.4"}
+	newPostgresLog(t, db).refuse(errs.Conflict, b)
 }
