@@ -9,6 +9,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 )
 
 // restart replaces an unhealthy server or container. It leaves a healthy server or container unchanged, because a
@@ -60,6 +61,9 @@ func (a *Agent) stopUnhealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 	}
 	if serves(c) || c.Busy || c.State == stateMissing || c.State == "restarting" {
 		return nil
+	}
+	if _, err := a.cfg.Apps.Images.Has(ctx, *d.Artifact.Image); errors.Is(err, engine.ErrIncompleteImage) {
+		return err // the container could not be started again
 	}
 	if err := fault.Point("agent.restart.before"); err != nil {
 		return err

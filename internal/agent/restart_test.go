@@ -11,6 +11,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 	"kontiki/inventory"
 )
 
@@ -310,5 +311,24 @@ func TestALiveContainerGetsAllItsRetries(t *testing.T) {
 		want("after the start period", time.Minute, fsm.HealthUnhealthy, true)
 		s.disk.set(func() { s.disk.containers["shop/"+id(1)].Unhealthy = true })
 		want("once the engine has marked it unhealthy", 0, fsm.HealthUnhealthy, false)
+	})
+}
+
+func TestARepairDoesNotStopAContainerWhoseImageIsIncomplete(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.run(1)
+		s.disk.set(func() {
+			s.disk.containers["shop/"+id(1)].answers, s.disk.http = "500", true
+			s.disk.hook = func(_ context.Context, name string) error {
+				if name == "Images.Has" {
+					return errs.New(errs.ImageMissing, "%w", engine.ErrIncompleteImage)
+				}
+				return nil
+			}
+		})
+		pass(time.Hour)
+		s.order(fsm.RepairOrder{Repair: fsm.RepairRestart, Project: "shop", Deployment: id(1)})
+		pass(time.Minute)
+		s.wantRunning(1)
 	})
 }

@@ -29,7 +29,7 @@ func TestHeadersAreSentBeforeTheImageIsExported(t *testing.T) {
 		case strings.HasSuffix(r.URL.Path, "/_ping"):
 			w.Header().Set("Api-Version", "1.41")
 		case strings.HasSuffix(r.URL.Path, "/json"):
-			_, _ = io.WriteString(w, `{"Id":"`+id+`"}`)
+			_, _ = io.WriteString(w, `{"Id":"`+id+`","Os":"linux"}`)
 		default:
 			select {
 			case <-staged:

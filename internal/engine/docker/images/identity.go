@@ -96,13 +96,27 @@ func (st *Store) LookUpImage(ctx context.Context, ref fsm.ImageRef) (image.Inspe
 	return image.InspectResponse{}, missing
 }
 
-// requireImage is like LookUpImage, but returns errs.ImageMissing if the image is absent.
+// requireImage is like LookUpImage, but returns errs.ImageMissing if the image is absent or unreadable.
 func (st *Store) requireImage(ctx context.Context, ref fsm.ImageRef) (image.InspectResponse, error) {
 	img, err := st.LookUpImage(ctx, ref)
 	if cerrdefs.IsNotFound(err) {
 		return img, errs.New(errs.ImageMissing, "the Docker engine of node %q does not have the image %s: %w", st.Config.NodeID, ref.ID, err)
 	}
-	return img, err
+	if err != nil {
+		return img, err
+	}
+	return img, checkReadable(img)
+}
+
+// checkReadable returns errs.ImageMissing if the engine did not report the image's configuration. With the containerd store, a pull
+// skips layers that are already unpacked, and Docker 28.0 to 29.1.1 then omit the configuration. A valid image may have no Config,
+// but always has an Os.
+func checkReadable(img image.InspectResponse) error {
+	if img.Os != "" {
+		return nil
+	}
+	return errs.New(errs.ImageMissing, "Docker does not report the configuration of image %s: %w", img.ID, engine.ErrIncompleteImage).
+		WithHint("upgrade Docker to 29.1.2 or later")
 }
 
 // clusterTag matches the tags that any cluster on the engine creates, and captures their kind: see names.go.

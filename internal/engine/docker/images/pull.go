@@ -88,6 +88,9 @@ func (st *Store) Pull(ctx context.Context, src fsm.Image, auth credential.Creden
 // refTo returns the cluster's reference to an image. exact is its registry digest. If exact is "", the image is
 // available only for this engine's platform.
 func refTo(img image.InspectResponse, exact string) (fsm.ImageRef, error) {
+	if err := checkReadable(img); err != nil {
+		return fsm.ImageRef{}, err
+	}
 	same, err := identityOf(img)
 	ref := fsm.ImageRef{ID: img.ID, Reference: exact, Bytes: img.Size, Identity: same}
 	if platform := daemon.PlatformOf(img.Os, img.Architecture); exact == "" && platform != "" {

@@ -5,11 +5,14 @@ package images
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
 	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/client"
 
@@ -53,7 +56,7 @@ func (st *Store) Has(ctx context.Context, ref fsm.ImageRef) (bool, error) {
 	if err != nil {
 		return false, daemon.IgnoreNotFound(err)
 	}
-	return true, st.endPulls(ctx, img)
+	return true, cmp.Or(st.endPulls(ctx, img), checkReadable(img))
 }
 
 // FindImage returns the image with the given name or ID, or errs.ImageMissing. It also accepts a reference that Kontiki
@@ -259,15 +262,28 @@ func (st *Store) imageIDs(ctx context.Context) ([]string, error) {
 // Volumes returns the paths that an image declares with VOLUME. It returns errs.ImageMissing if the image is absent.
 func (st *Store) Volumes(ctx context.Context, ref fsm.ImageRef) ([]string, error) {
 	img, err := st.requireImage(ctx, ref)
+	if errors.Is(err, engine.ErrIncompleteImage) {
+		return st.containerVolumes(ctx, img.ID, err)
+	}
 	if err != nil || img.Config == nil {
 		return nil, err
 	}
-	var paths []string
-	for p := range img.Config.Volumes {
-		paths = append(paths, p)
+	return slices.Sorted(maps.Keys(img.Config.Volumes)), nil
+}
+
+// containerVolumes reads an image's VOLUME paths from one of its containers, so that the container can be removed without losing
+// their data. It returns unreadable if the node has no such container.
+func (st *Store) containerVolumes(ctx context.Context, id string, unreadable error) ([]string, error) {
+	all, err := st.ProjectContainers(ctx)
+	i := slices.IndexFunc(all, func(c container.Summary) bool { return c.ImageID == id })
+	if err != nil || i < 0 {
+		return nil, cmp.Or(err, unreadable)
 	}
-	slices.Sort(paths)
-	return paths, nil
+	c, err := st.InspectContainer(ctx, all[i].ID)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Sorted(maps.Keys(c.Config.Volumes)), nil
 }
 
 // ImageOf returns the deployment's image.

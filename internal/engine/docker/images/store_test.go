@@ -1,0 +1,73 @@
+package images
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
+)
+
+var testImage = fsm.ImageRef{ID: "sha256:" + strings.Repeat("7", 64)}
+
+// fakeStore returns a Store whose engine is handle. The paths have no version prefix.
+func fakeStore(t *testing.T, handle http.HandlerFunc) *Store {
+	t.Helper()
+	mux := http.NewServeMux()
+	mux.HandleFunc("/_ping", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Api-Version", "1.41") })
+	mux.Handle("/v1.41/", http.StripPrefix("/v1.41", handle))
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	cli, err := daemon.Open(t.Context(), engine.Config{Host: "tcp://" + server.Listener.Addr().String(), ClusterID: "c", NodeID: "n1", DataDir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cli.Limits.Flush = 0
+	return &Store{Client: cli}
+}
+
+func TestAnImageWithoutItsConfigurationIsRefused(t *testing.T) {
+	for system, refused := range map[string]bool{"": true, "linux": false} {
+		st := fakeStore(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/containers/json" {
+				fmt.Fprint(w, "[]")
+				return
+			}
+			fmt.Fprintf(w, `{"Id":%q,"Os":%q}`, testImage.ID, system)
+		})
+		_, has := st.Has(t.Context(), testImage)
+		_, find := st.FindImage(t.Context(), testImage.ID)
+		_, volumes := st.Volumes(t.Context(), testImage)
+		_, of := st.ImageOf(t.Context(), &fsm.Deployment{Placement: fsm.Placement{Artifact: &fsm.Artifact{Image: &testImage}}})
+		for name, err := range map[string]error{"Has": has, "FindImage": find, "Volumes": volumes, "ImageOf": of} {
+			if (err != nil) != refused || refused && (!errors.Is(err, engine.ErrIncompleteImage) || errs.CodeOf(err) != errs.ImageMissing) {
+				t.Errorf("%s with Os %q: %v", name, system, err)
+			}
+		}
+	}
+}
+
+func TestVolumesOfAnIncompleteImageAreReadFromItsContainer(t *testing.T) {
+	var st *Store
+	st = fakeStore(t, func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/containers/json":
+			_ = json.NewEncoder(w).Encode([]any{map[string]any{"Id": "app", "ImageID": testImage.ID, "Labels": st.Labels(daemon.App("shop", "d1"))}})
+		case "/containers/app/json":
+			fmt.Fprint(w, `{"Id":"app","State":{},"Config":{"Volumes":{"/data":{}}},"NetworkSettings":{}}`)
+		default:
+			fmt.Fprintf(w, `{"Id":%q}`, testImage.ID)
+		}
+	})
+	if paths, err := st.Volumes(t.Context(), testImage); err != nil || !slices.Equal(paths, []string{"/data"}) {
+		t.Errorf("got %q, %v", paths, err)
+	}
+}
