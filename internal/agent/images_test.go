@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -343,4 +344,23 @@ func TestABuilderThatPulledATagEarlierDoesNotDowngradeAService(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAnImageThatCannotBeExportedIsDeployedWithoutABlob(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		reference, _ := s.version(1, true)
+		s.disk.set(func() {
+			s.disk.hook = func(_ context.Context, name string) error {
+				if name == "Images.Save" {
+					return engine.ErrIncompleteImage
+				}
+				return nil
+			}
+		})
+		s.create(1, "shop", ofImage(reference), appSpec())
+		if d := s.want(1, fsm.StatusActive); d.Artifact.Content != "" {
+			t.Errorf("artifact %+v", d.Artifact)
+		}
+		s.wantLog(1, fsm.PhasePullingSource, "warning: the image is not saved")
+	})
 }

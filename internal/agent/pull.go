@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -250,7 +251,12 @@ func (st *step) ensureSaved(ctx context.Context, art *fsm.Artifact, img *obtaine
 	}
 	if held.Digest == "" {
 		var err error
-		if held, err = st.save(ctx, img.ImageRef); err != nil {
+		held, err = st.save(ctx, img.ImageRef)
+		if errors.Is(err, engine.ErrIncompleteImage) { // it still runs on this node
+			st.log.line("info", fmt.Sprintf("warning: the image is not saved, so backups omit it and other nodes may be unable to run it: %v", err))
+			return nil
+		}
+		if err != nil {
 			return fmt.Errorf("failed to save image %s: %w", img.ID, err)
 		}
 		report.Held = append(report.Held, held)
@@ -269,14 +275,17 @@ func (st *step) save(ctx context.Context, img fsm.ImageRef) (fsm.Held, error) {
 		return fsm.Held{}, err
 	}
 	r, w := io.Pipe()
-	ended := make(chan struct{})
+	saved := make(chan error, 1)
 	go func() {
-		defer close(ended)
-		_ = w.CloseWithError(st.a.cfg.Apps.Images.Save(ctx, img, w)) // never fails for a pipe
+		err := st.a.cfg.Apps.Images.Save(ctx, img, w)
+		_ = w.CloseWithError(err) // never fails for a pipe
+		saved <- err
 	}()
 	held, err := st.a.cfg.Blobs.Put(ctx, r)
 	_ = r.CloseWithError(errs.New(errs.Unavailable, "the blob store closed the stream early")) // never fails for a pipe
-	<-ended
+	if failed := <-saved; errors.Is(failed, engine.ErrIncompleteImage) {
+		err = failed
+	}
 	if err != nil {
 		return fsm.Held{}, err
 	}

@@ -30,7 +30,7 @@ type Images interface {
 	// Volumes returns the paths that an image declares with VOLUME. It returns errs.ImageMissing if the image is
 	// absent.
 	Volumes(ctx context.Context, img fsm.ImageRef) ([]string, error)
-	// Save writes the image as an archive of the format FormatImage.
+	// Save writes the image as an archive of the format FormatImage. It returns ErrIncompleteImage if the archive lacks content.
 	Save(ctx context.Context, img fsm.ImageRef, w io.Writer) error
 	// Tag tags an image for the deployment, so that RemoveImages can find it.
 	Tag(ctx context.Context, project, deployment string, img fsm.ImageRef) error

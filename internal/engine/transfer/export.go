@@ -2,20 +2,22 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"io"
 	"sync"
 
 	"kontiki/errs"
+	"kontiki/internal/engine"
 )
 
 // Export calls read with the archive of an image, from this node's engine or else from another node's. An engine with a
-// different image store may know the image only by its reference.
+// different image store may know the image only by its reference. If this node's archive is incomplete, read is called again.
 func (t *Images) Export(ctx context.Context, id, reference string, read func(io.Reader) error) error {
 	err := t.export(ctx, id, read)
 	if errs.CodeOf(err) == errs.ImageMissing && reference != id {
 		err = t.export(ctx, reference, read)
 	}
-	if errs.CodeOf(err) == errs.ImageMissing {
+	if errs.CodeOf(err) == errs.ImageMissing && !errors.Is(err, engine.ErrIncompleteImage) {
 		return errs.New(errs.ImageMissing, "no reachable node has the image")
 	}
 	return err
@@ -31,7 +33,9 @@ func (t *Images) export(ctx context.Context, name string, read func(io.Reader) e
 			defer wg.Wait()
 			defer r.Close()
 			wg.Go(func() { w.CloseWithError(t.Engine.Save(ctx, image, w)) })
-			return read(r)
+			if local = read(r); !errors.Is(local, engine.ErrIncompleteImage) {
+				return local
+			}
 		}
 	}
 	_, archive, err := t.FetchImage(ctx, name)

@@ -99,6 +99,8 @@ func (t *Images) serveImage(w http.ResponseWriter, r *http.Request) {
 	}
 	if err := t.Engine.Save(r.Context(), img, w); err != nil {
 		t.Logger.Warn("sending an image to another node was interrupted", "image", img.ID, "error", err)
+		// The peer can still load an incomplete archive if its engine has the missing layers.
+		_ = http.NewResponseController(w).Flush()
 		panic(http.ErrAbortHandler) // ending the response normally would make a partial image look complete
 	}
 }

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -23,6 +24,7 @@ import (
 // immediately.
 func TestHeadersAreSentBeforeTheImageIsExported(t *testing.T) {
 	id := "sha256:" + strings.Repeat("7", 64)
+	archive, _ := dockertest.Image{}.Archive(t)
 	staged := make(chan struct{})
 	eng := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -35,7 +37,7 @@ func TestHeadersAreSentBeforeTheImageIsExported(t *testing.T) {
 			case <-staged:
 			case <-r.Context().Done():
 			}
-			_, _ = io.WriteString(w, "the image")
+			_, _ = w.Write(archive)
 		}
 	}))
 	t.Cleanup(eng.Close)
@@ -59,8 +61,8 @@ func TestHeadersAreSentBeforeTheImageIsExported(t *testing.T) {
 	}
 	defer resp.Body.Close()
 	close(staged)
-	if b, err := io.ReadAll(resp.Body); err != nil || string(b) != "the image" {
-		t.Errorf("got %q, %v", b, err)
+	if b, err := io.ReadAll(resp.Body); err != nil || string(b) != string(archive) {
+		t.Errorf("got %d bytes, %v", len(b), err)
 	}
 }
 
@@ -144,5 +146,23 @@ func TestALargeImageHasMoreTimeForItsExport(t *testing.T) {
 	a.Bytes = 10 << 30
 	if large, other := firstByteTimeout(s, a.Image.ID), firstByteTimeout(s, "other"); large < 11*time.Minute || other != 3*time.Minute {
 		t.Errorf("10 GiB may take %s, and an unknown image %s", large, other)
+	}
+}
+
+type incompleteEngine struct{ slowEngine }
+
+func (*incompleteEngine) Save(context.Context, fsm.ImageRef, io.Writer) error {
+	return engine.ErrIncompleteImage
+}
+
+func TestExportOfAnIncompleteImageFailsIfNoOtherNodeHasIt(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	images := &Images{Node: "n1", State: log.State, Engine: &incompleteEngine{}}
+	err := images.Export(t.Context(), "id", "reference", func(r io.Reader) error {
+		_, err := io.Copy(io.Discard, r)
+		return err
+	})
+	if !errors.Is(err, engine.ErrIncompleteImage) {
+		t.Errorf("got %v", err)
 	}
 }

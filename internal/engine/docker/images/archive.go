@@ -3,6 +3,7 @@ package images
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -70,6 +71,56 @@ func rename(r io.Reader, w io.Writer, name string, holds *[]string) error {
 			return badArchive(err)
 		}
 	}
+}
+
+// missingEntry reads an image archive to its end. It returns the first file that the image requires and the archive lacks, or "".
+func missingEntry(r io.Reader) (string, error) {
+	var images []struct {
+		Config string
+		Layers []string
+	}
+	files, links := map[string]bool{}, map[string]string{}
+	for in := tar.NewReader(r); ; {
+		h, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return "", err
+		}
+		name := path.Join("/", h.Name)
+		switch h.Typeflag {
+		case tar.TypeSymlink: // the classic store writes a repeated layer only once
+			links[name] = path.Join(path.Dir(name), h.Linkname)
+		case tar.TypeLink:
+			links[name] = path.Join("/", h.Linkname)
+		case tar.TypeReg:
+			files[name] = true
+		}
+		if name == "/manifest.json" {
+			if err := json.NewDecoder(io.LimitReader(in, maxManifest)).Decode(&images); err != nil {
+				return "", fmt.Errorf("failed to read manifest.json: %w", err)
+			}
+		}
+	}
+	if _, err := io.Copy(io.Discard, r); err != nil { // the padding
+		return "", err
+	}
+	if len(images) == 0 {
+		return "manifest.json", nil
+	}
+	for _, img := range images {
+		for _, listed := range append(img.Layers, img.Config) {
+			name := path.Join("/", listed)
+			for range len(links) { // bounded, because links may form a cycle
+				name = cmp.Or(links[name], name)
+			}
+			if !files[name] {
+				return listed, nil
+			}
+		}
+	}
+	return "", nil
 }
 
 func badArchive(err error) error {

@@ -3,6 +3,7 @@
 package images
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -117,7 +118,8 @@ func (st *Store) tagImage(ctx context.Context, id, name string) error {
 	return fault.Point("docker.tag.after")
 }
 
-// Save writes the image as docker save does, without tags.
+// Save writes the image as docker save does, without tags. If the engine omits part of the image, as the containerd store does for
+// layers that a pull has skipped, Save returns engine.ErrIncompleteImage after it has written the archive.
 func (st *Store) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error {
 	img, err := st.requireImage(ctx, ref)
 	if err == nil {
@@ -130,18 +132,20 @@ func (st *Store) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error 
 	if err := fault.Point("docker.save.before"); err != nil {
 		return err
 	}
+	var missing string
 	var written error // an error from w is not an engine error
+	out := iofunc.Writer(func(b []byte) (int, error) {
+		n, err := w.Write(b)
+		written = cmp.Or(written, err)
+		return n, err
+	})
 	err = st.Transfer(ctx, "save image "+id, img.Size, func(ctx context.Context, dog *watchdog.Watchdog) error {
 		r, err := st.API.ImageSave(ctx, []string{id})
 		if err != nil {
 			return err
 		}
 		defer r.Close()
-		_, err = io.Copy(iofunc.Writer(func(b []byte) (int, error) {
-			n, err := w.Write(b)
-			written = err
-			return n, err
-		}), dog.Reader(r))
+		missing, err = missingEntry(bufio.NewReaderSize(io.TeeReader(dog.Reader(r), out), 32<<10))
 		return err
 	})
 	if written != nil {
@@ -149,6 +153,10 @@ func (st *Store) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error 
 	}
 	if err != nil {
 		return err
+	}
+	if missing != "" {
+		return errs.New(errs.Digest, "Docker on node %q exported image %s without %s: %w", st.Config.NodeID, id, missing, engine.ErrIncompleteImage).
+			WithHint("remove the images that share layers with it from that node, then pull or build it again")
 	}
 	return fault.Point("docker.save.after")
 }

@@ -1,6 +1,8 @@
 package images
 
 import (
+	"archive/tar"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -69,5 +71,62 @@ func TestVolumesOfAnIncompleteImageAreReadFromItsContainer(t *testing.T) {
 	})
 	if paths, err := st.Volumes(t.Context(), testImage); err != nil || !slices.Equal(paths, []string{"/data"}) {
 		t.Errorf("got %q, %v", paths, err)
+	}
+}
+
+// archiveOf returns a tar with the given entries. "a>b" is a symbolic link, and "a=b" is a hard link.
+func archiveOf(t *testing.T, entries string) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	w := tar.NewWriter(&b)
+	for entry := range strings.FieldsSeq(entries) {
+		h, body := &tar.Header{Name: entry}, ""
+		if name, target, ok := strings.Cut(entry, ">"); ok {
+			h = &tar.Header{Name: name, Linkname: target, Typeflag: tar.TypeSymlink}
+		} else if name, target, ok := strings.Cut(entry, "="); ok {
+			h = &tar.Header{Name: name, Linkname: target, Typeflag: tar.TypeLink}
+		} else if strings.HasSuffix(entry, "manifest.json") {
+			body = `[{"Config":"config","Layers":["a/layer","./b/layer"]}]`
+		}
+		h.Size = int64(len(body))
+		if err := w.WriteHeader(h); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprint(w, body)
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
+}
+
+func TestSaveFailsIfTheArchiveLacksAListedFile(t *testing.T) {
+	for entries, missing := range map[string]string{
+		"manifest.json config a/layer b/layer":                    "",
+		"./config ./a/layer ./b/layer ./manifest.json":            "",
+		"a/layer>../b/layer manifest.json b/layer config":         "",
+		"a/layer b/layer=a/layer config manifest.json":            "",
+		"a/layer b/layer manifest.json":                           "config",
+		"config b/layer manifest.json":                            "a/layer",
+		"config a/layer b/layer>../c/layer manifest.json":         "./b/layer",
+		"config a/layer>../b/layer b/layer=a/layer manifest.json": "a/layer",
+		"config a/layer b/layer":                                  "manifest.json",
+	} {
+		archive := append(archiveOf(t, entries), make([]byte, 64<<10)...)
+		st := fakeStore(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/images/get" {
+				_, _ = w.Write(archive)
+				return
+			}
+			fmt.Fprintf(w, `{"Id":%q,"Os":"linux"}`, testImage.ID)
+		})
+		var saved bytes.Buffer
+		err := st.Save(t.Context(), testImage, &saved)
+		if (err == nil) != (missing == "") || err != nil && (!errors.Is(err, engine.ErrIncompleteImage) || !strings.Contains(err.Error(), "without "+missing)) {
+			t.Errorf("%s: %v", entries, err)
+		}
+		if !bytes.Equal(saved.Bytes(), archive) {
+			t.Errorf("%s: wrote %d of %d bytes", entries, saved.Len(), len(archive))
+		}
 	}
 }
