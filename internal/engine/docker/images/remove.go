@@ -182,7 +182,7 @@ func (st *Store) RemoveImage(ctx context.Context, name string) error {
 		return err
 	}
 	history, err := st.history(ctx, name)
-	if err == nil {
+	if daemon.IgnoreNotFound(err) == nil { // an incomplete image may have no history
 		err = st.Call(ctx, "remove image "+name, func(ctx context.Context) error {
 			_, err := st.API.ImageRemove(ctx, name, image.RemoveOptions{})
 			return err

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -162,7 +163,8 @@ func (st *Store) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error 
 }
 
 // Load reads an archive written by Save, with either image store. If the archive contains a different image, Load
-// removes what it added and returns errs.Digest. Load does nothing if the image is already present.
+// removes what it added and returns errs.Digest. It also removes an image that the engine cannot unpack or read.
+// Load does nothing if the image is already present.
 func (st *Store) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error {
 	before, err := st.imageIDs(ctx)
 	if err != nil {
@@ -177,18 +179,21 @@ func (st *Store) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 	if err := fault.Point("docker.load.before"); err != nil {
 		return err
 	}
-	loaded, holds, err := st.load(ctx, r, ref.Bytes, st.OwnTag(ref.ID))
-	if err != nil {
-		return err
+	loaded, holds, wrong := st.load(ctx, r, ref.Bytes, st.OwnTag(ref.ID))
+	if wrong != nil && !errors.Is(wrong, errUnpack) {
+		return wrong
 	}
 	img, err := st.LookUpImage(ctx, ref)
 	if err != nil && !cerrdefs.IsNotFound(err) {
 		return err
 	}
-	var wrong error
-	if err != nil || img.ID != ref.ID && ref.Identity == "" && !slices.Contains(holds, ref.ID) {
+	switch {
+	case wrong != nil:
+	case err != nil || img.ID != ref.ID && ref.Identity == "" && !slices.Contains(holds, ref.ID):
 		wrong = errs.New(errs.Digest, "the archive contains the wrong image: expected %s, got %s", ref.ID, strings.Join(loaded, ", "))
-	} else if len(ref.Platforms) > 1 { // the archive has one variant, which would keep the node from pulling its own
+	case img.Os == "":
+		wrong = checkReadable(img)
+	case len(ref.Platforms) > 1: // the archive has one variant, which would keep the node from pulling its own
 		wrong = st.checkPlatform(ctx, daemon.PlatformOf(img.Os, img.Architecture))
 	}
 	if wrong != nil {
@@ -224,6 +229,9 @@ func (st *Store) checkPlatform(ctx context.Context, platform string) error {
 	return err
 }
 
+// errUnpack means that the containerd store has imported an image that it cannot run. The engine reports that only as text.
+var errUnpack = errors.New("cannot unpack the image")
+
 // load sends the archive to the engine with name as its image's tag. It returns what the engine reports as loaded, and
 // the image's possible IDs.
 func (st *Store) load(ctx context.Context, archive io.Reader, size int64, name string) (loaded, holds []string, err error) {
@@ -243,13 +251,18 @@ func (st *Store) load(ctx context.Context, archive io.Reader, size int64, name s
 			return err
 		}
 		defer res.Body.Close()
-		return daemon.ReadMessages(dog.Reader(res.Body), func(m daemon.Message) {
+		var unpack error
+		err = daemon.ReadMessages(dog.Reader(res.Body), func(m daemon.Message) {
+			if reason, ok := strings.CutPrefix(strings.TrimSpace(m.Stream), "Error unpacking image "); ok {
+				unpack = fmt.Errorf("%w %s", errUnpack, reason)
+			}
 			for _, prefix := range []string{"Loaded image ID: ", "Loaded image: "} {
 				if name, ok := strings.CutPrefix(strings.TrimSpace(m.Stream), prefix); ok {
 					loaded = append(loaded, name)
 				}
 			}
 		})
+		return cmp.Or(unpack, err)
 	})
 	if failed != nil {
 		err = failed

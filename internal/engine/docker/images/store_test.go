@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"kontiki/errs"
@@ -127,6 +129,41 @@ func TestSaveFailsIfTheArchiveLacksAListedFile(t *testing.T) {
 		}
 		if !bytes.Equal(saved.Bytes(), archive) {
 			t.Errorf("%s: wrote %d of %d bytes", entries, saved.Len(), len(archive))
+		}
+	}
+}
+
+func TestLoadRemovesAnUnusableImage(t *testing.T) {
+	for _, c := range []struct {
+		system, output string
+		code           errs.Code
+	}{
+		{"linux", "", ""},
+		{"linux", "Error unpacking image app: content digest sha256:1: not found", errs.DockerError},
+		{"linux", "Error unpacking image app: no space left on device", errs.DiskFull},
+		{"", "", errs.ImageMissing},
+	} {
+		var present atomic.Bool
+		st := fakeStore(t, func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.URL.Path == "/images/json":
+				fmt.Fprint(w, "[]")
+			case r.URL.Path == "/images/load":
+				_, _ = io.Copy(io.Discard, r.Body)
+				present.Store(true)
+				fmt.Fprintf(w, `{"stream":"Loaded image: app\n"}{"stream":%q}`, c.output)
+			case r.Method == http.MethodDelete:
+				present.Store(false)
+				fmt.Fprint(w, "[]")
+			case !present.Load() || strings.HasSuffix(r.URL.Path, "/history"):
+				http.NotFound(w, r)
+			default:
+				fmt.Fprintf(w, `{"Id":%q,"Os":%q}`, testImage.ID, c.system)
+			}
+		})
+		err := st.Load(t.Context(), bytes.NewReader(archiveOf(t, "manifest.json")), testImage)
+		if errs.CodeOf(err) != c.code || present.Load() != (err == nil) {
+			t.Errorf("%+v: present: %v, error: %v", c, present.Load(), err)
 		}
 	}
 }
