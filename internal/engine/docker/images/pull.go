@@ -73,7 +73,9 @@ func (st *Store) Pull(ctx context.Context, src fsm.Image, auth credential.Creden
 		img, err = st.pull(ctx, named, exact, shown, progress)
 	case err == nil:
 		progress(fmt.Sprintf("image %s is up to date (%s)", named, exact), 100)
-		if old, missing := st.InspectImage(ctx, st.PulledTag(named)); missing == nil && old.ID != img.ID { // it was fetched by its digest
+		if old, failed := st.InspectImage(ctx, st.PulledTag(named)); failed != nil {
+			err = daemon.IgnoreNotFound(failed)
+		} else if old.ID != img.ID { // it was fetched by its digest
 			err = st.tagImage(ctx, img.ID, st.PulledTag(named))
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/secret/credential"
 )
 
 var testImage = fsm.ImageRef{ID: "sha256:" + strings.Repeat("7", 64)}
@@ -164,6 +165,22 @@ func TestLoadRemovesAnUnusableImage(t *testing.T) {
 		err := st.Load(t.Context(), bytes.NewReader(archiveOf(t, "manifest.json")), testImage)
 		if errs.CodeOf(err) != c.code || present.Load() != (err == nil) {
 			t.Errorf("%+v: present: %v, error: %v", c, present.Load(), err)
+		}
+	}
+}
+
+func TestPullFailsIfThePulledTagCannotBeInspected(t *testing.T) {
+	for status, code := range map[int]errs.Code{http.StatusNotFound: "", http.StatusInternalServerError: errs.DockerError} {
+		st := fakeStore(t, func(w http.ResponseWriter, r *http.Request) {
+			if strings.Contains(r.URL.Path, "/pulled-") {
+				w.WriteHeader(status)
+				return
+			}
+			fmt.Fprintf(w, `{"Id":%q,"Os":"linux"}`, testImage.ID)
+		})
+		_, err := st.Pull(t.Context(), fsm.Image{Reference: "app@" + testImage.ID, Pull: fsm.PullAlways}, credential.Credential{}, func(string, int) {})
+		if errs.CodeOf(err) != code {
+			t.Errorf("status %d: %v", status, err)
 		}
 	}
 }
