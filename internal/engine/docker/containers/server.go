@@ -132,6 +132,8 @@ func (sv *Supervisor) wantServer(project string, health fsm.Health) (daemon.Blue
 		Resources:      container.Resources{Memory: toolbox.MemoryLimit, PidsLimit: &pids},
 	}}
 	b.Config.Labels[daemon.LabelConfig], err = b.Digest()
+	// SELinux would deny access to the mount. This is not part of the digest, so that running servers still match.
+	b.Host.SecurityOpt = append(b.Host.SecurityOpt, "label=disable")
 	return b, err
 }
 
