@@ -46,7 +46,7 @@ func (br *Bridge) EnsureRouter(ctx context.Context, r network.RouterConfig) (rou
 	guarded := make(chan error, 1)
 	go func() {
 		_, err := br.runNetwork(ctx, br.wantGuard(r), r.Dir)
-		guarded <- err
+		guarded <- br.withRootlessHint(ctx, err)
 	}()
 	holder, err := br.runNetwork(ctx, br.wantHolder(r), r.Dir)
 	// The router's sysctls exist only once the kernel has loaded connection tracking, which the guard's rules ensure.
@@ -54,6 +54,20 @@ func (br *Bridge) EnsureRouter(ctx context.Context, r network.RouterConfig) (rou
 		_, err = br.runNetwork(ctx, br.wantRouter(r, holder), r.Dir)
 	}
 	return br.socketOf(daemon.RoleRouter), br.socketOf(daemon.RoleGuard), err
+}
+
+// withRootlessHint adds a hint to the guard's error if the engine is rootless. Since Docker 29.5, such an engine by default runs
+// outside the network namespace that has its bridges, so a container on the host network cannot configure them.
+func (br *Bridge) withRootlessHint(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	info, _ := daemon.Query(ctx, br.Client, "query the Docker engine's security options", br.API.Info) // the hint is optional
+	if !slices.Contains(info.SecurityOptions, "name=rootless") {
+		return err
+	}
+	return errs.New(errs.CodeOf(err), "%w", err).
+		WithHint("with rootless Docker 29.5 or later, set DOCKERD_ROOTLESS_ROOTLESSKIT_DETACH_NETNS=false in the environment of the Docker service and restart it")
 }
 
 // runNetwork ensures that a network container is running and responds.
