@@ -69,7 +69,10 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	if next.ServicesKnown() {
 		changes = append(changes, ServiceVolumes(s, live, s.VolumeUses(next), nil)...)
 	} else if next.Status != fsm.StatusRunning { // the builder compares the services that it has read
-		changes = append(changes, lostSupervision(s, live, s.VolumeUses(s.Deployment(next.Reverts)))...)
+		changes = WithServices(s, changes, live, rebuiltServices(s, live, s.Deployment(next.Rebuilds)))
+		if next.Reverts != "" { // a preview's volumes are not those that it gets when it is promoted
+			changes = append(changes, ServiceVolumes(s, live, s.VolumeUses(s.Deployment(next.Reverts)), nil)...)
+		}
 	}
 	changes = append(changes, lostProtection(project, live.Spec, next.Spec, unread...)...)
 	reused := s.Deployment(cmp.Or(next.RollbackOf, next.Rebuilds))

@@ -27,6 +27,22 @@ func removedJobs(s *fsm.State, live *fsm.Deployment, kept func(name string) bool
 	return out
 }
 
+// rebuiltServices returns the services that the source of from, which may be nil, declares. A preview omits those without replicas
+// and all but the first process of a Procfile, so the live ones are assumed to remain.
+func rebuiltServices(s *fsm.State, live, from *fsm.Deployment) []string {
+	names := from.ServiceNames()
+	if len(names) == 0 || !from.Preview {
+		return names
+	}
+	procfile := slices.ContainsFunc(s.Workloads(from), func(w *fsm.Deployment) bool { return w.Spec.Build.Auto })
+	for _, m := range live.Members {
+		if m.ZeroReplicas || procfile && !m.OneShot {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
 // WithServices completes the changes of a deployment that is not built yet. services names the services of that
 // deployment. A removal is added for each job and long-running service of the live deployment that is not in services.
 // live may be nil.
