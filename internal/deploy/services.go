@@ -64,7 +64,7 @@ func WithServices(s *fsm.State, changes []api.PlanChange, live *fsm.Deployment, 
 
 // serviceChanges lists the service differences between the live deployment and the pending deployment (next). A
 // rollback's services are known in advance. For any other deployment, they can be compared only after the build.
-func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out changeList) {
+func serviceChanges(s *fsm.State, live, next *fsm.Deployment, replaced []string) (out changeList) {
 	known := next.ServicesKnown()
 	if !known && hasNamedServices(live) {
 		out.add(api.PlanUpdate, false, "", "replace only the services that changed. New background workers may start before traffic switches to the new deployment")
@@ -85,11 +85,13 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out changeList) {
 			out = append(out, removeService(old.Service))
 		case slices.Contains(stateful, old):
 			out.add(api.PlanUpdate, true, old.Service, "stop service %s and start it with the image of deployment #%d, which may not be able to read the service's current data", old.Service, w.Number)
-		case s.Unchanged(w) != nil:
+		case !slices.Contains(replaced, old.Service), old.Stopped && w.ID == old.ID:
 		case old.Replicated() && w.Replicated():
 			out.add(api.PlanUpdate, false, old.Service, "replace the members of service %s one at a time with those of deployment #%d; the data is kept", old.Service, w.Number)
 		case w.Spec.Exclusive():
 			out.add(api.PlanUpdate, false, old.Service, "stop service %s, then start it as it was in deployment #%d", old.Service, w.Number)
+		case w.ID == old.ID:
+			out.add(api.PlanUpdate, false, old.Service, "restart service %s", old.Service)
 		default:
 			out.add(api.PlanUpdate, false, old.Service, "replace service %s with its version from deployment #%d", old.Service, w.Number)
 		}

@@ -126,7 +126,7 @@ func TestPlansDescribeSharedFolders(t *testing.T) {
 		unchanged:         "",
 		{Project: "shop"}: "service web: if site has changed in the source, the changes to its shared copy at /out are moved to the trash",
 	} {
-		if got := strings.Join(Warnings(replacedFolders(log.State(), next)), "\n"); got != want {
+		if got := strings.Join(Warnings(replacedFolders(log.State(), next, nil)), "\n"); got != want {
 			t.Errorf("the plan warns of %q, want %q", got, want)
 		}
 	}

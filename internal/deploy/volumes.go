@@ -111,7 +111,7 @@ func unfinishedDatabases(s *fsm.State, p *fsm.Project) (changes []api.PlanChange
 }
 
 // replacedFolders warns about the writable source folders of the live services that next replaces or removes.
-func replacedFolders(s *fsm.State, next *fsm.Deployment) []api.PlanChange {
+func replacedFolders(s *fsm.State, next *fsm.Deployment, replaced []string) []api.PlanChange {
 	var l changeList
 	for _, old := range s.ActiveWorkloads(s.Project(next.Project)) {
 		for _, m := range old.Spec.Container.Options().Mounts {
@@ -128,7 +128,7 @@ func replacedFolders(s *fsm.State, next *fsm.Deployment) []api.PlanChange {
 		case folders == "" || old.Replica > 0:
 		case !hasNamedServices(next):
 			l.add(api.PlanRemove, true, old.Service, "if service %s is replaced or removed, its changes to %s are %s", old.Service, folders, folderFate(s, old))
-		case w == nil || s.Unchanged(w) == nil || slices.ContainsFunc(next.Member(old.Service).DependsOn, func(d fsm.Dependency) bool { return d.Restart }):
+		case w == nil || w.OneShot || slices.Contains(replaced, old.Service):
 			l.add(api.PlanRemove, true, old.Service, "service %s: its changes to %s are %s", old.Service, folders, folderFate(s, old))
 		}
 	}

@@ -55,3 +55,54 @@ func TestPlanOfARebuildListsTheRemovedServices(t *testing.T) {
 		}
 	}
 }
+
+// follower returns a service that is restarted whenever web is replaced.
+func follower(env ...string) fsm.Service {
+	s := service("proxy", env...)
+	s.DependsOn = []fsm.Dependency{{Service: "web", Condition: fsm.ServiceHealthy, Restart: true}}
+	return s
+}
+
+func TestPlanOfARollbackListsTheReplacedServices(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change func(shop) (target *fsm.Deployment)
+		want   []string
+	}{
+		"a changed dependency": {func(s shop) *fsm.Deployment {
+			target, web := s.live(), service("web")
+			web.Input = "changed"
+			s.deploy(web, follower(), service("worker"))
+			return target
+		}, []string{"proxy", "web"}},
+		"an added database": {func(s shop) *fsm.Deployment {
+			target := s.live()
+			s.add(attach.Options{})
+			return target
+		}, nil},
+		"a removed database": {func(s shop) *fsm.Deployment {
+			s.add(attach.Options{})
+			target := s.live()
+			s.remove("")
+			return target
+		}, []string{"proxy", "web", "worker"}},
+	} {
+		s := newShop(t)
+		s.deploy(service("web"), follower(), service("worker"))
+		b := fsm.DeploymentRollback{Target: tt.change(s).ID}
+		var planned, replaced []string
+		for _, c := range s.planRollback(b) {
+			if c.Kind == api.ChangeService {
+				planned = append(planned, c.Name)
+			}
+		}
+		d := s.rollback(b)
+		for _, m := range d.Members {
+			if d.Replaces(m) {
+				replaced = append(replaced, m.Name)
+			}
+		}
+		if !slices.Equal(planned, tt.want) || !slices.Equal(replaced, tt.want) {
+			t.Errorf("after %s, the plan lists %q and the rollback replaces %q, want %q", name, planned, replaced, tt.want)
+		}
+	}
+}
