@@ -17,6 +17,11 @@ func DatabaseChanges(s *fsm.State, d *fsm.Deployment, clusterWide bool) []api.Pl
 	switch w := s.Workload(live, service); d.Operation {
 	case fsm.OperationAddDatabase:
 		l.addDatabase(s, live, d.Database)
+		for _, name := range s.ReplacedServices(d) { // a service without the URL may be restarted with its dependency
+			if other := s.Workload(live, name); other != nil && !other.Stopped && !other.Receives(d.Database.Variable) {
+				l.replace(other, withHandover(s, other.Keeping().Spec, s.ReplicasOf(live, name)))
+			}
+		}
 		l.warnOfAdd(s, s.Project(d.Project), live, d.Database, clusterWide)
 	case fsm.OperationUpdateDatabase:
 		l.updateDatabase(w, d.Database)
@@ -54,7 +59,7 @@ func (l *changeList) addDatabase(s *fsm.State, live *fsm.Deployment, db *fsm.Dat
 			l.add(api.PlanUpdate, true, m.Name, "%s sets its own %s, and keeps it; to use the database, remove it from the compose file or set it to ${%[2]s}, and deploy", w.DisplayName(), db.Variable)
 		case w.Stopped || w.OneShot:
 			l.add(api.PlanUpdate, false, m.Name, "set %s in %s the next time it runs", db.Variable, w.DisplayName())
-		case w.Keeping().Spec.Exclusive():
+		case withHandover(s, w.Keeping().Spec, s.ReplicasOf(live, m.Name)).Exclusive():
 			l.add(api.PlanUpdate, true, m.Name, "%s will be stopped and started with %s; this causes downtime, because two containers cannot use its volumes at once", w.DisplayName(), db.Variable)
 		default:
 			l.add(api.PlanUpdate, false, m.Name, "restart %s with %s, without downtime", w.DisplayName(), db.Variable)

@@ -49,11 +49,7 @@ func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.Plan
 				spec = next.Keeping().Spec
 			}
 			replaced = append(replaced, m.Name)
-			if spec.Container.Compose != nil && s.Has(feature.SourceFolders) && len(spec.WritableFolders()) > 0 && *cmp.Or(u.Replicas, new(s.ReplicasOf(live, m.Name))) == 1 {
-				spec.Container.Compose = new(*spec.Container.Compose)
-				spec.Container.Compose.Handover = true
-			}
-			l.replace(w, spec)
+			l.replace(w, withHandover(s, spec, *cmp.Or(u.Replicas, new(s.ReplicasOf(live, m.Name)))))
 		}
 		l.keptFolders(s, w, replaces, scales && *u.Replicas < s.ReplicasOf(live, m.Name))
 		switch {
@@ -65,6 +61,15 @@ func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.Plan
 		}
 	}
 	return l
+}
+
+// withHandover returns spec as an operation runs it: a single replica takes over the live container's writable source folders.
+func withHandover(s *fsm.State, spec fsm.Spec, replicas fsm.Replicas) fsm.Spec {
+	if s.Has(feature.SourceFolders) && len(spec.WritableFolders()) > 0 && replicas == 1 {
+		spec.Container.Compose = new(*spec.Container.Compose)
+		spec.Container.Compose.Handover = true
+	}
+	return spec
 }
 
 func (l *changeList) settings(w *fsm.Deployment, spec fsm.Spec, keys []string) {

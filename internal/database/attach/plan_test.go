@@ -2,6 +2,7 @@ package attach_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"kontiki/api"
@@ -105,4 +106,11 @@ func TestPlanOfARollbackListsTheReplacedServices(t *testing.T) {
 			t.Errorf("after %s, the plan lists %q and the rollback replaces %q, want %q", name, planned, replaced, tt.want)
 		}
 	}
+}
+
+func TestPlanOfAnAddListsDowntimeAndDependentServices(t *testing.T) {
+	s, web := newShop(t), service("web")
+	web.Spec.Container.Compose = &fsm.Compose{Files: "sha256:" + strings.Repeat("0", 64), Mounts: []fsm.Mount{{Type: fsm.MountTree, Source: "site", Target: "/out"}}}
+	s.deploy(web, follower("DATABASE_URL", "own"))
+	requireChanges(t, s.planAdd(attach.Options{})[1:4], "service proxy sets its own", "service web will be stopped and started", "replace the containers of service proxy")
 }
