@@ -45,7 +45,7 @@ var arrows = map[string][]string{
 	"httpapi/internal/monitoring":         {"api", "errs", "fsm", "httpapi/internal/rest", "internal/base/feature", "internal/base/input", "internal/monitor"},
 	"httpapi/internal/projects":           {"api", "errs", "fsm", "httpapi/internal/rest", "internal/base/feature", "internal/base/input", "internal/base/loop", "internal/certs/certfile", "internal/config", "internal/deploy", "internal/exec", "internal/exec/stream", "internal/jobs/cron", "internal/logs", "internal/monitor"},
 	"httpapi/internal/rest":               {"api", "errs", "fsm", "internal/base/feature", "internal/base/input", "internal/monitor", "internal/reconcile/placement"},
-	"httpapi/internal/volumes":            {"api", "errs", "fsm", "httpapi/internal/rest", "internal/base/feature", "internal/reconcile/placement"},
+	"httpapi/internal/volumes":            {"api", "errs", "fsm", "httpapi/internal/rest", "internal/base/feature", "internal/deploy", "internal/reconcile/placement"},
 	"internal/agent":                      {"errs", "fsm", "internal/base/backoff", "internal/base/fault", "internal/base/feature", "internal/base/lock", "internal/base/loop", "internal/database/attach", "internal/database/failover", "internal/engine", "internal/secret", "internal/secret/credential", "internal/volume/trash", "inventory"},
 	"internal/agent/sites":                {"fsm", "internal/agent", "internal/base/backoff", "internal/base/iofunc", "internal/build", "internal/engine", "internal/source", "internal/static", "inventory"},
 	"internal/auth":                       {"errs", "internal/base/lock"},

@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -101,5 +102,43 @@ func TestARestoreToAnotherNodeRequiresTheOwnersEngine(t *testing.T) {
 	_, err := c.RestoreSnapshot(t.Context(), "app", 1, api.RestoreSnapshot{To: "n1", Confirm: "app"})
 	if wantCode(t, err, errs.Conflict); !strings.Contains(errs.From(err).Hint, "kontiki node failover n2 app") {
 		t.Errorf("the hint is %q", errs.From(err).Hint)
+	}
+}
+
+func TestOperationsWarnOfDataOutsideVolumes(t *testing.T) {
+	for name, compose := range map[string]bool{"a single container": false, "services": true} {
+		leader := twoNodesReport()
+		g := current(t, 1, func(d *httpapi.Deps) { d.Monitor = leader })
+		c, ctx, service := g.client(t, adminSecret, 0), t.Context(), ""
+		g.must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+		web := fsmtest.Service("web", "1")
+		web.Spec.Network.Private, web.Spec.Container.Overlap = true, true
+		web.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+		if compose {
+			service = "web"
+			g.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), web, fsmtest.Service("worker", "1"))
+		} else {
+			g.DeployImage(t, "shop", "n1", web.Spec)
+		}
+		live := g.State().ActiveOf(g.State().Project("shop"))
+		leader.status.Nodes["n1"] = api.NodeSummary{DatabaseFiles: map[string]string{g.State().Workload(live, service).ID: "/app/app.db"}}
+		check := func(what string, want bool, response any, err error) {
+			t.Helper()
+			if err != nil || strings.Contains(fmt.Sprint(response), "/app/app.db") != want {
+				t.Errorf("%s, %s: got %+v, %v", name, what, response, err)
+			}
+		}
+		add, err := c.PlanAddDatabase(ctx, "shop", api.AddDatabase{Engine: fsm.EnginePostgres})
+		check("db add", true, add.Changes, err)
+		move, err := c.MovePlan(ctx, "shop", api.MoveVolumes{To: "n2"})
+		check("volume move", true, move.Warning, err)
+		scale := fsm.ServiceUpdate{Replicas: new(fsm.Replicas(2))}
+		if compose {
+			scale.Name = "worker"
+		}
+		plan, err := c.PlanUpdateServices(ctx, "shop", api.UpdateServices{Services: []fsm.ServiceUpdate{scale}})
+		check("scale", !compose, plan.Changes, err)
+		restart, err := c.Restart(ctx, "shop")
+		check("restart", true, restart.Warnings, err)
 	}
 }

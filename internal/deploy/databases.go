@@ -2,11 +2,17 @@ package deploy
 
 import (
 	"fmt"
+	"slices"
 
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/reconcile/placement"
 )
+
+// DataOutsideVolumes returns the databaseWarnings of some of a project's live services.
+func DataOutsideVolumes(s *fsm.State, project string, services []string, hosts map[string]placement.Host) []api.PlanChange {
+	return databaseWarnings(slices.DeleteFunc(s.ActiveWorkloads(s.Project(project)), func(w *fsm.Deployment) bool { return !slices.Contains(services, w.Service) }), hosts)
+}
 
 // databaseWarnings returns a warning for each workload whose container has written a database or uploads outside its volumes.
 func databaseWarnings(workloads []*fsm.Deployment, hosts map[string]placement.Host) (out []api.PlanChange) {

@@ -24,7 +24,7 @@ func (s *Handlers) AddDatabase(c *rest.Call, in api.AddDatabase) error {
 	if err != nil {
 		return err
 	}
-	return commit(c, b)
+	return s.commit(c, b)
 }
 
 func (s *Handlers) PlanAddDatabase(c *rest.Call, in api.AddDatabase) error {
@@ -32,7 +32,7 @@ func (s *Handlers) PlanAddDatabase(c *rest.Call, in api.AddDatabase) error {
 	if err != nil {
 		return err
 	}
-	planned, err := plan(c, b)
+	planned, err := s.plan(c, b)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (s *Handlers) UpdateDatabase(c *rest.Call, in api.UpdateDatabase) (err erro
 			b.Mode = fsm.PostgresReplicated
 		}
 	}
-	return commit(c, b)
+	return s.commit(c, b)
 }
 
 func (s *Handlers) RemoveDatabase(c *rest.Call, in api.RemoveDatabase) error {
@@ -96,11 +96,11 @@ func (s *Handlers) RemoveDatabase(c *rest.Call, in api.RemoveDatabase) error {
 	if in.Confirm != b.Project {
 		return errs.New(errs.Invalid, "removing a database requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(b.Project))
 	}
-	return commit(c, b)
+	return s.commit(c, b)
 }
 
 // plan returns what the command would do now.
-func plan(c *rest.Call, b change) (api.DatabasePlan, error) {
+func (s *Handlers) plan(c *rest.Call, b change) (api.DatabasePlan, error) {
 	if err := c.CatchUp(); err != nil { // a stale state could show the last deployment as still in progress
 		return api.DatabasePlan{}, err
 	}
@@ -109,12 +109,13 @@ func plan(c *rest.Call, b change) (api.DatabasePlan, error) {
 	if err != nil || d.Status == fsm.StatusActive {
 		return api.DatabasePlan{Service: serviceOf(c), Changes: []api.PlanChange{}}, err
 	}
-	return api.DatabasePlan{Service: d.Updates[0].Name, Changes: deploy.DatabaseChanges(state, d, c.CanView(""))}, nil
+	outside := deploy.DataOutsideVolumes(state, d.Project, state.ReplacedServices(d), s.Observer.Hosts(c.Request.Context()))
+	return api.DatabasePlan{Service: d.Updates[0].Name, Changes: append(deploy.DatabaseChanges(state, d, c.CanView("")), outside...)}, nil
 }
 
 // commit proposes the command, and responds with its deployment.
-func commit(c *rest.Call, b change) error {
-	planned, _ := plan(c, b) // Apply returns the same error, unless the request is a retry of one that succeeded
+func (s *Handlers) commit(c *rest.Call, b change) error {
+	planned, _ := s.plan(c, b) // Apply returns the same error, unless the request is a retry of one that succeeded
 	result, err := c.Propose(b, c.Doc)
 	if err != nil {
 		return err

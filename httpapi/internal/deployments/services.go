@@ -8,6 +8,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
 	"kontiki/internal/deploy"
+	"kontiki/internal/reconcile/placement"
 )
 
 // selectedServices decodes the body of a restart, stop or start.
@@ -75,7 +76,7 @@ func (s *Handlers) operate(c *rest.Call, b fsm.Body, op fsm.Operation, updates [
 	state := c.Replica.State()
 	if p := state.Project(c.Param("project")); p != nil {
 		if d, err := state.Derive(p, op, updates); err == nil && d != nil { // ignore an error here: Apply returns the same error
-			warnings = deploy.Warnings(deploy.OperationChanges(state, d))
+			warnings = deploy.Warnings(operationChanges(state, d, s.Hosts(c.Request.Context())))
 		}
 	}
 	result, err := c.Propose(b, c.Doc)
@@ -105,7 +106,12 @@ func (s *Handlers) PlanServices(c *rest.Call) error {
 		live := deploy.Planned(state.ActiveOf(p))
 		return c.Reply(http.StatusOK, api.Plan{Project: p.Name, Number: live.Number, Nodes: []string{}, Compared: true, Replaces: &live})
 	}
-	plan := deploy.Redeployment(d).Plan(state, s.Hosts(c.Request.Context()))
-	plan.Changes = deploy.OperationChanges(state, d)
+	hosts := s.Hosts(c.Request.Context())
+	plan := deploy.Redeployment(d).Plan(state, hosts)
+	plan.Changes = operationChanges(state, d, hosts)
 	return c.Reply(http.StatusOK, plan)
+}
+
+func operationChanges(state *fsm.State, d *fsm.Deployment, hosts map[string]placement.Host) []api.PlanChange {
+	return append(deploy.OperationChanges(state, d), deploy.DataOutsideVolumes(state, d.Project, state.ReplacedServices(d), hosts)...)
 }

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"net/http"
 	"slices"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/deploy"
 	"kontiki/internal/reconcile/placement"
 )
 
@@ -17,12 +19,17 @@ func (s *Handlers) PlanMove(c *rest.Call, state *fsm.State, p *fsm.Project) erro
 	if !state.Has(feature.VolumeTransfers) {
 		return fsm.UpgradePending(fsm.Level(feature.VolumeTransfers), state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
 	}
-	r, err := s.scheduler(c, state).PlanMove(fsm.MoveStart{Project: p.Name, From: c.Query["from"], To: c.Query["to"], Service: c.Query["service"], Volume: c.Query["volume"]})
+	hosts := s.Observer.Hosts(c.Request.Context())
+	r, err := placement.New(state, hosts).PlanMove(fsm.MoveStart{Project: p.Name, From: c.Query["from"], To: c.Query["to"], Service: c.Query["service"], Volume: c.Query["volume"]})
 	if err != nil {
 		return err
 	}
+	warnings := deploy.Warnings(deploy.DataOutsideVolumes(state, p.Name, r.Services, map[string]placement.Host{r.From: hosts[r.From]}))
+	if warning := state.ArchitectureWarning(p, r.Volumes, r.From, r.Node); warning != "" {
+		warnings = append(warnings, warning)
+	}
 	return c.Reply(http.StatusOK, api.VolumeMove{From: r.From, To: r.Node, Volumes: r.Volumes, Services: r.Services, Total: movedBytes(state, p, &r),
-		Warning: state.ArchitectureWarning(p, r.Volumes, r.From, r.Node)})
+		Warning: strings.Join(warnings, "; ")})
 }
 
 func (s *Handlers) StartMove(c *rest.Call, in api.MoveVolumes) error {
