@@ -246,9 +246,11 @@ func imageConflict(engine DatabaseEngine, current, next *Image) string {
 // mayConvertFiles reports whether the live database may have converted its files to a format that the image of earlier cannot read.
 // Only a change within a release series is safe. PostgreSQL has checks of its own.
 func mayConvertFiles(live, earlier *Deployment) bool {
-	if !live.RunsDatabase() || live.DatabaseEngine() == EnginePostgres || earlier.Source.Image == nil {
-		return false
-	}
+	return live.RunsDatabase() && live.DatabaseEngine() != EnginePostgres && earlier.Source.Image != nil && changesFormat(live, earlier)
+}
+
+// changesFormat is like mayConvertFiles for any server. Both workloads must have an image as their source.
+func changesFormat(live, earlier *Deployment) bool {
 	_, tag := splitImage(live.Source.Image.Reference)
 	earlierName, earlierTag := splitImage(earlier.Source.Image.Reference)
 	return len(seriesOfTag(tag)) < 2 || !slices.Equal(seriesOfTag(tag), seriesOfTag(earlierTag)) || noDowngrade.MatchString(earlierName+":"+earlierTag)
@@ -258,6 +260,7 @@ func mayConvertFiles(live, earlier *Deployment) bool {
 var noDowngrade = regexp.MustCompile(`^(mysql|percona)[^:]*:(ps-)?8\.0\.([12]?\d|3[0-4])\b`)
 
 // ConversionWarning returns the MetadataConversion of a workload, or "" if the live database's image can still read whatever it writes.
+// Apply must not call it; see dataStoreImage.
 func (s *State) ConversionWarning(w *Deployment) string {
 	live := s.Predecessor(w)
 	if live == nil || w.Preview || w.OneShot || w.Source.Image == nil {
@@ -266,7 +269,7 @@ func (s *State) ConversionWarning(w *Deployment) string {
 	live = s.LastStarted(live)
 	upgrades := upgradesData(w.Source.Image) && live.postgresMajor() != "" && (w.postgresMajor() == "" || live.postgresMajor() < w.postgresMajor())
 	i := slices.IndexFunc(w.Spec.Container.Volumes, func(v Volume) bool { return !v.ReadOnly && live.mounts(v.Name) })
-	if i < 0 || live.Source.Image == nil || w.SameImage(live) || !upgrades && !mayConvertFiles(w, live) {
+	if i < 0 || live.Source.Image == nil || w.SameImage(live) || !upgrades && !mayConvertFiles(w, live) && !(w.RunsDataStore() && changesFormat(w, live)) {
 		return ""
 	}
 	name, tag := splitImage(w.Source.Image.Reference)

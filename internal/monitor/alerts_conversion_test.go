@@ -11,7 +11,7 @@ import (
 )
 
 func TestAFailedConversionIsReportedUntilItIsResolved(t *testing.T) {
-	for _, resolution := range []string{"deploy", "restore", "wait"} {
+	for resolution, name := range map[string]string{"deploy": "mariadb", "restore": "mariadb", "wait": "elasticsearch"} {
 		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
 		log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
 		deploy := func(image string, fails bool) {
@@ -39,15 +39,15 @@ func TestAFailedConversionIsReportedUntilItIsResolved(t *testing.T) {
 			}
 			return hint
 		}
-		deploy("mariadb:10.6", false)
-		deploy("mariadb:11.4", true)
-		deploy("mariadb:11.4", true) // its snapshot has the converted files
-		if got := hint(); !strings.HasPrefix(got, "mariadb:11.4 may have converted") || !strings.HasSuffix(got, "kontiki volume restore shop --snapshot 1 --volume data") {
+		deploy(name+":10.6", false)
+		deploy(name+":11.4", true)
+		deploy(name+":11.4", true) // its snapshot has the converted files
+		if got := hint(); !strings.HasPrefix(got, name+":11.4 may have converted") || !strings.HasSuffix(got, "kontiki volume restore shop --snapshot 1 --volume data") {
 			t.Fatalf("the hint is %q", got)
 		}
 		switch resolution {
 		case "deploy":
-			deploy("mariadb:11.4", false)
+			deploy(name+":11.4", false)
 		case "restore":
 			log.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1})
 			for r := log.State().Project("shop").Restore; r.Active(); r = log.State().Project("shop").Restore {

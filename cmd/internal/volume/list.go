@@ -75,6 +75,9 @@ func volumeTable(a *cli.App, volumes []api.Volume) error {
 		if v.Reason != "" {
 			a.Say("\nVolume %s of project %s is missing on node %s: %s.", v.Name, v.Project, v.Node, v.Reason)
 		}
+		if v.Status == api.VolumeUnused && v.Needed {
+			a.Say("\nVolume %s of project %s is not mounted on node %s now, but a stopped service, a job or another replica may need it.", v.Name, v.Project, v.Node)
+		}
 		if v.RestoreError != "" {
 			a.Say("  %s (will retry)", v.RestoreError)
 		}
