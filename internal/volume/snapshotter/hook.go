@@ -12,6 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 	"kontiki/internal/secret"
 )
 
@@ -23,6 +24,9 @@ const (
 // runHook runs a snapshot's hook in its service's container. v is the snapshot as it was before this attempt. The errors have
 // codes that retryScan does not retry, because a dump is expensive.
 func (m *Snapshotter) runHook(ctx context.Context, v *fsm.VolumeSnapshot) error {
+	if v.Attempts > 0 {
+		m.hooks.Store(v.Project, true)
+	}
 	var w *fsm.Deployment
 	s := m.Replica.State()
 	if p := s.Project(v.Project); p != nil {
@@ -35,9 +39,9 @@ func (m *Snapshotter) runHook(ctx context.Context, v *fsm.VolumeSnapshot) error 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	// A hook outlives a node that is killed or fails to stop it, and two of them could garble each other's dump.
-	if _, left := m.hooks.Load(v.Project); left || v.Attempts > 0 {
+	if _, left := m.hooks.Load(v.Project); left {
 		if err := m.Engine.AwaitExecs(ctx, w); err != nil {
-			return errs.New(errs.Invalid, "the hook command of an interrupted snapshot may still be running: %s", describe(err)).WithHint("try again when the hook command has finished")
+			return errs.New(errs.Invalid, "the hook command of an interrupted snapshot may still be running: %s", describe(err)).WithHint("try again when the hook command and all other commands in the container have finished")
 		}
 		m.hooks.Delete(v.Project)
 	}
@@ -92,6 +96,9 @@ func (m *Snapshotter) hookOutput(ctx context.Context, w, declaring *fsm.Deployme
 func (m *Snapshotter) exec(ctx context.Context, w *fsm.Deployment, command []string, stderr io.Writer) (code int, err error) {
 	process, err := m.Engine.StartExec(ctx, w, api.ExecCommand{Args: command})
 	if err != nil {
+		if _, refused := errors.AsType[engine.StartError](err); !refused && errs.CodeOf(err) != errs.Conflict { // the engine may have started it
+			m.hooks.Store(w.Project, true)
+		}
 		return 0, err
 	}
 	defer func() {

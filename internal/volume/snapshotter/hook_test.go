@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/engine"
@@ -44,13 +45,14 @@ func TestHooksDoNotBlockOtherSnapshots(t *testing.T) {
 type stuckHooks struct {
 	Engine
 	engine.Process
-	started int
-	in      string // the workload of the last command
+	startErr error
+	started  int
+	in       string // the workload of the last command
 }
 
 func (e *stuckHooks) StartExec(_ context.Context, w *fsm.Deployment, _ api.ExecCommand) (engine.Process, error) {
 	e.started, e.in = e.started+1, w.ID
-	return e, nil
+	return e, e.startErr
 }
 
 func (*stuckHooks) Wait(context.Context, io.Writer, io.Writer) (int, error) {
@@ -61,16 +63,31 @@ func (*stuckHooks) AwaitExecs(context.Context, *fsm.Deployment) error {
 	return context.DeadlineExceeded
 }
 
-func TestAHookDoesNotRunBesideOneThatCouldNotBeStopped(t *testing.T) {
+func TestAHookDoesNotRunBesideOneThatMayBeRunning(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
 	spec := fsm.DefaultSpec()
 	spec.Container.Volumes = []fsm.Volume{{Name: "dumps", Path: "/dumps"}}
 	log.DeployImage(t, "db", "n1", spec)
-	e := new(stuckHooks)
-	m := &Snapshotter{Node: "n1", Replica: log.FSM, Engine: e, Logger: slog.New(slog.DiscardHandler)}
-	for range 2 {
-		if err := m.runHook(t.Context(), &fsm.VolumeSnapshot{Project: "db", Hook: &fsm.SnapshotHook{Volume: "dumps"}}); err == nil || e.started != 1 {
-			t.Errorf("%d hooks have started: %v", e.started, err)
+	for name, c := range map[string]struct {
+		attempts, want int
+		startErr       error
+	}{
+		"stop failed":           {want: 1},
+		"node restarted":        {attempts: 1},
+		"start timed out":       {want: 1, startErr: errs.New(errs.DockerTimeout, "no response")},
+		"command not found":     {want: 2, startErr: engine.StartError{Err: errs.New(errs.NotFound, "not found")}},
+		"container not running": {want: 2, startErr: errs.New(errs.Conflict, "not running")},
+	} {
+		e := &stuckHooks{startErr: c.startErr}
+		m := &Snapshotter{Node: "n1", Replica: log.FSM, Engine: e, Logger: slog.New(slog.DiscardHandler)}
+		hook := &fsm.SnapshotHook{Volume: "dumps"}
+		for _, v := range []*fsm.VolumeSnapshot{{Project: "db", Hook: hook, Attempts: c.attempts}, {Project: "db", Hook: hook}} {
+			if m.runHook(t.Context(), v) == nil {
+				t.Errorf("%s: the hook succeeded", name)
+			}
+		}
+		if e.started != c.want {
+			t.Errorf("%s: %d hooks have started, want %d", name, e.started, c.want)
 		}
 	}
 }

@@ -67,7 +67,7 @@ type Snapshotter struct {
 	stages  sync.Map      // the set of engine.Stage that may exist on this node
 	silent  sync.Map      // by node, when a query about pauses last timed out
 	stalls  stalls        // the sources that downloads avoid
-	hooks   sync.Map      // the set of projects whose last hook could not be stopped
+	hooks   sync.Map      // the set of projects whose last hook may still be running
 	imports atomic.Uint64 // number of finished uploads and backups, each of which may have left garbage
 	// blocked is when a pending snapshot first prevented garbage collection, or nil if that has run since.
 	blocked atomic.Pointer[fsm.Time]
