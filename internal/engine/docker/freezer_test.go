@@ -3,6 +3,7 @@ package docker
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -10,6 +11,8 @@ import (
 	"github.com/docker/docker/api/types/container"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
+	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/toolbox"
 	"kontiki/internal/engine/docker/volumes"
 )
@@ -86,4 +89,20 @@ func (e *Engine) checkPauseDuringExec(t *testing.T, d *fsm.Deployment) {
 		t.Fatalf("a command may not start after a pause: %v", err)
 	}
 	release()
+}
+
+func TestSystemStoppingAPausedContainerFailsTheCopy(t *testing.T) {
+	testtier.Slow(t)
+	bin, err := wholeBinary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := open(t, func(c *engine.Config) { c.Binary = bin })
+	id := e.ensureApp(t, e.deploy(t, serving), nil).Container
+	_, err = e.WhilePaused(t.Context(), []string{id}, time.Minute, func(ctx context.Context, _ func()) error {
+		return e.API.ContainerStop(ctx, id, container.StopOptions{})
+	})
+	if err == nil || !strings.Contains(err.Error(), "resumed or stopped") {
+		t.Errorf("got %v, want an error about the stopped container", err)
+	}
 }

@@ -84,68 +84,53 @@ func (f Freezer) await(ctx context.Context, id string, interval time.Duration, r
 	}
 }
 
-// unpause requests that the engine unpause a container, if it is paused. It reports whether it was.
-func (f Freezer) unpause(ctx context.Context, id string, stall time.Duration) (paused bool, err error) {
+// unpause requests that the engine unpause a container, if it is paused. It returns the container's previous state.
+func (f Freezer) unpause(ctx context.Context, id string, stall time.Duration) (state container.ContainerState, err error) {
 	result := make(chan error, 1)
 	go func() {
-		state, err := f.containerState(ctx, id)
-		if paused = state == container.StatePaused; paused {
+		var err error
+		if state, err = f.containerState(ctx, id); state == container.StatePaused {
 			err = f.Call(ctx, "resume container "+id, func(ctx context.Context) error { return f.API.ContainerUnpause(ctx, id) })
-		}
-		if err == nil && state == container.StateRunning {
-			err = errNotPaused
 		}
 		result <- err
 	}()
 	err = f.await(ctx, id, stall, result)
-	return paused, err
+	return state, err
 }
 
-// errNotPaused marks a container that was already running when it was to be resumed.
-var errNotPaused = errors.New("a container that should have been paused was running")
-
-// resumeOne unpauses a container, and retries until the timeout of one engine call expires. It returns errNotPaused if
-// something else had resumed the container.
-func (f Freezer) resumeOne(ctx context.Context, id string) error {
+// resumeOne unpauses a container, and retries until the timeout of one engine call expires. It returns the container's previous state.
+func (f Freezer) resumeOne(ctx context.Context, id string) (found container.ContainerState, err error) {
 	retry, cancel := context.WithTimeout(ctx, f.Limits.Call)
 	defer cancel()
-	wasPaused := false
 	for stall := stallTimeout; ; stall *= 2 { // a slow engine must eventually get enough time
-		paused, err := f.unpause(ctx, id, stall)
-		if err != nil && paused && f.Set(ctx, id, true) == nil {
-			if again, failed := f.unpause(ctx, id, 2*stall); again && failed == nil {
-				return nil
+		state, err := f.unpause(ctx, id, stall)
+		if found != container.StatePaused {
+			found = state
+		}
+		if err != nil && state == container.StatePaused && f.Set(ctx, id, true) == nil {
+			if again, failed := f.unpause(ctx, id, 2*stall); again == container.StatePaused && failed == nil {
+				return found, nil
 			}
 		}
-		switch wasPaused = wasPaused || paused; {
-		case err == nil, errors.Is(err, errNotPaused) && wasPaused:
-			return nil
-		case errors.Is(err, errNotPaused):
-			return err
+		if err == nil {
+			return found, nil
 		}
 		_ = f.Set(ctx, id, false) // let the container run, whatever the engine reports
 		if backoff.For(retry, stall) != nil {
-			return err
+			return found, err
 		}
 	}
 }
 
-// Resume unpauses any of the containers that are paused, even if ctx is canceled. It reports whether one was running.
-func (f Freezer) Resume(ctx context.Context, ids ...string) (running bool, err error) {
-	results := make([]error, len(ids))
+// Resume unpauses any of the containers that are paused, even if ctx is canceled. It returns the previous state of each.
+func (f Freezer) Resume(ctx context.Context, ids ...string) ([]container.ContainerState, error) {
+	found, results := make([]container.ContainerState, len(ids)), make([]error, len(ids))
 	var wg sync.WaitGroup
 	for i, id := range ids {
-		wg.Go(func() { results[i] = f.resumeOne(context.WithoutCancel(ctx), id) })
+		wg.Go(func() { found[i], results[i] = f.resumeOne(context.WithoutCancel(ctx), id) })
 	}
 	wg.Wait()
-	for _, failed := range results {
-		if errors.Is(failed, errNotPaused) {
-			running = true
-		} else {
-			err = errors.Join(err, failed)
-		}
-	}
-	return running, err
+	return found, errors.Join(results...)
 }
 
 // resume unpauses any of the containers that are paused, even if ctx is canceled.

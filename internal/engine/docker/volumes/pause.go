@@ -58,7 +58,8 @@ func HoldPaused(ctx context.Context, p Pause, in io.Reader, out io.Writer) error
 	f, start := e.newFreezer(p.Image), time.Now()
 	leased, cancel := withLease(ctx, p.Lease, in)
 	defer cancel()
-	if err = f.pause(leased, p.Containers); err == nil {
+	held, err := f.pause(leased, p.Containers)
+	if err == nil {
 		if _, err = fmt.Fprintln(out, "paused"); err == nil {
 			<-leased.Done()
 			if err = context.Cause(leased); errors.Is(err, io.EOF) {
@@ -66,16 +67,19 @@ func HoldPaused(ctx context.Context, p Pause, in io.Reader, out io.Writer) error
 			}
 		}
 	}
-	running, failed := f.Resume(ctx, p.Containers...)
+	found, failed := f.Resume(ctx, p.Containers...)
 	paused := time.Since(start)
 	if err = errors.Join(err, failed); err != nil {
 		return err
 	}
+	for i, state := range found {
+		if state == container.StateRunning || held[i] && state != container.StatePaused { // stopping a container resumes it first
+			return errors.New("a container was resumed or stopped while its volumes were being copied")
+		}
+	}
 	switch after, err := e.startTimes(ctx, p.Containers); {
 	case err != nil:
 		return err
-	case running:
-		return errNotPaused
 	case !slices.Equal(before, after):
 		return errors.New("a container was restarted or removed while its volumes were being copied")
 	}
@@ -83,18 +87,18 @@ func HoldPaused(ctx context.Context, p Pause, in io.Reader, out io.Writer) error
 	return err
 }
 
-// pause pauses the containers that are running. If ctx ends or the engine stalls, it thaws the containers until the engine
-// responds: a canceled request could still take effect, after the containers had been resumed.
-func (f Freezer) pause(ctx context.Context, ids []string) error {
+// pause pauses the containers that are running, and reports which it has paused. If ctx ends or the engine stalls, it thaws the
+// containers until the engine responds: a canceled request could still take effect, after the containers had been resumed.
+func (f Freezer) pause(ctx context.Context, ids []string) ([]bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.Limits.Call)
 	defer cancel()
-	detached, results := context.WithoutCancel(ctx), make([]error, len(ids))
+	detached, held, results := context.WithoutCancel(ctx), make([]bool, len(ids)), make([]error, len(ids))
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		result := make(chan error, 1)
 		go func() {
 			err := daemon.CallWithin(detached, maxCopyPause, "pause container "+id, func(ctx context.Context) error { return f.API.ContainerPause(ctx, id) })
-			if cerrdefs.IsNotFound(err) || cerrdefs.IsConflict(err) { // a conflict means that it is not running
+			if held[i] = err == nil; cerrdefs.IsNotFound(err) || cerrdefs.IsConflict(err) { // a conflict means that it is not running
 				err = nil
 			}
 			result <- err
@@ -109,7 +113,7 @@ func (f Freezer) pause(ctx context.Context, ids []string) error {
 		})
 	}
 	wg.Wait()
-	return errors.Join(results...)
+	return held, errors.Join(results...)
 }
 
 // withLease returns a context that ends when the lease expires, or with the cause io.EOF when the reader in reaches its end.

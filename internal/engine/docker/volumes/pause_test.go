@@ -3,6 +3,7 @@ package volumes
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -14,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/volume"
@@ -78,7 +80,7 @@ func TestSlowPauseReportsTheExpiredLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cli.API.Close()
-	err = Freezer{New(cli, nil), "", cgroups}.pause(ctx, []string{"abc"})
+	_, err = Freezer{New(cli, nil), "", cgroups}.pause(ctx, []string{"abc"})
 	if !errors.Is(err, expired) || strings.Contains(err.Error(), "\n") {
 		t.Errorf("got %v, want one line that names the expired lease", err)
 	}
@@ -100,4 +102,42 @@ func TestInputRenewsThePauseLease(t *testing.T) {
 			t.Errorf("the lease expired after %s", got)
 		}
 	})
+}
+
+func TestAPauseFailsIfItsContainerIsStopped(t *testing.T) {
+	for name, c := range map[string]struct {
+		pause int    // the status of the response to the pause request
+		state string // at the end of the pause; "" if the container has exited
+		fails bool
+	}{
+		"still paused":     {http.StatusNoContent, "paused", false},
+		"exited before":    {http.StatusConflict, "", false},
+		"stopped":          {http.StatusNoContent, "", true},
+		"resumed":          {http.StatusNoContent, "running", true},
+		"paused elsewhere": {http.StatusConflict, "running", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			stub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				switch list := strings.HasSuffix(r.URL.Path, "/containers/json"); {
+				case strings.HasSuffix(r.URL.Path, "/pause"):
+					w.WriteHeader(c.pause)
+				case list && c.state == "":
+					fmt.Fprint(w, "[]")
+				case list:
+					fmt.Fprintf(w, `[{"State": %q}]`, c.state)
+				default:
+					fmt.Fprint(w, `{"State": {}, "Config": {}, "NetworkSettings": {}}`)
+				}
+			}))
+			defer stub.Close()
+			t.Setenv("DOCKER_HOST", "tcp://"+stub.Listener.Addr().String())
+			in, release := io.Pipe()
+			defer release.Close()
+			out := iofunc.Writer(func(b []byte) (int, error) { return len(b), release.Close() })
+			err := HoldPaused(t.Context(), Pause{Containers: []string{"abc"}, Lease: time.Minute}, in, out)
+			if (err != nil) != c.fails || c.fails && !strings.Contains(err.Error(), "resumed or stopped") {
+				t.Errorf("got %v, want a failure: %t", err, c.fails)
+			}
+		})
+	}
 }
