@@ -102,21 +102,25 @@ func (f Freezer) unpause(ctx context.Context, id string, stall time.Duration) (s
 func (f Freezer) resumeOne(ctx context.Context, id string) (found container.ContainerState, err error) {
 	retry, cancel := context.WithTimeout(ctx, f.Limits.Call)
 	defer cancel()
+	frozen := false                           // whether this call may have frozen the cgroup
 	for stall := stallTimeout; ; stall *= 2 { // a slow engine must eventually get enough time
 		state, err := f.unpause(ctx, id, stall)
 		if found != container.StatePaused {
 			found = state
 		}
-		if err != nil && state == container.StatePaused && f.Set(ctx, id, true) == nil {
-			if again, failed := f.unpause(ctx, id, 2*stall); again == container.StatePaused && failed == nil {
-				return found, nil
+		if err != nil && state == container.StatePaused {
+			if now, _ := f.containerState(ctx, id); now == container.StatePaused { // the failed request may have taken effect
+				if frozen = true; f.Set(ctx, id, true) == nil {
+					state, err = f.unpause(ctx, id, 2*stall)
+				}
 			}
 		}
-		if err == nil {
-			return found, nil
+		if err != nil || frozen && state == container.StateRunning {
+			if failed := f.Set(ctx, id, false); failed != nil && frozen { // let the container run, whatever the engine reports
+				err = fmt.Errorf("container %s may still be frozen; restart it with docker restart: %w", id, errors.Join(failed, err))
+			}
 		}
-		_ = f.Set(ctx, id, false) // let the container run, whatever the engine reports
-		if backoff.For(retry, stall) != nil {
+		if err == nil || backoff.For(retry, stall) != nil {
 			return found, err
 		}
 	}
