@@ -39,7 +39,8 @@ type Process interface {
 	io.WriteCloser
 	// CloseWrite ends the command's input.
 	CloseWrite() error
-	// Wait copies the command's output until it exits or ctx is done, and returns its exit code.
+	// Wait copies the command's output until it exits or ctx is done, and returns its exit code. For a command of StartExec, it
+	// can be called again after an error, and then waits only for the exit code. errs.Conflict means that the container is gone.
 	Wait(ctx context.Context, stdout, stderr io.Writer) (int, error)
 	// Resize changes the size of the command's terminal.
 	Resize(ctx context.Context, size api.TerminalSize) error

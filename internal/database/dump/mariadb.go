@@ -114,7 +114,7 @@ func (m mariadb) activate(ctx context.Context) error {
 	if err != nil {
 		return unchanged(err)
 	}
-	return m.run(ctx, step{name: "evaluate", what: "switch to the imported database", input: copyFrom(strings.NewReader(script))})
+	return m.run(ctx, step{name: "evaluate", what: "switch to the imported database", finish: true, input: copyFrom(strings.NewReader(script))})
 }
 
 // switchScript returns the call of the script's function switch, with the SQL for each of its steps.

@@ -57,7 +57,7 @@ func (p postgres) convert(ctx context.Context, w io.Writer, archive io.Reader) e
 }
 
 func (p postgres) activate(ctx context.Context) error {
-	return p.run(ctx, step{name: "switch", what: "switch to the imported database"})
+	return p.run(ctx, step{name: "switch", what: "switch to the imported database", finish: true})
 }
 
 // rewritePostgres copies a script without the statements that concern the server it was dumped from.

@@ -35,7 +35,7 @@ func (r redis) load(ctx context.Context, f *file) (contents, error) {
 }
 
 func (r redis) activate(ctx context.Context) error {
-	return r.run(ctx, step{name: "switch", what: "switch to the imported data", env: []string{"KONTIKI_IMPORT_PASSWORD=" + rand.Text()}})
+	return r.run(ctx, step{name: "switch", what: "switch to the imported data", finish: true, env: []string{"KONTIKI_IMPORT_PASSWORD=" + rand.Text()}})
 }
 
 // SaveRedis makes a Redis or Valkey server write its dump file, if it has save points, unsaved changes and no append-only file. Its

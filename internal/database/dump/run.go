@@ -9,10 +9,12 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/iofunc"
 )
 
@@ -26,6 +28,7 @@ type step struct {
 	args, env []string
 	input     func(io.Writer) error
 	output    io.Writer
+	finish    bool // the step replaces the live data, so it is not terminated if its connection fails
 }
 
 func (s Server) command(st step) api.ExecCommand {
@@ -78,6 +81,12 @@ func (s Server) run(ctx context.Context, st step) error {
 		messages = messages[max(0, len(messages)-maxMessages):]
 		return len(b), nil
 	}))
+	if err != nil && st.finish {
+		for failed := err; failed != nil && errs.CodeOf(failed) != errs.Conflict && backoff.For(ctx, time.Second) == nil; {
+			_, failed = p.Wait(ctx, io.Discard, io.Discard)
+		}
+		err = errs.New(errs.Conflict, "the result of the switch is unknown: %w", err).WithHint("check whether the database has the imported data")
+	}
 	if closeErr := p.Close(); closeErr != nil {
 		s.warn("%v", closeErr)
 	}

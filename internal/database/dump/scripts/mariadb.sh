@@ -188,6 +188,7 @@ switch() {
 	read_only=$(sql -e 'SELECT @@global.read_only')
 	automatic=$(sql -e 'SELECT @@global.automatic_sp_privileges') # while it is on, dropping a routine deletes all grants on it
 	trap 'sql -e "SET GLOBAL read_only = $read_only, GLOBAL automatic_sp_privileges = $automatic"' EXIT
+	trap 'exit 1' HUP
 	disconnect "BINARY db = BINARY $(literal "$live")"
 	apply 'SET GLOBAL read_only = 1, GLOBAL automatic_sp_privileges = 0;'
 	disconnect "BINARY db = BINARY $(literal "$live")"

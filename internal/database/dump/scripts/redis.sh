@@ -132,6 +132,7 @@ step_switch() {
 		: >"$work/exited"
 	} >"$work/log" 2>&1 &
 	trap 'temporary shutdown nosave || true' EXIT
+	trap 'exit 1' HUP
 	await loaded
 	# The server ignores its limit while it replicates, and would evict keys or refuse writes afterwards.
 	required=$(temporary info memory | tr -d '\r' | sed -n 's/^used_memory://p')

@@ -194,7 +194,7 @@ type execProcess struct {
 	e                      *Gateway
 	project, container, id string
 	pid                    int // process ID on the engine's machine, not inside the container
-	exited                 atomic.Bool
+	waited, exited         atomic.Bool
 }
 
 func (p *execProcess) running(ctx context.Context) bool {
@@ -217,7 +217,9 @@ func (p *execProcess) await(ctx context.Context, done func(container.ExecInspect
 
 // Wait implements engine.Process.
 func (p *execProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (code int, err error) {
-	if err := p.copyOutput(ctx, stdout, stderr, p.running); err != nil {
+	if p.waited.Swap(true) {
+		p.conn.Close() // the command must not block on its input or output
+	} else if err := p.copyOutput(ctx, stdout, stderr, p.running); err != nil {
 		return 0, err
 	}
 	err = p.e.Call(ctx, "get the exit code", func(ctx context.Context) error {
