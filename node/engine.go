@@ -14,6 +14,8 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	"kontiki/internal/agent/sites"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/build"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker"
@@ -197,14 +199,23 @@ func (n *Node) sweepPulls(ctx context.Context) {
 	}
 }
 
-// sweepCopies cleans up after volume copies that a killed process left unfinished, which may have left an application
-// paused.
-func (n *Node) sweepCopies(ctx context.Context) {
-	if n.containers == nil {
-		return
-	}
-	if err := n.containers.SweepCopies(ctx); err != nil && ctx.Err() == nil {
-		n.cfg.Logger.Warn("failed to clean up after interrupted volume copies", "error", err)
+// sweepInterval is the time between two searches for abandoned containers.
+const sweepInterval = 5 * time.Minute
+
+// sweepContainers runs a sweep at once and then periodically. It retries sooner after a failure, because the engine may start
+// after the node.
+func (n *Node) sweepContainers(ctx context.Context, what string, sweep func(context.Context) error) {
+	failures := 0
+	for next := range loop.Every(ctx, sweepInterval) {
+		err := sweep(ctx)
+		if err == nil || ctx.Err() != nil {
+			failures = 0
+			continue
+		}
+		if failures++; failures == 1 {
+			n.cfg.Logger.Warn("failed to clean up abandoned containers; retrying", "kind", what, "error", err)
+		}
+		next.Interval = backoff.Exponential(time.Second, failures, time.Minute)
 	}
 }
 

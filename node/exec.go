@@ -7,7 +7,6 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/loop"
 	"kontiki/internal/exec"
 )
@@ -57,15 +56,4 @@ func (n *Node) snapshotWorkload(ctx context.Context, w *fsm.Deployment, request 
 		}
 	}
 	return 0, ctx.Err()
-}
-
-// sweepRuns removes the one-off containers of a killed process. It retries, because the engine may start after the node.
-func (n *Node) sweepRuns(ctx context.Context) {
-	for try := 1; n.containers != nil; try++ {
-		err := n.containers.SweepRuns(ctx)
-		if err == nil || backoff.For(ctx, backoff.Exponential(time.Second, try, time.Minute)) != nil {
-			return
-		}
-		n.cfg.Logger.Debug("failed to remove abandoned one-off containers", "error", err)
-	}
 }

@@ -78,8 +78,10 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { n.readiness.CatchUpAtStart(ctx, func() { n.admission.Tokens.Start(n.fsm.Applied()) }) })
-	wg.Go(func() { n.sweepCopies(ctx) })
-	wg.Go(func() { n.sweepRuns(ctx) })
+	if n.containers != nil {
+		wg.Go(func() { n.sweepContainers(ctx, "volume copy", n.containers.SweepCopies) })
+		wg.Go(func() { n.sweepContainers(ctx, "one-off", n.containers.SweepRuns) })
+	}
 	wg.Go(func() { n.runLeases(ctx) })
 	if !n.readiness.AwaitState(ctx) {
 		return

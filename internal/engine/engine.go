@@ -101,8 +101,8 @@ type Engine interface {
 	// PausedSince reports whether a container of the project on this node has been paused for a copy of its volumes at any
 	// time since the given one.
 	PausedSince(project string, since time.Time) bool
-	// SweepCopies cleans up the volume copies of a killed process: it removes their helper containers and resumes the
-	// containers that they paused. Copies that the current process has started are not affected.
+	// SweepCopies removes abandoned helper containers, and resumes the containers that interrupted volume copies have left
+	// paused. Copies that are in progress are not affected.
 	SweepCopies(ctx context.Context) error
 	// FindVolumes looks up a project's volumes and returns one result per name, in order. A volume is reported as
 	// absent only if the engine confirms it.

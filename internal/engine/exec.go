@@ -29,7 +29,7 @@ type Exec interface {
 	// ExtractArchive extracts a tar archive in a directory of the deployment's container. It never replaces a directory
 	// with a file or a file with a directory.
 	ExtractArchive(ctx context.Context, d *fsm.Deployment, dir string, archive io.Reader) error
-	// SweepRuns removes the containers that StartRun created in an earlier process.
+	// SweepRuns removes the containers that StartRun created in an earlier process, or that Close failed to remove.
 	SweepRuns(ctx context.Context) error
 }
 

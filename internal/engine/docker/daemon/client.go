@@ -28,6 +28,7 @@ type Client struct {
 	Opened time.Time
 
 	mounted sync.Map // has the name of each volume; see FlushNewVolumes
+	claims  sync.Map // the set of claims that have not been released; see Claim
 
 	mu    sync.Mutex // guards locks
 	locks map[Part]*partLock

@@ -1,9 +1,9 @@
 package daemon
 
 import (
+	"crypto/rand"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/docker/docker/api/types/filters"
@@ -22,7 +22,7 @@ const (
 	LabelDeployment = "kontiki.deployment" // empty for a site server, which serves all releases of its project
 	LabelImage      = "kontiki.image"      // image ID; absent on containers older than this label
 	LabelConfig     = "kontiki.config"     // digest of the container's configuration, except the values of its variables
-	LabelProcess    = "kontiki.process"    // the process that created a helper or one-off container; see ProcessMark
+	LabelProcess    = "kontiki.process"    // the claim on a helper or one-off container; see Claim
 	LabelIndex      = "kontiki.index"      // log index at which a volume's deployment or a job's run was created
 	LabelTask       = "kontiki.task"       // index of the task that an application's container runs
 	LabelDatabase   = "kontiki.database"   // the database server that the container's image starts, if it is a known one
@@ -50,8 +50,18 @@ var NetworkRoles = []string{RoleGuard, RoleHolder, RoleRouter}
 // IsWorkload reports whether containers with the role run an application's image.
 func IsWorkload(role string) bool { return role == RoleApp || role == RoleRun || role == RoleJob }
 
-// ProcessMark returns the value of LabelProcess for this process.
-func (cli *Client) ProcessMark() string { return strconv.FormatInt(cli.Opened.UnixNano(), 36) }
+// Claim returns a unique value of LabelProcess. Sweeps skip the container with that label until release is called.
+func (cli *Client) Claim() (label string, release func()) {
+	label = rand.Text()
+	cli.claims.Store(label, true)
+	return label, func() { cli.claims.Delete(label) }
+}
+
+// Claimed reports whether this process is creating or using the container with these labels.
+func (cli *Client) Claimed(labels map[string]string) bool {
+	_, ok := cli.claims.Load(labels[LabelProcess])
+	return ok
+}
 
 // Part identifies a container's purpose: a project's site server or a deployment's application. An empty project or
 // deployment acts as a wildcard.

@@ -29,9 +29,13 @@ func (gw *Gateway) StartRun(ctx context.Context, d *fsm.Deployment, env map[stri
 	// Ignore cancellation, because the engine could otherwise create a container whose ID is never returned.
 	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), gw.Limits.Image)
 	defer cancel()
-	p := &runProcess{containerProcess: containerProcess{attachment: attachment{tty: cmd.TTY}, e: gw, detach: func() {}}, d: d}
+	claim, release := gw.Claim()
+	p := &runProcess{containerProcess: containerProcess{attachment: attachment{tty: cmd.TTY}, e: gw, detach: func() {}}, d: d, release: release}
 	var err error
-	p.id, err = gw.apps.CreateOneOff(creating, d, env, daemon.RoleRun, fsm.NewID(), func(b *daemon.Blueprint) { gw.configureRun(b, cmd) })
+	p.id, err = gw.apps.CreateOneOff(creating, d, env, daemon.RoleRun, fsm.NewID(), func(b *daemon.Blueprint) {
+		gw.configureRun(b, cmd)
+		b.Config.Labels[daemon.LabelProcess] = claim
+	})
 	if err == nil {
 		err = gw.apps.StartOneOff(ctx, d.Project, d.ID, d.HasVolumes(), func() error { return p.start(ctx, cmd.Stdin) })
 	}
@@ -57,7 +61,6 @@ func (gw *Gateway) configureRun(b *daemon.Blueprint, cmd api.ExecCommand) {
 	}
 	c.User, c.WorkingDir = cmp.Or(cmd.User, c.User), cmp.Or(cmd.WorkingDir, c.WorkingDir)
 	c.Tty, c.OpenStdin, c.StdinOnce, c.AttachStdin = cmd.TTY, cmd.Stdin, cmd.Stdin, cmd.Stdin
-	c.Labels[daemon.LabelProcess] = gw.ProcessMark()
 	if size := consoleSize(cmd); size != nil {
 		b.Host.ConsoleSize = *size
 	}
@@ -68,7 +71,8 @@ func (gw *Gateway) configureRun(b *daemon.Blueprint, cmd api.ExecCommand) {
 // runProcess is a command in a one-off container.
 type runProcess struct {
 	containerProcess
-	d *fsm.Deployment
+	d       *fsm.Deployment
+	release func() // leaves the container to SweepRuns
 }
 
 // initFailure matches the only output of the engine's init process if it cannot start the program.
@@ -92,6 +96,7 @@ func (p *runProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (int, e
 
 // Close implements engine.Process.
 func (p *runProcess) Close() error {
+	defer p.release()
 	p.detach()
 	ctx, cancel := context.WithTimeout(context.Background(), p.e.Limits.Image)
 	defer cancel()
@@ -105,7 +110,7 @@ const runGrace = 2 * time.Second
 func (gw *Gateway) SweepRuns(ctx context.Context) error {
 	found, err := gw.ContainersOf(ctx, daemon.Part{Role: daemon.RoleRun})
 	for _, c := range found {
-		if c.Labels[daemon.LabelProcess] != gw.ProcessMark() {
+		if !gw.Claimed(c.Labels) {
 			p := daemon.Part{Role: daemon.RoleRun, Project: c.Labels[daemon.LabelProject], Deployment: c.Labels[daemon.LabelDeployment]}
 			err = errors.Join(err, gw.apps.RemoveOneOff(ctx, p, p.Deployment, c.ID, runGrace))
 		}

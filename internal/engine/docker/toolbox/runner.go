@@ -24,6 +24,7 @@ type Toolbox struct {
 
 	image         chan struct{} // held while the image is created
 	creatingImage atomic.Bool   // whether the image is being created, which is slow
+	releases      sync.Map      // the function that releases each container's claim, by container ID
 	leftovers     sync.Map      // the Helper of each container that could not be removed, by container ID
 }
 
@@ -78,8 +79,11 @@ func (tb *Toolbox) WithHelper(ctx context.Context, h Helper, use func(id string)
 	return use(id)
 }
 
-// RemoveHelper removes a helper container. If that fails, it records the container for RetryHelperRemovals.
+// RemoveHelper removes a helper container. If that fails, it leaves the container to RetryHelperRemovals and SweepHelpers.
 func (tb *Toolbox) RemoveHelper(ctx context.Context, id string, h Helper) error {
+	if release, ok := tb.releases.LoadAndDelete(id); ok {
+		defer release.(func())()
+	}
 	ctx, cancel := context.WithTimeout(ctx, tb.Limits.Call)
 	defer cancel()
 	// Only an application's image declares anonymous volumes.
@@ -106,7 +110,7 @@ func (tb *Toolbox) RetryHelperRemovals(ctx context.Context, project string) (err
 }
 
 // CreateHelper creates a helper container. The engine removes it when it exits, even if this process is gone by then. If it
-// never starts, SweepHelpers removes it after a crash.
+// never starts, SweepHelpers removes it after a crash. The caller must call RemoveHelper.
 func (tb *Toolbox) CreateHelper(ctx context.Context, h Helper) (id string, err error) {
 	if h.Image == "" {
 		if h.Image, err = tb.EnsureImage(ctx, DiscardProgress); err != nil {
@@ -115,7 +119,8 @@ func (tb *Toolbox) CreateHelper(ctx context.Context, h Helper) (id string, err e
 	}
 	h.Host.NetworkMode = cmp.Or(h.Host.NetworkMode, "none")
 	config := container.Config{Image: h.Image, Labels: tb.Labels(daemon.Part{Role: daemon.RoleCopy, Project: h.Project}), NetworkDisabled: h.Host.NetworkMode.IsNone()}
-	config.Labels[daemon.LabelProcess] = tb.ProcessMark()
+	claim, release := tb.Claim()
+	config.Labels[daemon.LabelProcess] = claim
 	if h.Args == nil {
 		config.Entrypoint, config.Labels[daemon.LabelImage] = []string{"none"}, h.Image
 	} else {
@@ -130,19 +135,21 @@ func (tb *Toolbox) CreateHelper(ctx context.Context, h Helper) (id string, err e
 		return tb.API.ContainerCreate(ctx, &config, &h.Host, nil, nil, "")
 	})
 	if err != nil {
+		release() // the engine may still create the container
 		return "", err
 	}
+	tb.releases.Store(created.ID, release)
 	if err := tb.CheckMounted(ctx, h.Host.Mounts); err != nil {
 		return "", errors.Join(err, tb.RemoveHelper(context.WithoutCancel(ctx), created.ID, h))
 	}
 	return created.ID, nil
 }
 
-// SweepHelpers removes the helper containers of earlier processes.
+// SweepHelpers removes the helper containers that this process is not creating or using.
 func (tb *Toolbox) SweepHelpers(ctx context.Context) error {
 	helpers, failed := tb.ListContainers(ctx, "helper containers", container.ListOptions{All: true, Filters: daemon.Labelled(tb.Labels(daemon.Part{Role: daemon.RoleCopy}))})
 	for _, c := range helpers {
-		if c.Labels[daemon.LabelProcess] == tb.ProcessMark() || daemon.Copied(c.Labels, c.ImageID) {
+		if tb.Claimed(c.Labels) || daemon.Copied(c.Labels, c.ImageID) {
 			continue
 		}
 		err := tb.Call(ctx, "remove container "+c.ID, func(ctx context.Context) error {

@@ -74,7 +74,11 @@ func (vm *Manager) PackVolumes(ctx context.Context, project string, names []stri
 
 // SweepCopies implements engine.Engine.
 func (vm *Manager) SweepCopies(ctx context.Context) error {
-	swept := vm.toolbox.SweepHelpers(ctx)
+	var swept error
+	if vm.watchdogs.TryLock() {
+		swept = vm.toolbox.SweepHelpers(ctx)
+		vm.watchdogs.Unlock()
+	}
 	apps, err := vm.ProjectContainers(ctx)
 	failed := []error{swept, err}
 	for _, c := range apps {
@@ -87,10 +91,17 @@ func (vm *Manager) SweepCopies(ctx context.Context) error {
 			failed = append(failed, err)
 			continue
 		}
-		failed = append(failed, vm.resume(ctx, c.ID))
+		release, err := vm.DelayPause(ctx, c.ID) // a copy also pauses a container that started after it took its locks
+		if err == nil {
+			err = vm.resume(ctx, c.ID)
+			release()
+		}
+		failed = append(failed, err)
 		unlock()
 	}
-	vm.toolbox.DropOldImages(ctx)
+	if err == nil {
+		vm.oldImages.Do(func() { vm.toolbox.DropOldImages(ctx) })
+	}
 	return errors.Join(failed...)
 }
 

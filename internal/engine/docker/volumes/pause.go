@@ -155,6 +155,8 @@ func (vm *Manager) WhilePaused(ctx context.Context, ids []string, duration time.
 		return 0, err
 	}
 	defer allowCommands()
+	vm.watchdogs.RLock()
+	defer vm.watchdogs.RUnlock()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var stdout, stderr bytes.Buffer

@@ -28,8 +28,10 @@ import (
 type Manager struct {
 	*daemon.Client
 	toolbox   *toolbox.Toolbox
-	pauseEnds sync.Map   // by project, the time when the last pause for a copy ended or the current one must end
-	pauses    lock.Locks // by container ID; see DelayPause
+	pauseEnds sync.Map     // by project, the time when the last pause for a copy ended or the current one must end
+	pauses    lock.Locks   // by container ID; see DelayPause
+	watchdogs sync.RWMutex // read-locked while a watchdog process runs, because a sweep would remove its helper containers
+	oldImages sync.Once    // only the first sweep removes the images of other binaries
 }
 
 // New returns a Manager.
