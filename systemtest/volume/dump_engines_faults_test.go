@@ -234,7 +234,10 @@ func TestRedisDumpsAndImports(t *testing.T) {
 			if err != nil || result.Count != 4 {
 				t.Fatalf("got %+v, %v", result, err)
 			}
-			s.want(t, "CONFIG GET masterauth\nROLE", "masterauth kept master 0")
+			s.want(t, "CONFIG GET masterauth", "masterauth kept")
+			if role := s.ask(t, "ROLE"); !strings.HasPrefix(role, "master ") { // the replication offset follows
+				t.Errorf("the role is %q", role)
+			}
 			s.await(t, "! redis-cli -p 16380 ping && [ ! -e /tmp/kontiki-import ]")
 			harness.DockerFields(t, "kill", s.container)
 			harness.DockerFields(t, "start", s.container)

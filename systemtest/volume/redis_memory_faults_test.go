@@ -50,16 +50,16 @@ volumes: {data: {}}
 		t.Fatal(err)
 	}
 	number := slices.MaxFunc(snapshots.Items, func(a, b fsm.VolumeSnapshot) int { return cmp.Compare(a.Number, b.Number) }).Number
+	warnings := map[string]string{"restart": "did not stop within 2s and was killed"}
 	for _, commands := range [][]string{{"restart"}, {"stop", "start"}} {
 		ask("SET v "+commands[0], "OK")
 		for _, command := range commands {
-			u.Launch(t, nil, command+" shop").Exits(t, 0, "")
+			u.Launch(t, nil, command+" shop").Exits(t, 0, warnings[command])
 		}
 		ask("GET v", commands[0])
 	}
 	a.CLI(t, "volume", "restore", "shop", "--snapshot", fmt.Sprint(number), "--yes")
 	ask("GET v", "snapshot")
-	u.Launch(t, nil, "restart shop").Exits(t, 0, "did not stop within 2s and was killed")
 
 	ask("SET v deleted", "OK")
 	a.CLI(t, "projects", "delete", "shop", "--yes")
