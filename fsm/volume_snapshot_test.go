@@ -436,9 +436,17 @@ func TestAPromotedPreviewDoesNotReplaceTheLiveVolume(t *testing.T) {
 	}
 }
 
+// upgradeOnTheHour raises the level to 9, and advances the log time to a full hour, so that the next snapshots are in one hour.
+// One command advances it only by some minutes.
+func (l snapshotLog) upgradeOnTheHour() {
+	for next := (l.State().LogTime/oneHour + 1) * oneHour; l.State().LogTime < next; {
+		l.tryLater(fsm.Millis(next-l.State().LogTime), fsm.ClusterLevel{Level: fsm.Level9})
+	}
+}
+
 func TestAStoppedProjectKeepsItsEarlierSnapshots(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)
-	l.tryLater(fsm.Millis(oneHour-l.State().LogTime%oneHour), fsm.ClusterLevel{Level: fsm.Level9}) // so that all snapshots are in one hour
+	l.upgradeOnTheHour()
 	for i := range 12 {
 		if i == 2 && l.tryLater(1, fsm.ProjectStop{Project: "db"}) != "" {
 			t.Fatal("the stop was refused")
@@ -453,7 +461,7 @@ func TestAStoppedProjectKeepsItsEarlierSnapshots(t *testing.T) {
 
 func TestRetentionAppliesIfEverySnapshotFallsInAStop(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)
-	l.tryLater(fsm.Millis(oneHour-l.State().LogTime%oneHour), fsm.ClusterLevel{Level: fsm.Level9}) // so that all snapshots are in one hour
+	l.upgradeOnTheHour()
 	spec := l.State().ActiveOf(l.project()).Spec
 	for range 12 {
 		l.tryLater(1, fsm.ProjectStop{Project: "db"})
