@@ -59,7 +59,7 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 	}
 	if chosen := s.VolumeSnapshot(p.Name, source.Snapshot); chosen != nil && !source.Backup {
 		db := p.VolumeWriters[r.Name]
-		if conflict := chosen.WrittenBy[r.Name].ConflictWith(db); conflict != "" && db.Declared {
+		if conflict := chosen.WrittenBy[r.Name].ConflictWith(db); conflict != "" && db.Declared && s.VolumeInUse(p.Name, r.Name) {
 			out = append(out, "volume "+r.Name+": "+conflict+". It is restored only while the database is stopped (kontiki stop "+p.Name+
 				"). Then deploy the database with the image that wrote the data")
 		}

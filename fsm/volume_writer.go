@@ -83,10 +83,14 @@ func (t *tx) recordMount(p *Project, d *Deployment, v Volume, node string) {
 
 // recordWriter records d in p as the writer of the volume v, if d is a database.
 func (t *tx) recordWriter(p *Project, d *Deployment, v Volume) {
-	if !t.has(feature.Databases) || d.DatabaseEngine() == "" || v.ReadOnly {
+	if !t.has(feature.Databases) || v.ReadOnly {
 		return
 	}
-	w := VolumeWriter{Engine: d.DatabaseEngine(), Declared: d.Attached == "", Variable: d.Variable(), Replicated: d.Attached != "" && d.Replicated()}
+	engine := cmp.Or(d.DatabaseEngine(), t.state().derivedEngine(d, v.Name))
+	if engine == "" {
+		return
+	}
+	w := VolumeWriter{Engine: engine, Declared: d.Attached == "", Variable: d.Variable(), Replicated: d.Attached != "" && d.Replicated()}
 	if image := d.Source.Image; image != nil {
 		w.Image = image.Reference
 	}
@@ -99,6 +103,15 @@ func (t *tx) recordWriter(p *Project, d *Deployment, v Volume) {
 		}
 	}
 	p.setWriter(v.Name, w)
+}
+
+// derivedEngine returns EnginePostgres if d's image is derived from PostgreSQL's, and d is the only server that can open the volume.
+func (s *State) derivedEngine(d *Deployment, volume string) DatabaseEngine {
+	server := func(w *Deployment) bool { return w.DatabaseEngine() != "" && w.mounts(volume) }
+	if d.OneShot || d.postgresMajor() == "" || !d.mountsDataDirectory(volume, EnginePostgres) || slices.ContainsFunc(s.Workloads(s.Owner(d)), server) {
+		return ""
+	}
+	return EnginePostgres
 }
 
 // floats reports whether the tag leaves open PostgreSQL's C library or MariaDB's release series.
@@ -248,7 +261,12 @@ func (s *State) checkUnusedData(w *Deployment) *errs.Error {
 		return nil
 	}
 	for _, r := range p.Volumes {
-		writer := cmp.Or(s.restoredWriter(p, r), p.VolumeWriters[r.Name])
+		writer := s.restoredWriter(p, r)
+		for o := range s.WorkloadsOf(p.Name) {
+			if o.Status == StatusSuperseded && o.mounts(r.Name) { // the image may be corrected after a first deployment has failed
+				writer = cmp.Or(writer, p.VolumeWriters[r.Name])
+			}
+		}
 		live := slices.ContainsFunc(s.ActiveWorkloads(p), func(live *Deployment) bool { return live.mounts(r.Name) })
 		if was := writer.build(); !live && was.sortsDifferently(next) && w.mountsDataDirectory(r.Name, EnginePostgres) {
 			return errs.New(errs.Conflict, "volume %q holds the indexes of PostgreSQL on %s, and PostgreSQL on %s may sort text differently", r.Name, was.distribution, next.distribution).

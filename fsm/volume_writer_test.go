@@ -109,3 +109,21 @@ func TestARestoreChecksADatabaseWhoseImageIsBuilt(t *testing.T) {
 	b.WrittenBy = fsm.VolumeWriter{Engine: fsm.EngineMariaDB, Image: "mariadb:11.4"}
 	newPostgresLog(t, db).refuse(errs.Conflict, b)
 }
+
+func TestAnImageThatIsDerivedFromPostgresIsRecordedAsTheWriter(t *testing.T) {
+	l := newPostgresLog(t, postgresService("postgres:17-bookworm"))
+	id, derived := fsm.NewID(), []fsm.Service{postgresService("example.com/shop/db:1")}
+	l.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
+		Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("a", 64), Size: 5, Format: "tar"}},
+		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	for l.State().Deployment(id).Status == fsm.StatusRunning {
+		r := fsmtest.ServiceReports(l.State().Workloads(l.State().Deployment(id))[0], derived)[0]
+		if r.Artifact != nil && r.Artifact.Image != nil {
+			r.Artifact.Image.PostgresMajor = "17"
+		}
+		l.Must(t, r)
+	}
+	if w := l.project().VolumeWriters["data"]; w.Image != "example.com/shop/db:1" || w.Major != "17" || w.Distribution != "" {
+		t.Errorf("the writer is %+v", w)
+	}
+}
