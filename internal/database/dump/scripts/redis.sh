@@ -97,21 +97,28 @@ step_flush() {
 	fi
 }
 
+# has_room <bytes>: whether the disk, the machine's memory and the container's limit allow a second copy of the data.
+has_room() {
+	limit=$(cat /sys/fs/cgroup/memory.max 2>/dev/null || cat /sys/fs/cgroup/memory/memory.limit_in_bytes 2>/dev/null || echo max)
+	set -- "$1" "$(sed -n 's/^MemAvailable: *\([0-9]*\).*/\1/p' /proc/meminfo)" $(echo | step_space)
+	[ $(($2 * 1024)) -gt "$1" ] && [ $((${3:-0} * ${5:-0})) -gt "$1" ] && { [ "$limit" = max ] || [ "$limit" -gt $(($1 * 5 / 2)) ]; }
+}
+
 # step_save <largest size in bytes for which clients may wait, or 0>. It prefers SAVE, because BGSAVE needs more memory, and after a failure
-# makes the server refuse writes. The server would run BGSAVE at its next save point anyway.
+# makes the server refuse writes.
 step_save() {
 	[ "$(info persistence aof_enabled)" = 0 ] || return 0
 	[ "$(cli config get save | tr -d '\n')" != save ] || return 0 # there are no save points
 	await_idle # a save that is running lacks the latest changes
 	[ "$(info persistence rdb_changes_since_last_save)" != 0 ] || return 0
-	if [ "$1" = 0 ] || [ "$(info memory used_memory)" -le "$1" ]; then
-		ok save
-		return
+	used=$(info memory used_memory)
+	if [ "$1" != 0 ] && [ "${used:?}" -gt "$1" ]; then
+		has_room "$used" || fail "there is too little memory or disk space for a background save; set appendonly yes"
+		reply=$(cli bgsave)
+		await_idle
+		case $reply in 'Background saving started'*) [ "$(info persistence rdb_last_bgsave_status)" != ok ] || return 0 ;; esac
 	fi
-	reply=$(cli bgsave)
-	case $reply in 'Background saving started'* | *'already in progress'*) ;; *) fail "$reply" ;; esac
-	await_idle
-	[ "$(info persistence rdb_last_bgsave_status)" = ok ] || fail "the background save failed; see the server's log"
+	ok save # after a failed background save, this makes the server accept writes again
 }
 
 # The server refuses to detach while it loads data, and would stay read-only.
