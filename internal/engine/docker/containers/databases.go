@@ -117,7 +117,7 @@ func (sv *Supervisor) findData(ctx context.Context, id string, deadline time.Tim
 
 var (
 	// temporaryDirs hold temporary files, caches and the databases of package managers.
-	temporaryDirs = strings.Fields("tmp temp run cache .cache rpm dnf nssdb node_modules site-packages")
+	temporaryDirs = strings.Fields("tmp temp run cache .cache .parcel-cache rpm dnf nssdb node_modules site-packages")
 	uploadDirs    = strings.Fields("upload uploads uploaded media storage attachments avatars photos documents")
 	// generatedDirs hold what an application builds or logs when it starts.
 	generatedDirs    = strings.Fields(".next .nuxt build dist staticfiles vendor framework sessions logs")
