@@ -11,6 +11,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 	"kontiki/internal/secret/credential"
 )
 
@@ -27,7 +28,7 @@ func (a *Agent) ensureImage(ctx context.Context, d *fsm.Deployment, log *stepLog
 		return nil, errs.New(errs.Internal, "the build output of deployment %s has no image", d.ID)
 	}
 	here, err := a.cfg.Apps.Images.Has(ctx, *img)
-	if err != nil || here {
+	if err = engine.IgnoreIncomplete(err); err != nil || here {
 		return nil, err
 	}
 	var tried []error
@@ -82,7 +83,7 @@ func missing(id string, tried []error) error {
 func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 	img := *d.Artifact.Image
 	here, err := a.cfg.Apps.Images.Has(ctx, img)
-	if err != nil || here {
+	if err = engine.IgnoreIncomplete(err); err != nil || here {
 		return asUnavailable(err)
 	}
 	if img.Reference == "" {
