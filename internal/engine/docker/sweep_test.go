@@ -26,7 +26,7 @@ func TestSweepRemovesOnlyAbandonedHelpers(t *testing.T) {
 			var helper atomic.Pointer[container.Summary]
 			var failed atomic.Bool
 			sweep := func(when string, removes bool) {
-				if err := e.SweepHelpers(t.Context()); err != nil || (helper.Load() == nil) != removes {
+				if err := e.SweepHelpers(t.Context(), func() {}); err != nil || (helper.Load() == nil) != removes {
 					t.Errorf("%s: the helper is %v after a sweep: %v", when, helper.Load(), err)
 				}
 			}

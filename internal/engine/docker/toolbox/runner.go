@@ -145,9 +145,10 @@ func (tb *Toolbox) CreateHelper(ctx context.Context, h Helper) (id string, err e
 	return created.ID, nil
 }
 
-// SweepHelpers removes the helper containers that this process is not creating or using.
-func (tb *Toolbox) SweepHelpers(ctx context.Context) error {
+// SweepHelpers removes the helper containers that this process is not creating or using. It calls listed once it has listed them.
+func (tb *Toolbox) SweepHelpers(ctx context.Context, listed func()) error {
 	helpers, failed := tb.ListContainers(ctx, "helper containers", container.ListOptions{All: true, Filters: daemon.Labelled(tb.Labels(daemon.Part{Role: daemon.RoleCopy}))})
+	listed()
 	for _, c := range helpers {
 		if tb.Claimed(c.Labels) || daemon.Copied(c.Labels, c.ImageID) {
 			continue

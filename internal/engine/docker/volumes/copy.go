@@ -76,8 +76,7 @@ func (vm *Manager) PackVolumes(ctx context.Context, project string, names []stri
 func (vm *Manager) SweepCopies(ctx context.Context) error {
 	var swept error
 	if vm.watchdogs.TryLock() {
-		swept = vm.toolbox.SweepHelpers(ctx)
-		vm.watchdogs.Unlock()
+		swept = vm.toolbox.SweepHelpers(ctx, vm.watchdogs.Unlock)
 	}
 	apps, err := vm.ProjectContainers(ctx)
 	failed := []error{swept, err}
