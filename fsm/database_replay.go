@@ -241,10 +241,15 @@ func (s *State) DatabaseIn(v *VolumeSnapshot, volume string) (Database, error) {
 	if p := s.Project(v.Project); p != nil {
 		for _, db := range s.Databases(p) {
 			if b, found := s.Base(v, db.Workload); found && b.Volume == volume && db.Engine == EnginePostgres {
+				// A stopped database can get the data of another major version; see checkRecoverable.
+				was, now := v.WrittenBy[volume].build().major, db.Workload.postgresMajor()
+				if former, found := v.formerDatabase(volume); found && db.Workload.Stopped && was != "" && now != "" && was != now {
+					return former, nil
+				}
 				return db, nil
 			}
 		}
-		if db, found := s.formerDatabase(v, volume); found {
+		if db, found := v.formerDatabase(volume); found && !s.VolumeInUse(v.Project, volume) {
 			return db, nil
 		}
 	}
@@ -254,9 +259,9 @@ func (s *State) DatabaseIn(v *VolumeSnapshot, volume string) (Database, error) {
 // formerDatabase returns a stand-in for the database of which a snapshot has a base in a volume that no service uses, such as one that is
 // newer than the restored state. Its workload has only a name, that volume and an image reference, which is all that a replay requires.
 // It returns false if the project has built the image.
-func (s *State) formerDatabase(v *VolumeSnapshot, volume string) (Database, bool) {
+func (v *VolumeSnapshot) formerDatabase(volume string) (Database, bool) {
 	image, i := v.WrittenBy[volume].Image, slices.IndexFunc(v.Bases, func(b DatabaseBase) bool { return b.Volume == volume })
-	if image == "" || i < 0 || s.VolumeInUse(v.Project, volume) {
+	if image == "" || i < 0 {
 		return Database{}, false
 	}
 	w := &Deployment{Project: v.Project, Source: Source{Type: SourceImage, Image: &Image{Reference: image}}}
@@ -264,7 +269,7 @@ func (s *State) formerDatabase(v *VolumeSnapshot, volume string) (Database, bool
 	return Database{Service: w.Service, Engine: EnginePostgres, Workload: w}, true
 }
 
-// Former reports whether the database is a stand-in that DatabaseIn has returned for a volume that no service uses.
+// Former reports whether the database is a stand-in that DatabaseIn has returned for data that no service can open.
 func (d Database) Former() bool { return d.Workload.ID == "" }
 
 // PostgresServiceOf returns the name of the live PostgreSQL service that mounts a volume. It returns "" if there is none, or if

@@ -123,7 +123,21 @@ func TestAnImageThatIsDerivedFromPostgresIsRecordedAsTheWriter(t *testing.T) {
 		}
 		l.Must(t, r)
 	}
-	if w := l.project().VolumeWriters["data"]; w.Image != "example.com/shop/db:1" || w.Major != "17" || w.Distribution != "" {
+	if w := l.project().VolumeWriters["data"]; !strings.HasPrefix(w.Image, "example.com/shop/db:1@") || w.Major != "17" || w.Distribution != "" {
 		t.Errorf("the writer is %+v", w)
+	}
+}
+
+func TestAStoppedDatabaseDoesNotReplayTheWALOfAnotherMajorVersion(t *testing.T) {
+	db := postgresService("postgres:16-bookworm")
+	db.Spec.Container.Postgres = fsm.PostgresArchived
+	l := newPostgresLog(t, db)
+	l.Must(t, fsm.ProjectStop{Project: "db"})
+	for _, image := range []string{"postgres:16-bookworm", "postgres:17-bookworm"} {
+		v := &fsm.VolumeSnapshot{Project: "db", Bases: []fsm.DatabaseBase{{Service: "postgres", Volume: "data"}},
+			WrittenBy: map[string]fsm.VolumeWriter{"data": {Engine: fsm.EnginePostgres, Image: image}}}
+		if got, err := l.State().DatabaseIn(v, "data"); err != nil || got.Workload.Source.Image.Reference != image {
+			t.Errorf("the WAL of %s is replayed by %+v: %v", image, got.Workload, err)
+		}
 	}
 }
