@@ -82,9 +82,13 @@ func restoreProject(r *run, a *application) {
 	}
 	b, began := r.backup, now()
 	r.deleteProject(a)
-	r.repeat(nil, "projects restore %s %s --identity-file backup.key --yes", a.name, b.file)
+	c, flags := b.live[a.name], ""
+	if r.chance(40) {
+		c.stopped, flags = true, " --stopped"
+	}
+	r.repeat(nil, "projects restore %s %s --identity-file backup.key --yes%s", a.name, b.file, flags)
 	a.variable = b.variables[a.name]
-	r.setLive(a, b.live[a.name])
+	r.setLive(a, c)
 	r.recover()
 	if a.live.stopped { // so that its data is checked
 		r.repeat(func() bool { p := r.project(a); return !p.Stopped() }, "start %s", a.name)
