@@ -42,6 +42,8 @@ type Volume struct {
 	MissingAt fsm.Time `json:"missing_at,omitzero"`
 	// RestoreError is why the automatic restore of a missing volume has failed or cannot start. It is retried.
 	RestoreError string `json:"restore_error,omitempty"`
+	// RestoreSteps is set if the automatic restore waits for a user, and says what to do.
+	RestoreSteps string `json:"restore_steps,omitempty"`
 	// Snapshot is the newest snapshot of the volume that can be restored.
 	Snapshot *fsm.VolumeSnapshot `json:"snapshot,omitempty"`
 	// SkippedSnapshot is the number of a newer snapshot than Snapshot whose only copy is in a bucket that is no longer configured.

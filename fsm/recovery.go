@@ -124,6 +124,17 @@ func (s *State) RecoveryProblem(p *Project, r VolumeRecord) string {
 	return r.RestoreError
 }
 
+// RecoverySteps returns what a user must do so that the automatic restore of a volume can start; see checkRecoverable. It is usually "".
+func (s *State) RecoverySteps(p *Project, r VolumeRecord) string {
+	if !s.Has(feature.Recovery) || !p.AwaitsRecovery(r) {
+		return ""
+	}
+	if _, err := s.PlanRecovery(p, r); err != nil && errs.From(err).Field == "image" {
+		return errs.From(err).Hint
+	}
+	return ""
+}
+
 // RecoveryPlan describes the automatic restore of a missing volume.
 type RecoveryPlan struct {
 	Restore Restore  // without its node

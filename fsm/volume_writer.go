@@ -242,12 +242,12 @@ func (s *State) checkRestorable(project, volume string, w VolumeWriter, elsewher
 }
 
 // checkRecoverable returns an error if a database of the project's source would start on the snapshot's data, and cannot safely open it.
-// A restored deployment can be older than its data. The message includes the steps, because it is shown without a hint.
+// A restored deployment can be older than its data.
 func (s *State) checkRecoverable(v *VolumeSnapshot, volumes []string) error {
 	for _, name := range volumes {
 		if db, err := s.checkWriter(v.Project, name, v.WrittenBy[name]); err != nil && db.Attached == "" {
-			return errs.New(errs.Conflict, "%s. Run `kontiki stop %s`, which lets the restore continue, and then deploy the database with %s",
-				err.Message, v.Project, v.WrittenBy[name].describe())
+			return err.WithField("image").WithHint("run `kontiki stop %s`, wait until `kontiki volume list %[1]s` shows that the restore has finished, "+
+				"and deploy the database with %s", v.Project, v.WrittenBy[name].describe())
 		}
 	}
 	return nil

@@ -72,9 +72,9 @@ func TestARecoveryDoesNotStartADatabaseOnAnotherImagesData(t *testing.T) {
 		snapshots.Snapshots[0].WrittenBy = map[string]fsm.VolumeWriter{"data": {Engine: fsm.EnginePostgres, Image: image, Declared: true}}
 		b.Snapshots = &snapshots
 		l.Must(t, b)
-		problem, warnings := l.State().RecoveryProblem(l.project(), l.project().Volumes[0]), api.ImportedProjectOf(l.State(), l.project()).Warnings
-		if strings.Contains(problem, "deploy the database with the image "+image) != waits || strings.Contains(fmt.Sprint(warnings), "kontiki stop db") != waits {
-			t.Errorf("%s: the problem is %q, and the warnings are %q", image, problem, warnings)
+		steps, warnings := l.State().RecoverySteps(l.project(), l.project().Volumes[0]), api.ImportedProjectOf(l.State(), l.project()).Warnings
+		if strings.Contains(steps, "deploy the database with the image "+image) != waits || strings.Contains(fmt.Sprint(warnings), "kontiki stop db") != waits {
+			t.Errorf("%s: the steps are %q, and the warnings are %q", image, steps, warnings)
 		}
 		if waits {
 			l.refuse(errs.Conflict, fsm.RecoveryStart{ID: fsm.NewID(), Project: "db", Volume: "data", Node: "n1"})

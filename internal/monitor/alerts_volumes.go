@@ -28,6 +28,7 @@ func (o View) volumeAlerts() (out []api.Alert) {
 		var missing, commands []string
 		var discard string
 		restoring := 0
+		var steps string
 		for _, r := range p.Volumes {
 			if r.Missing == "" {
 				continue
@@ -58,6 +59,7 @@ func (o View) volumeAlerts() (out []api.Alert) {
 			} else if r.Adopt || p.Restoring(r) || o.State.Recovering(p, r) {
 				reason, restoring = "a restore is in progress", restoring+1
 			}
+			steps = cmp.Or(steps, o.State.RecoverySteps(p, r))
 			missing = append(missing, fmt.Sprintf("volume %s is missing on node %s (%s)", r.Name, r.Node, reason))
 			commands = append(commands, cmp.Or(o.State.RollForwardCommand(p, r), failoverCommand(o.State, p, r), "a command from kontiki volume list "+p.Name))
 			discard = fmt.Sprintf("kontiki volume accept-empty %s --volume %s --node %s", p.Name, r.Name, r.Node)
@@ -73,7 +75,7 @@ func (o View) volumeAlerts() (out []api.Alert) {
 		if len(missing) > 0 {
 			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "volume_missing", Object: p.Name, Project: p.Name,
 				Message: fmt.Sprintf("project %s: %s", p.Name, strings.Join(missing, "; ")),
-				Hint:    hint})
+				Hint:    cmp.Or(steps, hint)})
 		}
 	}
 	return out

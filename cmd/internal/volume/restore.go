@@ -152,6 +152,9 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 		}
 		sources[i] = data
 		v.app.Say("+ restore volume %s of node %s from %s", lost.Name, lost.Node, b.origin(data, lost.Name))
+		if s := lost.Snapshot; s != nil && s.Instant() > b.CreatedAt {
+			v.app.Notice("warning: snapshot %d has newer data, from %s. To use it instead, see: kontiki volume list %s", s.Number, s.Instant().Std().UTC().Format(time.RFC3339), project)
+		}
 		warnOfArchive(v.app, lost)
 	}
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Restore these volumes of %s?", project)); err != nil {

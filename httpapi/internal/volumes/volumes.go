@@ -105,7 +105,7 @@ func (s *Handlers) describeVolume(state *fsm.State, p *fsm.Project, r fsm.Volume
 		v.Status = api.VolumeRestoring
 	case r.Missing != "":
 		v.Status = api.VolumeMissing
-		v.Manual, v.RollForward = s.manualVolumes(state, p, r), state.RollForwardCommand(p, r)
+		v.Manual, v.RollForward, v.RestoreSteps = s.manualVolumes(state, p, r), state.RollForwardCommand(p, r), state.RecoverySteps(p, r)
 	case state.VolumeMounted(p.Name, r):
 		v.Status = api.VolumeInUse
 	}
