@@ -123,7 +123,7 @@ func TestDataOutsideVolumesIsReportedAndSaved(t *testing.T) {
 	e.writeFiles(t, d, map[string]string{"srv/gone-journal": "", "srv/Thumbs.db": "other", "srv/.cache/index.db": sqliteFile, "data/kept.db": sqliteFile,
 		"srv/uploads/videos/kept.mp4": "", "srv/uploads/cache/thumb.png": "", "srv/uploads/large.zip": strings.Repeat("x", 1<<20), "srv/logo.png": "",
 		"srv/build/static/media/logo.png": "", "srv/media/app.log": ""})
-	paths := []string{"/srv/pg/global/pg_control", "/srv/shop.db", "/srv/state", "/srv/storage/", "/srv/uploads/"}
+	paths := []string{"/srv/pg/", "/srv/shop.db", "/srv/state", "/srv/storage/", "/srv/uploads/"}
 	if got, err := e.DatabaseFiles(t.Context(), instance.Container); err != nil || !slices.Equal(got, paths) {
 		t.Errorf("got %q, %v; want %q", got, err, paths)
 	}

@@ -38,9 +38,15 @@ type writtenData struct {
 	skipped   bool     // some files with a database's extension were not examined
 }
 
-// paths returns the databases, and then the upload directories with a trailing slash.
+// paths returns the databases, and then the upload directories. Directories have a trailing slash.
 func (w writtenData) paths() []string {
-	paths := slices.Clone(w.databases)
+	var paths []string
+	for _, name := range w.databases {
+		if dir, ok := dataDirectory(name); ok && dir != "/" {
+			name = dir + "/"
+		}
+		paths = append(paths, name)
+	}
 	for _, dir := range w.uploads {
 		paths = append(paths, dir+"/")
 	}
