@@ -109,6 +109,9 @@ func (s Server) run(ctx context.Context, st step) error {
 var hints = [][2]string{
 	{"unsupported version", "the dump is from a newer PostgreSQL; create it with pg_dump --format=plain, or import it into the same major version"},
 	{"Can't handle RDB format version", "the dump is from a newer server; import it into the same version"},
+	{"Wrong signature", otherFormatHint},
+	{"rdb-version-check", otherFormatHint},
+	{"errno: 121", "two foreign keys may have the same name, which requires MariaDB 12.1 or later; import the dump into that version, or remove the names from it"},
 	{"end of file", truncatedHint},
 	{"Unexpected EOF", truncatedHint},
 	{"is not available", "use an image that includes the extension"},
@@ -120,6 +123,8 @@ var hints = [][2]string{
 	{"No space left", "an import needs space for a second copy of the data"},
 	{"role \"", "create the role in kontiki db shell, or remove the statement from the dump"},
 }
+
+const otherFormatHint = "the formats of Redis and Valkey have diverged; import the dump into the server that wrote it"
 
 const passwordHint = "the password in the service's variables must be the one that the database accepts"
 

@@ -54,6 +54,7 @@ step_load() {
 	cat >"$work/dump.rdb"
 	reply=$("$flavor-check-rdb" "$work/dump.rdb" 2>&1) || fail "$(echo "$reply" | sed -n '/ERROR DETECTED/{n;p;}')"
 	case $reply in *"aof-preamble = '1'"* | *"aof-base = '1'"*) fail "the file is the start of an append-only file, and lacks later writes; create a dump with redis-cli --rdb" ;; esac
+	case $reply in *'rdb-version-check relaxed'*) fail "the server does not load this format by default (rdb-version-check)" ;; esac
 	keys=$(echo "$reply" | sed -n 's/^\[info\] \([0-9]*\) keys read.*/\1/p')
 	expired=$(echo "$reply" | sed -n 's/^\[info\] \([0-9]*\) already expired.*/\1/p')
 	keys=$((${keys:?} - ${expired:-0}))
