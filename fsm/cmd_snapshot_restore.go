@@ -141,8 +141,8 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 func (s *State) hasDatabase(v *VolumeSnapshot, volume string) bool {
 	p := s.Project(v.Project)
 	written := func(name string) bool { return v.WrittenBy[name].Engine != "" && (volume == "" || volume == name) } // it may have been removed
-	return v.Recovered != nil || len(v.Bases) > 0 || slices.ContainsFunc(v.Volumes, written) || p != nil && s.Has(feature.Databases) && slices.ContainsFunc(s.Databases(p), func(db Database) bool {
-		return slices.ContainsFunc(db.Workload.Spec.Container.Volumes, func(x Volume) bool {
+	return v.Recovered != nil || len(v.Bases) > 0 || slices.ContainsFunc(v.Volumes, written) || p != nil && s.Has(feature.Databases) && slices.ContainsFunc(s.ActiveWorkloads(p), func(w *Deployment) bool {
+		return w.RunsDatabase() && slices.ContainsFunc(w.Spec.Container.Volumes, func(x Volume) bool {
 			return slices.Contains(v.Volumes, x.Name) && (volume == "" || volume == x.Name)
 		})
 	})

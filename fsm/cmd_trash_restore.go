@@ -98,7 +98,11 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 			if s.hasOneService(p.Name) {
 				remove = "`kontiki projects delete " + p.Name + "` (which permanently deletes the project's snapshots)"
 			}
-			return nil, nil, err.WithHint("move the current data to the trash with %s, restore the entry, and run `%s --reuse-volume`", remove, db.addCommand(p.Name, e.WrittenBy.Engine))
+			next := "run `" + db.addCommand(p.Name, e.WrittenBy.Engine) + " --reuse-volume`"
+			if e.WrittenBy.Declared {
+				next = "deploy the service that wrote it"
+			}
+			return nil, nil, err.WithHint("move the current data to the trash with %s, restore the entry, and %s", remove, next)
 		}
 		if err := s.checkVolumeIdle(p, e.Name, ""); err != nil {
 			return nil, nil, err
@@ -171,6 +175,7 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	var epoch uint64
 	for _, r := range replaced {
 		epoch = max(epoch, r.Epoch)
+		t.holdLastSnapshot(b.Project, r, 0)
 		t.discardVolume(b.Project, r, trashedByRestore)
 	}
 	for _, e := range entries {

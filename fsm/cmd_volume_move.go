@@ -159,11 +159,10 @@ func (s *State) PlanMove(b MoveStart) (r Restore, err error) {
 	if err := s.checkReady(r.From); err != nil {
 		return r, err
 	}
+	if err := s.checkMovable(p, r.Volumes); err != nil {
+		return r, err
+	}
 	for _, w := range s.runningUsers(p, r.Volumes) {
-		if s.Has(feature.ReplacedData) && w.HasUnmanagedData() {
-			return r, errs.New(errs.Conflict, "cannot move the volumes: %s also has data in a host path or driver volume, at %s", w.DisplayName(), join(w.UnmanagedPaths())).
-				WithHint("run `%s`, copy that data to the other node, move the volumes, and start the service again", w.StopCommand())
-		}
 		r.Services = with(r.Services, w.Service)
 	}
 	r.Node, err = s.moveTarget(p, r.Volumes, b.To)
@@ -272,4 +271,15 @@ func applyMoveCancel(t *tx, cmd Command, b MoveCancel) (any, error) {
 	}
 	t.failMove(p.Name, "canceled by "+cmd.Actor)
 	return nil, nil
+}
+
+// checkMovable returns an error if a running service would leave data behind when it follows the volumes to another node.
+func (s *State) checkMovable(p *Project, volumes []string) error {
+	for _, w := range s.runningUsers(p, volumes) {
+		if s.Has(feature.ReplacedData) && w.HasUnmanagedData() {
+			return errs.New(errs.Conflict, "cannot move the volumes: %s also has data in a host path or driver volume, at %s", w.DisplayName(), join(w.UnmanagedPaths())).
+				WithHint("run `%s`, copy that data to the other node, repeat this command, and start the service again", w.StopCommand())
+		}
+	}
+	return nil
 }

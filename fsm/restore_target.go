@@ -56,7 +56,7 @@ func (s *State) restoreTarget(p *Project, v *VolumeSnapshot, volumes []string, t
 				WithHint("restore all of the service's volumes, or move them first: kontiki volume move %s%s", p.Name, s.restoreHint(" --volume "+name+" --from "+owner+" --to "+clip(to), ""))
 		}
 	}
-	return to, s.CheckVolumeTarget(p, volumes, to)
+	return to, cmp.Or(s.checkMovable(p, volumes), s.CheckVolumeTarget(p, volumes, to))
 }
 
 // newVolumeNode chooses a node for volumes that no member has.

@@ -123,7 +123,7 @@ func containsAny(set, names []string) bool {
 // Warnings describes what a recovery from the chosen snapshot leaves out, one message each.
 func (c SnapshotChoice) Warnings() (out []string) {
 	if c.Migration != 0 {
-		out = append(out, fmt.Sprintf("snapshot %d predates the migration of deployment #%d; redeploy to run the migration again", c.Snapshot.Number, c.Migration))
+		out = append(out, fmt.Sprintf("snapshot %d predates the migration of deployment #%d; redeploy to run the migration again (an unchanged Procfile application requires build.no_cache)", c.Snapshot.Number, c.Migration))
 	}
 	if c.BeforeShrink != 0 {
 		out = append(out, fmt.Sprintf("snapshot %d has less than half the data of snapshot %d, or a new database; if that loss was not intended, restore the earlier one afterwards", c.Snapshot.Number, c.BeforeShrink))
@@ -193,19 +193,24 @@ func (t *tx) forkLineage(project string, volumes []string, node string, base uin
 	}
 }
 
-// abandonLineage starts a new lineage for a missing volume that is replaced with an empty one. Retention keeps the last snapshot of
-// the old data as it does for any volume that has lost its content, because it may be the only copy.
+// abandonLineage starts a new lineage for a missing volume that is replaced with an empty one.
 func (t *tx) abandonLineage(project string, r VolumeRecord) {
+	t.holdLastSnapshot(project, r, 0)
+	t.forkLineage(project, []string{r.Name}, r.Node, 0)
+}
+
+// holdLastSnapshot precedes the replacement of a volume with the snapshot base, or 0. If the volume is missing, retention keeps its last
+// snapshot as it does for any volume that has lost its content, because that may be the only copy.
+func (t *tx) holdLastSnapshot(project string, r VolumeRecord, base uint64) {
 	s, node := t.state(), r.Node
 	if !slices.ContainsFunc(s.Project(project).Volumes, func(o VolumeRecord) bool { return o.Name == r.Name && o.Node != r.Node }) {
 		node = "" // imported snapshots can name another node
 	}
 	for _, v := range slices.Compact([]*VolumeSnapshot{s.LatestSnapshot(project, r.Name, node), s.LatestSnapshotAnywhere(project, r.Name, node)}) {
-		if v != nil && t.has(feature.Lineage) {
+		if v != nil && v.Number != base && r.Missing != "" && t.has(feature.Lineage) {
 			t.markShrunk(v, VolumeShrink{Volume: r.Name})
 		}
 	}
-	t.forkLineage(project, []string{r.Name}, r.Node, 0)
 }
 
 // restoreLineage forks the lineage for a restore that has just completed, and snapshots the restored data. before is the project
@@ -217,6 +222,11 @@ func (t *tx) restoreLineage(before *Project, r Restore) {
 	base := r.Snapshot
 	if r.Source != "" {
 		base = 0
+	}
+	for _, old := range before.Volumes {
+		if slices.Contains(r.Volumes, old.Name) && (old.Node == r.Node || t.state().Node(old.Node) == nil) {
+			t.holdLastSnapshot(before.Name, old, base)
+		}
 	}
 	t.forkLineage(before.Name, r.Volumes, r.Node, base, r.Replays...)
 	// A recovery's snapshot is already the newest. A new node gets one of its own, but not while that would delay other services.

@@ -211,13 +211,20 @@ func (w VolumeWriter) ConflictWith(later VolumeWriter) string {
 	return w.buildConflict(later.Engine, &Image{Reference: later.Image}, later.build())
 }
 
+// needsItsService reports whether a database from kontiki db add would create an empty database beside those in w's data.
+func (w VolumeWriter) needsItsService() bool { return w.Declared && w.Engine != EngineRedis }
+
 // checkWriter returns the database that would open a restored volume, and an error, if it could not open data that w has written.
 func (s *State) checkWriter(project, volume string, w VolumeWriter) (*Deployment, *errs.Error) {
 	for _, db := range s.Databases(s.Project(project)) {
 		if !db.opens(volume) {
 			continue
 		}
-		if conflict := w.buildConflict(db.Engine, cmp.Or(db.Workload.Source.Image, &Image{}), db.Workload.postgresBuild()); conflict != "" {
+		conflict := w.buildConflict(db.Engine, cmp.Or(db.Workload.Source.Image, &Image{}), db.Workload.postgresBuild())
+		if db.Attached && w.needsItsService() {
+			conflict = "the data is from a service that was not added with kontiki db add, and has other users and databases"
+		}
+		if conflict != "" {
 			return db.Workload, errs.New(errs.Conflict, "cannot restore volume %s of the database %s: %s", volume, cmp.Or(db.Service, project), conflict)
 		}
 	}
@@ -233,6 +240,8 @@ func (s *State) checkRestorable(project, volume string, w VolumeWriter, elsewher
 	case db.Attached == "":
 		return err.WithHint("run `kontiki stop %[1]s`, restore the data, and deploy the database with %[2]s. "+
 			"If that deployment is refused, run `kontiki volume accept-change %[1]s` and deploy again", project, w.describe())
+	case w.needsItsService():
+		return err.WithHint("%s, deploy that service there, and copy the data with kontiki db dump and kontiki db import", elsewhere)
 	case s.hasOneService(project):
 		return err.WithHint(hint+"run `%s --image %s`, and %s", db.addCommand("<other-project>", w.Engine), w.Image, elsewhere)
 	default:

@@ -178,3 +178,17 @@ func TestTheApplicationWaitsForTheCommitsAfterAGap(t *testing.T) {
 		t.Errorf("after the commits were given up: %v", err)
 	}
 }
+
+func TestAnAddedDatabaseDoesNotGetTheDataOfAComposeService(t *testing.T) {
+	for engine, want := range map[fsm.DatabaseEngine]errs.Code{fsm.EnginePostgres: errs.Conflict, fsm.EngineMariaDB: errs.Conflict, fsm.EngineRedis: ""} {
+		s := newShop(t)
+		volume := s.add(attach.Options{Engine: engine}).Spec.Container.Volumes[0].Name
+		b := fsm.VolumeImport{ID: fsm.NewID(), Project: "shop", Volume: volume, Node: "n1", Root: "sha256:" + strings.Repeat("b", 64), WrittenBy: s.State().Project("shop").VolumeWriters[volume]}
+		if err := b.Check(s.State()); err != nil {
+			t.Errorf("%s, its own data: %v", engine, err)
+		}
+		if b.WrittenBy.Declared = true; errs.CodeOf(b.Check(s.State())) != want {
+			t.Errorf("%s: got %v", engine, b.Check(s.State()))
+		}
+	}
+}
