@@ -11,7 +11,6 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
-	"kontiki/internal/engine"
 	"kontiki/internal/secret/credential"
 )
 
@@ -28,7 +27,7 @@ func (a *Agent) ensureImage(ctx context.Context, d *fsm.Deployment, log *stepLog
 		return nil, errs.New(errs.Internal, "the build output of deployment %s has no image", d.ID)
 	}
 	here, err := a.cfg.Apps.Images.Has(ctx, *img)
-	if err = engine.IgnoreIncomplete(err); err != nil || here {
+	if err != nil || here {
 		return nil, err
 	}
 	var tried []error
@@ -83,7 +82,7 @@ func missing(id string, tried []error) error {
 func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 	img := *d.Artifact.Image
 	here, err := a.cfg.Apps.Images.Has(ctx, img)
-	if err = engine.IgnoreIncomplete(err); err != nil || here {
+	if err != nil || here {
 		return asUnavailable(err)
 	}
 	if img.Reference == "" {

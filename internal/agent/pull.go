@@ -210,7 +210,7 @@ func (st *step) obtainFromPeer(ctx context.Context, reference string, c credenti
 		size = held.Size
 	}
 	here, err := st.a.cfg.Apps.Images.Has(ctx, img)
-	if err = engine.IgnoreIncomplete(err); err == nil && !here {
+	if err == nil && !here {
 		err = st.a.loadBlob(ctx, held.Digest, img)
 	}
 	if err == nil {

@@ -13,14 +13,6 @@ import (
 // ErrIncompleteImage is wrapped by the error for an image that the engine lists, but whose content it partly lacks.
 var ErrIncompleteImage = errors.New("the image is incomplete")
 
-// IgnoreIncomplete returns nil for ErrIncompleteImage, for callers that can fetch the missing content.
-func IgnoreIncomplete(err error) error {
-	if errors.Is(err, ErrIncompleteImage) {
-		return nil
-	}
-	return err
-}
-
 // Images manages the images of this node's engine. Without an engine, every method returns errs.NoEngine.
 type Images interface {
 	// Pull pulls the image according to its pull policy. It returns errs.ImageMissing if the image is unavailable.
@@ -31,7 +23,7 @@ type Images interface {
 	// Build builds the image unless it is already built. It returns errs.BuildFailed if the build fails, and cleans up
 	// after a failed or canceled build.
 	Build(ctx context.Context, b Build, progress ProgressFunc) (fsm.ImageRef, error)
-	// Has reports whether the engine has the image under any name. It returns false and ErrIncompleteImage if the image is unusable.
+	// Has reports whether the engine has the image under any name. It returns ErrIncompleteImage if the image is unusable.
 	Has(ctx context.Context, img fsm.ImageRef) (bool, error)
 	// Provenance reports how the image got onto the engine. It returns errs.ImageMissing if the image is absent.
 	Provenance(ctx context.Context, img fsm.ImageRef) (Provenance, error)

@@ -58,8 +58,7 @@ func (st *Store) Has(ctx context.Context, ref fsm.ImageRef) (bool, error) {
 	if err != nil {
 		return false, daemon.IgnoreNotFound(err)
 	}
-	unreadable := checkReadable(img)
-	return unreadable == nil, cmp.Or(st.endPulls(ctx, img), unreadable)
+	return true, cmp.Or(st.endPulls(ctx, img), checkReadable(img))
 }
 
 // FindImage returns the image with the given name or ID, or errs.ImageMissing. It also accepts a reference that Kontiki
@@ -174,7 +173,7 @@ func (st *Store) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 	// Check for the image only after listing. In the opposite order, an image from a concurrent load could be mistaken
 	// for one that was already present.
 	there, err := st.Has(ctx, ref)
-	if err = engine.IgnoreIncomplete(err); err != nil || there {
+	if err != nil || there {
 		return err
 	}
 	if err := fault.Point("docker.load.before"); err != nil {
