@@ -98,11 +98,12 @@ step_flush() {
 	fi
 }
 
-# has_room <bytes>: whether the disk, the machine's memory and the container's limit allow a second copy of the data.
+# has_room <bytes>: whether the disk, the machine's memory and the container's limit allow a second copy of the data. The disk is
+# unknown if CONFIG is disabled.
 has_room() {
 	limit=$(cat /sys/fs/cgroup/memory.max 2>/dev/null || cat /sys/fs/cgroup/memory/memory.limit_in_bytes 2>/dev/null || echo max)
 	set -- "$1" "$(sed -n 's/^MemAvailable: *\([0-9]*\).*/\1/p' /proc/meminfo)" $(echo | step_space)
-	[ $(($2 * 1024)) -gt "$1" ] && [ $((${3:-0} * ${5:-0})) -gt "$1" ] && { [ "$limit" = max ] || [ "$limit" -gt $(($1 * 5 / 2)) ]; }
+	[ $(($2 * 1024)) -gt "$1" ] && { [ -z "$5" ] || [ $(($3 * $5)) -gt "$1" ]; } && { [ "$limit" = max ] || [ "$limit" -gt $(($1 * 5 / 2)) ]; }
 }
 
 # step_save <largest size in bytes for which clients may wait, or 0>. It prefers SAVE, because BGSAVE needs more memory, and after a failure
