@@ -353,6 +353,7 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 		r.Phase, r.Incomplete = RestoreWriting, true
 	default:
 		r.Phase, r.Incomplete = RestoreComplete, false
+		t.holdLastSnapshots(p, r)
 		t.recordRestore(p.Name, r)
 		t.restoreWriters(p.Name, r)
 		t.restoreLineage(p, r)

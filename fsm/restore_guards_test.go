@@ -31,15 +31,19 @@ func TestARestoreDoesNotMoveAServiceAwayFromItsHostPath(t *testing.T) {
 }
 
 func TestTheLastSnapshotOfAMissingVolumeIsKeptIfAnOlderOneIsRestored(t *testing.T) {
-	for number, want := range map[uint64]int{1: 1, 2: 0} {
+	for _, c := range []struct {
+		number uint64
+		to     string
+		marks  int
+	}{{1, "", 1}, {1, "n2", 1}, {2, "", 0}} {
 		l := newPostgresLog(t, postgresService("postgres:17"))
-		l.snapshotTo()
-		l.snapshotTo()
+		l.snapshotTo("n2")
+		l.snapshotTo("n2")
 		l.lose("data", "n1")
-		l.Must(t, restoreOf(number))
+		l.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "db", Snapshot: c.number, To: c.to})
 		l.finishRecovery()
-		if marks := l.State().VolumeSnapshot("db", 2).Shrunk; len(marks) != want {
-			t.Errorf("after restoring snapshot %d, snapshot 2 has the marks %+v", number, marks)
+		if marks := l.State().VolumeSnapshot("db", 2).Shrunk; len(marks) != c.marks {
+			t.Errorf("%+v: snapshot 2 has the marks %+v", c, marks)
 		}
 	}
 }

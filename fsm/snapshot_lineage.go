@@ -213,6 +213,19 @@ func (t *tx) holdLastSnapshot(project string, r VolumeRecord, base uint64) {
 	}
 }
 
+// holdLastSnapshots calls holdLastSnapshot for the volumes that a restore replaces. It must precede the change of their records.
+func (t *tx) holdLastSnapshots(p *Project, r Restore) {
+	base := r.Snapshot
+	if r.Source != "" {
+		base = 0
+	}
+	for _, old := range p.Volumes {
+		if r.Preview == 0 && slices.Contains(r.Volumes, old.Name) && (old.Node == cmp.Or(r.Owner, r.Node) || t.state().Node(old.Node) == nil) {
+			t.holdLastSnapshot(p.Name, old, base)
+		}
+	}
+}
+
 // restoreLineage forks the lineage for a restore that has just completed, and snapshots the restored data. before is the project
 // before the restore was recorded.
 func (t *tx) restoreLineage(before *Project, r Restore) {
@@ -222,11 +235,6 @@ func (t *tx) restoreLineage(before *Project, r Restore) {
 	base := r.Snapshot
 	if r.Source != "" {
 		base = 0
-	}
-	for _, old := range before.Volumes {
-		if slices.Contains(r.Volumes, old.Name) && (old.Node == r.Node || t.state().Node(old.Node) == nil) {
-			t.holdLastSnapshot(before.Name, old, base)
-		}
 	}
 	t.forkLineage(before.Name, r.Volumes, r.Node, base, r.Replays...)
 	// A recovery's snapshot is already the newest. A new node gets one of its own, but not while that would delay other services.

@@ -39,7 +39,8 @@ func (s *State) ProtectedByWAL(v *VolumeSnapshot, volume, node string) bool {
 // HasOtherWriter reports whether another live service may write to a database's volume. The WAL does not have those writes.
 func (s *State) HasOtherWriter(db Database, volume string) bool {
 	return slices.ContainsFunc(s.ActiveWorkloads(s.Project(db.Workload.Project)), func(w *Deployment) bool {
-		return w.ID != db.Workload.ID && !w.OneShot && slices.ContainsFunc(w.Spec.Container.Volumes, func(m Volume) bool { return m.Name == volume && !m.ReadOnly })
+		same := w.ID == db.Workload.ID || db.Former() && w.Service == db.Service
+		return !same && !w.OneShot && slices.ContainsFunc(w.Spec.Container.Volumes, func(m Volume) bool { return m.Name == volume && !m.ReadOnly })
 	})
 }
 

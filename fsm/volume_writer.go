@@ -91,7 +91,7 @@ func (t *tx) recordWriter(p *Project, d *Deployment, v Volume) {
 		return
 	}
 	w := VolumeWriter{Engine: engine, Declared: d.Attached == "", Variable: d.Variable(), Replicated: d.Attached != "" && d.Replicated()}
-	if image := d.Source.Image; image != nil {
+	if image := d.Source.Image; image != nil && d.DatabaseEngine() != "" { // the tag of a derived image says nothing about the server
 		w.Image = image.Reference
 	}
 	if b := d.postgresBuild(); w.Engine == EnginePostgres {
@@ -216,11 +216,21 @@ func (w VolumeWriter) needsItsService() bool { return w.Declared && w.Engine != 
 
 // checkWriter returns the database that would open a restored volume, and an error, if it could not open data that w has written.
 func (s *State) checkWriter(project, volume string, w VolumeWriter) (*Deployment, *errs.Error) {
-	for _, db := range s.Databases(s.Project(project)) {
+	databases := s.Databases(s.Project(project))
+	for _, d := range s.ActiveWorkloads(s.Project(project)) {
+		if engine := s.derivedEngine(d, volume); engine != "" {
+			databases = append(databases, Database{Service: d.Service, Engine: engine, Workload: d})
+		}
+	}
+	for _, db := range databases {
 		if !db.opens(volume) {
 			continue
 		}
-		conflict := w.buildConflict(db.Engine, cmp.Or(db.Workload.Source.Image, &Image{}), db.Workload.postgresBuild())
+		image := db.Workload.Source.Image
+		if image == nil || db.Workload.DatabaseEngine() == "" {
+			image = &Image{}
+		}
+		conflict := w.buildConflict(db.Engine, image, db.Workload.postgresBuild())
 		if db.Attached && w.needsItsService() {
 			conflict = "the data is from a service that was not added with kontiki db add, and has other users and databases"
 		}
@@ -271,10 +281,8 @@ func (s *State) checkUnusedData(w *Deployment) *errs.Error {
 	}
 	for _, r := range p.Volumes {
 		writer := s.restoredWriter(p, r)
-		for o := range s.WorkloadsOf(p.Name) {
-			if o.Status == StatusSuperseded && o.mounts(r.Name) { // the image may be corrected after a first deployment has failed
-				writer = cmp.Or(writer, p.VolumeWriters[r.Name])
-			}
+		if writer.Engine == "" && !s.onlyFailedOn(p, r.Name) { // the image may be corrected after a first deployment has failed
+			writer = p.VolumeWriters[r.Name]
 		}
 		live := slices.ContainsFunc(s.ActiveWorkloads(p), func(live *Deployment) bool { return live.mounts(r.Name) })
 		if was := writer.build(); !live && was.sortsDifferently(next) && w.mountsDataDirectory(r.Name, EnginePostgres) {
@@ -284,6 +292,17 @@ func (s *State) checkUnusedData(w *Deployment) *errs.Error {
 		}
 	}
 	return nil
+}
+
+// onlyFailedOn reports whether a failed deployment has mounted the volume, and none that went live.
+func (s *State) onlyFailedOn(p *Project, volume string) (failed bool) {
+	for w := range s.WorkloadsOf(p.Name) {
+		if w.Status == StatusSuperseded && w.mounts(volume) {
+			return false
+		}
+		failed = failed || w.Status.InVain() && w.mounts(volume) && slices.ContainsFunc(w.Steps, func(x Step) bool { return x.Phase == PhaseCopyingFiles })
+	}
+	return failed
 }
 
 // mountsDataDirectory reports whether d mounts the volume for writing, at or below the engine's data directory.

@@ -86,20 +86,61 @@ func TestARecoveryDoesNotStartADatabaseOnAnotherImagesData(t *testing.T) {
 	}
 }
 
+// tryService deploys the project's only service, and lets edit change each report. It returns the ID and the failure, if any.
+func (l snapshotLog) tryService(service fsm.Service, edit func(*fsm.StepReport)) (id, failure string) {
+	l.t.Helper()
+	id = fsm.NewID()
+	l.Must(l.t, fsm.DeploymentCreate{ID: id, Project: "db", Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
+		Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("a", 64), Size: 5, Format: "tar"}})
+	l.Run(l.t, id, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
+		if w.Parent == "" && r.Artifact != nil {
+			r.Artifact, r.Services = nil, []fsm.Service{service}
+		}
+		if edit != nil {
+			edit(r)
+		}
+	})
+	if f := l.State().Deployment(id).Failure; f != nil {
+		failure = f.Message
+	}
+	return id, failure
+}
+
 func TestAnUnusedVolumeIsNotOpenedWithAnotherCLibrary(t *testing.T) {
-	l := newPostgresLog(t, postgresService("postgres:17-bookworm"))
-	l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "b"))
-	id, other := fsm.NewID(), []fsm.Service{postgresService("postgres:17-alpine")}
-	l.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
-		Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("a", 64), Size: 5, Format: "tar"}},
-		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
-	for l.State().Deployment(id).Status == fsm.StatusRunning {
-		l.Must(t, fsmtest.ServiceReports(l.State().Workloads(l.State().Deployment(id))[0], other)[0])
+	for _, imported := range []bool{false, true} { // an import has no earlier deployments
+		l := newPostgresLog(t, postgresService("postgres:17-bookworm"))
+		l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "b"))
+		if imported {
+			l.Must(t, l.exportAndDelete())
+		}
+		for range 2 {
+			if _, failure := l.tryService(postgresService("postgres:17-alpine"), nil); !strings.Contains(failure, "may sort text differently") {
+				t.Errorf("imported: %t: the failure is %q", imported, failure)
+			}
+		}
+		if !imported {
+			l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), postgresService("postgres:17.2-bookworm"))
+		}
 	}
-	if f := l.State().Deployment(id).Failure; f == nil || !strings.Contains(f.Message, "may sort text differently") {
-		t.Errorf("the failure is %+v", f)
+}
+
+func TestANewDatabaseMayChangeItsImageAfterAFailure(t *testing.T) {
+	l, db := newPostgresLog(t, fsmtest.Service("web", "b")), postgresService("postgres:17-alpine")
+	db.Spec.Container.Volumes[0].Name = "new"
+	id, _ := l.tryService(db, func(r *fsm.StepReport) {
+		if r.Phase == fsm.PhaseCopyingFiles {
+			*r = fsm.StepReport{StepKey: r.StepKey, Failure: &fsm.Failure{Phase: r.Phase, Node: "n1", Code: errs.Conflict, Message: "it has exited"}}
+		}
+	})
+	l.Must(t, fsm.VolumeKeep{Project: "db", Name: "new", Node: "n1", Deployment: fsm.ChildID(id, "postgres")})
+	if w := l.project().VolumeWriters["new"]; w.Distribution != "alpine" {
+		t.Fatalf("the writer is %+v", w)
 	}
-	l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), postgresService("postgres:17.2-bookworm"))
+	for r := range l.State().PendingRepairs("n1") {
+		l.Must(t, fsm.RepairReport{ID: r.ID, Node: r.Node, Attempt: r.Attempt})
+	}
+	db.Image = &fsm.Image{Reference: "postgres:17-bookworm"}
+	l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), db)
 }
 
 func TestARestoreChecksADatabaseWhoseImageIsBuilt(t *testing.T) {
@@ -112,19 +153,19 @@ func TestARestoreChecksADatabaseWhoseImageIsBuilt(t *testing.T) {
 
 func TestAnImageThatIsDerivedFromPostgresIsRecordedAsTheWriter(t *testing.T) {
 	l := newPostgresLog(t, postgresService("postgres:17-bookworm"))
-	id, derived := fsm.NewID(), []fsm.Service{postgresService("example.com/shop/db:1")}
-	l.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
-		Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("a", 64), Size: 5, Format: "tar"}},
-		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
-	for l.State().Deployment(id).Status == fsm.StatusRunning {
-		r := fsmtest.ServiceReports(l.State().Workloads(l.State().Deployment(id))[0], derived)[0]
+	l.tryService(postgresService("example.com/shop/db:42"), func(r *fsm.StepReport) {
 		if r.Artifact != nil && r.Artifact.Image != nil {
 			r.Artifact.Image.PostgresMajor = "17"
 		}
-		l.Must(t, r)
-	}
-	if w := l.project().VolumeWriters["data"]; !strings.HasPrefix(w.Image, "example.com/shop/db:1@") || w.Major != "17" || w.Distribution != "" {
+	})
+	if w := l.project().VolumeWriters["data"]; w.Image != "" || w.Major != "17" || w.Distribution != "" {
 		t.Errorf("the writer is %+v", w)
+	}
+	for image, want := range map[string]errs.Code{"postgres:16": errs.Conflict, "postgres:17": ""} {
+		b := importOf("db", "data")
+		if b.WrittenBy = (fsm.VolumeWriter{Engine: fsm.EnginePostgres, Image: image}); errs.CodeOf(b.Check(l.State())) != want {
+			t.Errorf("data from %s: %v", image, b.Check(l.State()))
+		}
 	}
 }
 

@@ -45,14 +45,14 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 	if err := showStaleVolumes(a, project, volumes.Stale); err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(volumes.Items, func(v api.Volume) bool { return v.RestoreSteps != "" }); i >= 0 { // the other ways lose newer data
-		a.Say("\nTo restore %s, %s.", volumes.Items[i].Name, cli.Visible(volumes.Items[i].RestoreSteps))
-		return nil
-	}
-	if slices.ContainsFunc(volumes.Items, func(v api.Volume) bool { return v.Status == api.VolumeMissing }) {
+	if slices.ContainsFunc(volumes.Items, func(v api.Volume) bool { return v.Status == api.VolumeMissing && v.RestoreSteps == "" }) {
 		a.Say("\nRestore from a backup:   kontiki volume restore %[1]s <backup>\nStart without the data:  kontiki volume accept-empty %[1]s", project)
 	}
 	for _, v := range volumes.Items {
+		if v.RestoreSteps != "" { // the other ways lose newer data
+			a.Say("\nTo restore %s, %s.", v.Name, cli.Visible(v.RestoreSteps))
+			continue
+		}
 		if v.RollForward != "" {
 			a.Say("\nRestore %s up to its last archived commit (recommended):\n  %s", v.Name, v.RollForward)
 		}
