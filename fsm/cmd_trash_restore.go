@@ -175,7 +175,9 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	var epoch uint64
 	for _, r := range replaced {
 		epoch = max(epoch, r.Epoch)
-		t.holdLastSnapshot(b.Project, r, 0)
+		if r.Missing != "" {
+			t.holdLastSnapshot(b.Project, r, 0)
+		}
 		t.discardVolume(b.Project, r, trashedByRestore)
 	}
 	for _, e := range entries {

@@ -32,14 +32,17 @@ func TestARestoreDoesNotMoveAServiceAwayFromItsHostPath(t *testing.T) {
 
 func TestTheLastSnapshotOfAMissingVolumeIsKeptIfAnOlderOneIsRestored(t *testing.T) {
 	for _, c := range []struct {
-		number uint64
-		to     string
-		marks  int
-	}{{1, "", 1}, {1, "n2", 1}, {2, "", 0}} {
+		number  uint64
+		to      string
+		noticed bool // whether the node has reported the loss before the restore
+		marks   int
+	}{{1, "", true, 1}, {1, "", false, 1}, {1, "n2", true, 1}, {2, "", true, 0}} {
 		l := newPostgresLog(t, postgresService("postgres:17"))
 		l.snapshotTo("n2")
 		l.snapshotTo("n2")
-		l.lose("data", "n1")
+		if c.noticed {
+			l.lose("data", "n1")
+		}
 		l.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "db", Snapshot: c.number, To: c.to})
 		l.finishRecovery()
 		if marks := l.State().VolumeSnapshot("db", 2).Shrunk; len(marks) != c.marks {

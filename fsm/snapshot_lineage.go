@@ -199,28 +199,31 @@ func (t *tx) abandonLineage(project string, r VolumeRecord) {
 	t.forkLineage(project, []string{r.Name}, r.Node, 0)
 }
 
-// holdLastSnapshot precedes the replacement of a volume with the snapshot base, or 0. If the volume is missing, retention keeps its last
-// snapshot as it does for any volume that has lost its content, because that may be the only copy.
+// holdLastSnapshot precedes the replacement of a lost volume with the snapshot base, or 0. Retention keeps its last snapshot as it
+// does for any volume that has lost its content, because that may be the only copy.
 func (t *tx) holdLastSnapshot(project string, r VolumeRecord, base uint64) {
 	s, node := t.state(), r.Node
 	if !slices.ContainsFunc(s.Project(project).Volumes, func(o VolumeRecord) bool { return o.Name == r.Name && o.Node != r.Node }) {
 		node = "" // imported snapshots can name another node
 	}
 	for _, v := range slices.Compact([]*VolumeSnapshot{s.LatestSnapshot(project, r.Name, node), s.LatestSnapshotAnywhere(project, r.Name, node)}) {
-		if v != nil && v.Number != base && r.Missing != "" && t.has(feature.Lineage) {
+		if v != nil && v.Number != base && t.has(feature.Lineage) {
 			t.markShrunk(v, VolumeShrink{Volume: r.Name})
 		}
 	}
 }
 
-// holdLastSnapshots calls holdLastSnapshot for the volumes that a restore replaces. It must precede the change of their records.
+// holdLastSnapshots calls holdLastSnapshot for the volumes that a restore replaces and found no data in. The state may not list
+// them as missing yet. It must precede the change of their records.
 func (t *tx) holdLastSnapshots(p *Project, r Restore) {
 	base := r.Snapshot
 	if r.Source != "" {
 		base = 0
 	}
+	previous := t.state().VolumeSnapshot(p.Name, r.Previous)
 	for _, old := range p.Volumes {
-		if r.Preview == 0 && slices.Contains(r.Volumes, old.Name) && (old.Node == cmp.Or(r.Owner, r.Node) || t.state().Node(old.Node) == nil) {
+		found := previous != nil && slices.Contains(previous.Volumes, old.Name) && old.Missing == ""
+		if r.Preview == 0 && r.Move == nil && !found && slices.Contains(r.Volumes, old.Name) && (old.Node == cmp.Or(r.Owner, r.Node) || t.state().Node(old.Node) == nil) {
 			t.holdLastSnapshot(p.Name, old, base)
 		}
 	}

@@ -129,6 +129,7 @@ func FollowRestore(ctx context.Context, a *cli.App, c *client.Client, project st
 	if r.SetAside != "" {
 		a.Notice("warning: the replaced data could not be snapshotted (%s). It was kept as a stale volume; see kontiki volume list %s", r.SetAside, project)
 	}
+	noteHeldSnapshots(ctx, a, c, project, r)
 	err = followRestart(ctx, a, c, project, r)
 	if err == nil && r.Preview == 0 && !a.JSON {
 		noteStopped(ctx, a, c, project)
@@ -209,4 +210,16 @@ func afterCancel(r *fsm.Restore) string {
 		return "preview's volumes may have been partly replaced"
 	}
 	return "volumes were not changed"
+}
+
+// noteHeldSnapshots names the snapshots that are the last copy of the volumes that a restore has found missing.
+func noteHeldSnapshots(ctx context.Context, a *cli.App, c *client.Client, project string, r *fsm.Restore) {
+	all, _ := c.Snapshots(ctx, project) // kontiki volume snapshots also shows them
+	for _, s := range all.Items {
+		for _, x := range s.Shrunk {
+			if x.At >= r.CreatedAt && slices.Contains(r.Volumes, x.Volume) && slices.Contains(s.Discarded, x.Volume) {
+				a.Notice("warning: the restore found no intact data in volume %s. Snapshot %d has its last data, and is kept until %s", x.Volume, s.Number, x.KeptUntil().Std().Format(time.DateOnly))
+			}
+		}
+	}
 }

@@ -161,7 +161,7 @@ func showSnapshots(a *cli.App, project string, all api.Snapshots) error {
 	for _, s := range all.Items {
 		for _, x := range s.Shrunk {
 			if x.KeptUntil() > fsm.Now() {
-				a.Say("\nSnapshot %d is kept until %s, because volume %s may have lost data after it", s.Number, x.KeptUntil().Std().Format(time.DateOnly), x.Volume)
+				a.Say("\nSnapshot %d is kept until %s, because volume %s may have lost content since then", s.Number, x.KeptUntil().Std().Format(time.DateOnly), x.Volume)
 			}
 		}
 	}
