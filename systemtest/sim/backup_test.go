@@ -15,6 +15,7 @@ import (
 // encrypted file is left out.
 type backup struct {
 	definition []byte
+	blobs      []string
 	data       []backupData
 	contents   map[string]contents // what each volume must have after a restore
 }
@@ -34,6 +35,13 @@ func (u *user) backUp(s *fsm.State, p *fsm.Project) bool {
 	}
 	u.w.book.logStep("user: backup through %s", n.id)
 	b := &backup{definition: definition.Encode(), contents: map[string]contents{}}
+	for _, digest := range definition.Digests() { // a service that was carried over may use the files of an earlier source
+		content, found := u.w.blob(digest)
+		if !found {
+			return false
+		}
+		b.blobs = append(b.blobs, content)
+	}
 	for _, r := range p.Volumes {
 		if !slices.ContainsFunc(b.data, func(d backupData) bool { return d.node == r.Node }) {
 			data, err := n.readVolumes(r.Node)
@@ -54,6 +62,19 @@ func (u *user) backUp(s *fsm.State, p *fsm.Project) bool {
 	}
 	u.backup = b
 	return true
+}
+
+// blob returns the content of a blob that is on any node's disk.
+func (w *world) blob(digest string) (string, bool) {
+	for _, n := range w.nodes {
+		n.disk.mu.Lock()
+		content, found := n.disk.blobs[digest]
+		n.disk.mu.Unlock()
+		if found {
+			return string(content), true
+		}
+	}
+	return "", false
 }
 
 // readVolumes reads the shop's volumes on another node or on this one.
@@ -94,12 +115,12 @@ func (n *node) stageBackup(b *backup) (fsm.Body, error) {
 		return nil, err
 	}
 	body.ID = fsm.NewID()
-	if len(body.Digests()) > 0 {
-		held, err := n.upload(body.Deployments[0].Source.Label)
+	for _, content := range b.blobs {
+		held, err := n.upload(content)
 		if err != nil {
 			return nil, err
 		}
-		body.Blobs = []fsm.Held{held}
+		body.Blobs = append(body.Blobs, held)
 	}
 	for _, d := range b.data {
 		kept, release, err := n.volumes.Staging.Stage(n.ctx, bytes.NewReader(d.archive), d.names)
