@@ -94,12 +94,7 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 			t.stop(w, "stopped by "+cmd.Actor)
 		}
 	}
-	status, reason := HealthStopped, ""
-	if live.IsParent() {
-		status, reason = t.state().servicesHealth(live)
-	}
-	p := *old
-	p.Health, p.UpdatedAt = p.Health.withStatus(status, reason, t.now), t.now
+	p := t.afterStop(old)
 	// The restore must not start these services again, or count them as left stopped.
 	if t.has(feature.Recovery) && (p.Restore.Active() && p.Restore.Move == nil || len(s.StoppedByRestore(old)) > 0) {
 		r := *p.Restore
@@ -113,6 +108,17 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 		}
 	}
 	return nil, nil
+}
+
+// afterStop returns p with the health that follows from stopping some of its live workloads.
+func (t *tx) afterStop(old *Project) Project {
+	status, reason := HealthStopped, ""
+	if live := t.state().ActiveOf(old); live.IsParent() {
+		status, reason = t.state().servicesHealth(live)
+	}
+	p := *old
+	p.Health, p.UpdatedAt = p.Health.withStatus(status, reason, t.now), t.now
+	return p
 }
 
 // stop stops an active workload. Its instances stay in the state until their nodes report that the containers are gone.

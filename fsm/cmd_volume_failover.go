@@ -214,6 +214,7 @@ func applyFailoverReport(t *tx, _ Command, b FailoverReport) (any, error) {
 	default:
 		f.Phase = FailoverComplete
 		t.revokeLease(f.From, p.Name)
+		t.stopResorting(p.Name, f)
 		t.reassignVolumes(reassignment{Project: p.Name, Volumes: f.Volumes, From: f.From, To: f.To, Snapshot: f.Snapshot, Reason: "failed over from node " + f.From + " to node " + f.To})
 		t.forkLineage(p.Name, f.Volumes, f.To, f.Snapshot, f.Replays...)
 		t.alertFailover(p.Name, &f)

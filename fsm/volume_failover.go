@@ -41,6 +41,8 @@ type FailoverPlan struct {
 	BeforeShrink uint64            `json:"before_shrink,omitempty"`
 	// OtherImage says why a database's live image cannot open the data in Snapshot, and which image can.
 	OtherImage string `json:"other_image,omitempty"`
+	// OtherLibrary is set if that is because PostgreSQL's C library differs. The database then stays stopped, unless it is rolled forward.
+	OtherLibrary bool `json:"other_library,omitempty"`
 	// OtherArchitecture is the State.ArchitectureWarning for To.
 	OtherArchitecture string `json:"other_architecture,omitempty"`
 	MaxLoss           Millis `json:"max_loss,omitempty"` // 0 unless the project fails over automatically
@@ -115,6 +117,7 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 		if db, _ := s.checkWriter(p.Name, name, f.Snapshot.WrittenBy[name]); db != nil {
 			f.OtherImage = fmt.Sprintf("the database in snapshot %d was written by %s, and %s cannot safely open it", f.Snapshot.Number,
 				cmp.Or(f.Snapshot.WrittenBy[name].Image, "another image"), cmp.Or(db.Source.Image, &Image{Reference: "the current image"}).Reference)
+			f.OtherLibrary = f.OtherLibrary || s.resorts(p.Name, name, f.Snapshot.WrittenBy[name]) != nil
 		}
 	}
 	if snapshot == 0 && s.Has(feature.PlanDigests) {
@@ -166,7 +169,9 @@ func (f FailoverPlan) Warnings() []string {
 	for _, name := range f.NotReplayed {
 		warnings = append(warnings, "the database in volume "+name+" is not rolled forward from this snapshot; kontiki db status shows whether later commits can be recovered")
 	}
-	if f.OtherImage != "" {
+	if f.OtherLibrary {
+		warnings = append(warnings, f.OtherImage+". If the database is rolled forward, run REINDEX in every database. Otherwise it stays stopped, and `kontiki start "+f.Project+"` prints the steps that keep its indexes valid")
+	} else if f.OtherImage != "" {
 		warnings = append(warnings, f.OtherImage+"; it may not start, or may need REINDEX. To return to the earlier image, restore that snapshot after the failover, and follow the steps that the restore prints")
 	}
 	if f.OtherArchitecture != "" {

@@ -241,6 +241,36 @@ func (s *State) checkWriter(project, volume string, w VolumeWriter) (*Deployment
 	return nil, nil
 }
 
+// resorts returns the running PostgreSQL service that would open w's data with another C library, or nil. Unlike another major version,
+// it would start, and then return wrong rows.
+func (s *State) resorts(project, volume string, w VolumeWriter) *Deployment {
+	if db, _ := s.checkWriter(project, volume, w); db != nil && db.Attached == "" && w.build().sortsDifferently(db.postgresBuild()) {
+		return db
+	}
+	return nil
+}
+
+// stopResorting stops the databases that must not open the data of a complete failover; see resorts. checkPostgresData guards their
+// next start. After a replay, the data is no longer that of the snapshot's image.
+func (t *tx) stopResorting(project string, f Failover) {
+	v := t.state().VolumeSnapshot(project, f.Snapshot)
+	if v == nil {
+		return
+	}
+	for _, name := range f.Volumes {
+		w := v.WrittenBy[name]
+		db := t.state().resorts(project, name, w)
+		if db == nil || slices.ContainsFunc(f.Replays, func(r Replay) bool { return r.Volume == name && r.Until != 0 }) {
+			continue
+		}
+		t.stop(db, fmt.Sprintf("snapshot %d was written by %s", v.Number, w.describe()))
+		p := t.afterStop(t.state().Project(project))
+		w.Restored = true
+		p.setWriter(name, w)
+		put(t, tableProjects, &p, &p.Indexes)
+	}
+}
+
 // checkRestorable is checkWriter with the steps that avoid the conflict. elsewhere says how to restore the data into another project.
 func (s *State) checkRestorable(project, volume string, w VolumeWriter, elsewhere string) error {
 	const hint = "restore it into a database that runs the earlier image: "

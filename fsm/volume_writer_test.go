@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -180,5 +181,55 @@ func TestAStoppedDatabaseDoesNotReplayTheWALOfAnotherMajorVersion(t *testing.T) 
 		if got, err := l.State().DatabaseIn(v, "data"); err != nil || got.Workload.Source.Image.Reference != image {
 			t.Errorf("the WAL of %s is replayed by %+v: %v", image, got.Workload, err)
 		}
+	}
+}
+
+func TestAFailoverDoesNotOpenASnapshotWithAnotherCLibrary(t *testing.T) {
+	const old, changed = "postgres:17-bookworm", "postgres:17-alpine"
+	accept := func(l snapshotLog) fsm.Body {
+		return fsm.VolumeAcceptChange{Project: "db", Deployment: l.State().RefusedVolumeChange(l.project()).ID}
+	}
+	for _, c := range []struct {
+		name, image string
+		stopped     bool
+		resume      func(snapshotLog)
+	}{
+		{"same library", "postgres:17.2-bookworm", false, nil},
+		{"earlier image", changed, true, func(l snapshotLog) {
+			l.DeployServices(l.t, "db", l.project().Failover.To, fsm.DefaultSpec(), postgresService(old))
+		}},
+		{"accepted", changed, true, func(l snapshotLog) {
+			id := fsm.NewID()
+			l.Must(l.t, accept(l), fsm.ProjectStart{ID: id, Project: "db"})
+			l.Run(l.t, id, l.project().Failover.To, nil)
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			l := newPostgresLog(t, postgresService(old))
+			l.snapshotTo("n3")
+			if _, failure := l.tryService(postgresService(c.image), nil); failure != "" {
+				l.Must(t, accept(l))
+				l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), postgresService(c.image))
+			}
+			l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
+			l.failOver("n1", 1, "data")
+			db, to := func() *fsm.Deployment { return l.State().ActiveWorkloads(l.project())[0] }, l.project().Failover.To
+			placed := slices.ContainsFunc(slices.Collect(l.State().PendingRepairs(to)), func(r *fsm.Repair) bool { return r.Kind == fsm.RepairPlace })
+			warned := strings.Contains(fmt.Sprint(l.project().Failover.Warnings()), "it stays stopped")
+			if db().Stopped != c.stopped || l.project().Stopped() != c.stopped || placed == c.stopped || warned != c.stopped {
+				t.Fatalf("stopped: %t, placed: %t, warned: %t", db().Stopped, placed, warned)
+			}
+			if !c.stopped {
+				return
+			}
+			id := fsm.NewID()
+			l.Must(t, fsm.ProjectStart{ID: id, Project: "db"})
+			if f := l.Run(t, id, to, nil).Failure; f == nil || !strings.Contains(f.Message, "may sort text differently") {
+				t.Fatalf("the start ended with %+v", f)
+			}
+			if c.resume(l); db().Stopped {
+				t.Error("the database is still stopped")
+			}
+		})
 	}
 }
