@@ -41,6 +41,8 @@ func SelectChecked(w io.Writer, r io.Reader, names []string, check func() error)
 			return nil, fmt.Errorf("the path %q points outside the archive", h.Name)
 		case !slices.Contains(names, top):
 			continue
+		case path.Clean(h.Name) == top && h.Typeflag != tar.TypeDir:
+			return nil, fmt.Errorf("volume %s is not a directory", top)
 		case !slices.Contains(found, top):
 			found = append(found, top)
 		}

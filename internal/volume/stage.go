@@ -165,6 +165,9 @@ func prepareSwitch(dir, name, target string) (lost bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if info, err := os.Lstat(filepath.Join(dir, stageNew, name)); err == nil && !info.IsDir() { // Docker would mount a symbolic link's target
+		return false, errors.New("the staged volume is not a directory")
+	}
 	if !begun {
 		if empty, err := isEmptyDir(filepath.Join(dir, stageNew, name)); err != nil || !empty {
 			return false, err

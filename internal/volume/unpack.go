@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -19,11 +21,22 @@ import (
 )
 
 // Unpack applies an archive to root, which must be empty unless the archive is incremental. A truncated archive is an error.
+// Users can upload archives, so Unpack never follows a symbolic link.
 func Unpack(root string, r io.Reader) error {
 	var folders []*tar.Header
+	checked := "." // the parent of the previous entry, which that entry cannot have replaced
 	err := walk(r, func(h *tar.Header, content io.Reader) error {
-		if h.Typeflag == tar.TypeDir {
-			folders = append(folders, h)
+		parent := filepath.Dir(filepath.Clean(h.Name))
+		err := checkNoLinks(root, parent, checked)
+		switch checked = parent; {
+		case err != nil:
+		case h.Typeflag == tar.TypeDir:
+			folders, err = append(folders, h), checkNoLinks(root, filepath.Clean(h.Name), checked)
+		case h.Typeflag == tar.TypeLink:
+			err = checkNoLinks(root, filepath.Dir(filepath.Clean(h.Linkname)), checked)
+		}
+		if err != nil {
+			return err
 		}
 		return At(filepath.Join(root, h.Name), func(path string) error { return place(root, path, h, content) })
 	})
@@ -31,7 +44,28 @@ func Unpack(root string, r io.Reader) error {
 		return fmt.Errorf("failed to unpack into %s: %w", root, err)
 	}
 	for _, h := range slices.Backward(folders) { // done last, because new entries change a folder's modification time and inherit its default ACL
+		if err := checkNoLinks(root, filepath.Clean(h.Name), checked); err != nil {
+			return err
+		}
+		checked = filepath.Clean(h.Name)
 		if err := At(filepath.Join(root, h.Name), func(path string) error { return setMetadata(path, h) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkNoLinks returns an error if the clean path dir below root, or one of its parents, is a symbolic link. It skips checked and its parents.
+func checkNoLinks(root, dir, checked string) error {
+	for ; dir != "." && !strings.HasPrefix(checked+"/", dir+"/"); dir = filepath.Dir(dir) {
+		err := At(filepath.Join(root, dir), func(path string) error {
+			info, err := os.Lstat(path)
+			if err == nil && info.Mode()&fs.ModeSymlink != 0 {
+				return fmt.Errorf("the archive uses the symbolic link %q as a directory", dir)
+			}
+			return err
+		})
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -77,6 +111,10 @@ func walk(r io.Reader, visit func(*tar.Header, io.Reader) error) error {
 			complete = true
 		case !filepath.IsLocal(h.Name):
 			return fmt.Errorf("%q is outside the volume", h.Name)
+		case h.Typeflag == tar.TypeLink && !filepath.IsLocal(h.Linkname):
+			return fmt.Errorf("%q is a hard link to a file outside the volume", h.Name)
+		case filepath.Clean(h.Name) == "." && h.Typeflag != tar.TypeDir:
+			return errors.New("the root of the archive is not a directory")
 		case !slices.Contains([]byte{tar.TypeDir, tar.TypeReg, tar.TypeSymlink, tar.TypeLink, tar.TypeFifo}, h.Typeflag):
 			return fmt.Errorf("%q has the unsupported type %q", h.Name, h.Typeflag)
 		default:
