@@ -18,7 +18,7 @@ type ContainerState struct {
 	Unhealthy  bool   // the engine's health check is failing
 	Starting   bool   // the engine's health check has not passed yet
 	Copied     bool   // the container is briefly paused while its volumes are copied
-	CutOff     bool   // running but disconnected from its network, so its port is not published
+	CutOff     bool   // running but disconnected from its network, so its port is not published, or without its MAC address
 	Finished   bool   // exited, and must not be restarted; see fsm.Compose.MayFinish
 	Restarts   int    // the engine's restart count
 	Started    time.Time

@@ -261,6 +261,25 @@ func TestSystemProjectNetworkAcrossEngines(t *testing.T) {
 		c.AwaitReady(t, n)
 		harness.Connect(t, c.Inside(t, 0, "web"), "tcp", db, "n2#1")
 	})
+	step("an upgrade of the engine keeps the projects connected and isolated", func(t *testing.T) {
+		before := len(c.Owned(t, 0, "kontiki.role=app")) + 1
+		daemons[0].Upgrade(t, dockertest.Forky)
+		harness.Await(t, "all containers have their MAC addresses", 3*time.Minute, func() error {
+			all := slices.Concat(c.Owned(t, 0, "kontiki.role=app"), c.Owned(t, 0, "kontiki.role=holder"))
+			for _, x := range all {
+				for _, n := range x.NetworkSettings.Networks {
+					if x.State != "running" || !strings.HasPrefix(n.MacAddress, "02:4b:") && !strings.HasPrefix(n.MacAddress, "02:4c:") {
+						return fmt.Errorf("%s is %s with the address %q", x.Names, x.State, n.MacAddress)
+					}
+				}
+			}
+			if len(all) != before {
+				return fmt.Errorf("there are %+v", all)
+			}
+			return nil
+		})
+		checkTraffic(t, c, 1)
+	})
 	step("a removed node removes its network", func(t *testing.T) {
 		if err := c.Client(t).RemovePeer(t.Context(), "n2"); err != nil {
 			t.Fatal(err)

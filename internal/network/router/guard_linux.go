@@ -118,6 +118,8 @@ func isolate(r *ruleset, p *network.Plan, g guarded) {
 	const beforeFilter = -300 // a priority that runs before the filter chains and br_netfilter
 	pre := r.baseChain(t, "prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, beforeFilter)
 	rejectForgedSources(r, pre, fromContainer, g.subnet)
+	// The other rules would not apply to a container whose MAC address the engine has changed.
+	r.rule(pre, isIPv4, ipSrc.within(g.subnet), etherKind.isNot(network.ContainerMAC[:]), etherKind.isNot(network.RouterMAC[:]), ipDst.isNot(gateway), drop)
 	r.rule(pre, fromContainer, isARP, arpDst.isNot(gateway), clause{&expr.Immediate{Register: 1, Data: routerMAC},
 		&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseLLHeader, Len: 6}})
 	r.rule(pre, fromContainer, isIPv4, etherDst.isNot(routerMAC), ipDst.within(p.Pool.Prefix()), ipDst.isNot(gateway), drop)

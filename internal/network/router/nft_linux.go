@@ -91,6 +91,7 @@ func header(base expr.PayloadBase, offset, size uint32) field {
 var (
 	etherDst  = header(expr.PayloadBaseLLHeader, 0, 6)
 	etherSrc  = header(expr.PayloadBaseLLHeader, 6, 6)
+	etherKind = header(expr.PayloadBaseLLHeader, 6, 2) // the prefix of etherSrc; see network.MAC
 	etherType = header(expr.PayloadBaseLLHeader, 12, 2)
 	arpSender = header(expr.PayloadBaseNetworkHeader, 8, 6) // sender's MAC address
 	arpSrc    = header(expr.PayloadBaseNetworkHeader, 14, 4)

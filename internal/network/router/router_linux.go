@@ -48,6 +48,9 @@ func (r *router) apply(p *network.Plan) error {
 	if err != nil {
 		return fmt.Errorf("failed to find %s: %w", bridgeLink, err)
 	}
+	if mac := link.Attrs().HardwareAddr; !slices.Equal(mac, network.MAC(network.RouterMAC, p.Router())) { // the node then replaces the holder
+		return fmt.Errorf("the Docker engine has changed the router's MAC address to %s", mac)
+	}
 	if err := writeRules(p); err != nil {
 		return err
 	}

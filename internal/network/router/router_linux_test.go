@@ -80,6 +80,14 @@ func TestRouterOnOneNode(t *testing.T) {
 		db.IP(t, "neigh del "+stranger.addr.String()+" dev eth0")
 		stranger.IP(t, "neigh del "+db.addr.String()+" dev eth0")
 	})
+	step("containers with generated MAC addresses reach only the host", func(t *testing.T) {
+		generated := [2]byte{0x02, 0x42}
+		a, b := n.plug(t, generated, pool.Addr(n.plan.Subnet.First()+200)), n.plug(t, generated, pool.Addr(n.plan.Subnet.First()+201))
+		b.Serve(t, port, "b")
+		reaches(t, n.Namespace, b.at(), "b")
+		blocked(t, a.Namespace, b.at())
+		blocked(t, a.Namespace, outside)
+	})
 	step("a container cannot use another's address", func(t *testing.T) {
 		thief := n.plug(t, network.ContainerMAC, pool.Addr(2000))
 		thief.IP(t, "addr flush dev eth0", "addr add "+web.addr.String()+"/16 dev eth0",

@@ -86,6 +86,9 @@ func (sv *Supervisor) Run(ctx context.Context, want Desired) (c container.Inspec
 	if keep, err = sv.startExisting(ctx, want.Part, keep, want.Grace); err != nil {
 		return c, err
 	}
+	if keep != nil && daemon.LostMAC(*keep) { // it shows only once the container runs
+		keep, rest = nil, append(rest, *keep)
+	}
 	if keep == nil {
 		if err := want.Prepare(ctx); err != nil {
 			return c, err

@@ -5,11 +5,14 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/network"
+
+	projectnet "kontiki/internal/network"
 )
 
 // Blueprint is the desired configuration of a container.
@@ -64,10 +67,24 @@ func (b Blueprint) Fit(c container.InspectResponse) bool {
 	if !s.Running || s.Restarting {
 		return true
 	}
-	if len(b.Host.PortBindings) > 0 && Published(c) == "" {
+	if len(b.Host.PortBindings) > 0 && Published(c) == "" || LostMAC(c) {
 		return false
 	}
 	return b.Recovering || s.Health == nil || s.Health.Status != container.Unhealthy
+}
+
+// LostMAC reports whether a running container is on the project network with a generated MAC address, which the firewall does not
+// admit. Docker 25.0.3 and later generate one for containers that an engine before 25 has created, and so does docker network connect.
+func LostMAC(c container.InspectResponse) bool {
+	if c.Config.Labels[LabelAddress] == "" || !c.State.Running || c.HostConfig == nil || c.NetworkSettings == nil {
+		return false
+	}
+	endpoint := c.NetworkSettings.Networks[string(c.HostConfig.NetworkMode)]
+	if endpoint == nil {
+		return false
+	}
+	mac, err := net.ParseMAC(endpoint.MacAddress)
+	return err == nil && !slices.Contains([][2]byte{projectnet.ContainerMAC, projectnet.RouterMAC}, [2]byte(mac))
 }
 
 // Pairs returns the entries as sorted name=value pairs.

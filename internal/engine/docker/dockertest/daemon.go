@@ -74,9 +74,7 @@ func start(t testing.TB, in *Namespace, root, system, config string) *Daemon {
 	}
 	dir := own.Path
 	d := &Daemon{Host: "unix://" + filepath.Join(dir, "sock"), own: own, dir: dir, path: os.Getenv("PATH"), in: &Namespace{}}
-	if system != "" {
-		d.path = filepath.Join(system, "usr/sbin") + ":" + filepath.Join(system, "usr/bin") + ":" + d.path
-	}
+	d.use(system)
 	t.Cleanup(func() { d.remove(t) })
 	// With userns-remap, the containers' root must be able to reach the data root.
 	if err := errors.Join(os.Chmod(dir, 0o711), os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o600)); err != nil {
@@ -189,6 +187,21 @@ func (d *Daemon) Restart(t testing.TB) {
 	t.Helper()
 	if err := d.launch(nil); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// Upgrade stops the engine, and starts that of a Debian release with its data; see StartRelease.
+func (d *Daemon) Upgrade(t testing.TB, release string) {
+	t.Helper()
+	d.Stop()
+	d.use(engineOf(t, release))
+	d.Restart(t)
+}
+
+// use selects the engine's programs in the directory system, unless that is "".
+func (d *Daemon) use(system string) {
+	if system != "" {
+		d.path = filepath.Join(system, "usr/sbin") + ":" + filepath.Join(system, "usr/bin") + ":" + d.path
 	}
 }
 

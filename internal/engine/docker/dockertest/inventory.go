@@ -23,6 +23,10 @@ type Container struct {
 	State       string // such as running
 	Names       []string
 	Labels      map[string]string
+
+	NetworkSettings struct {
+		Networks map[string]struct{ MacAddress string }
+	}
 }
 
 // StoredImage is an image in an engine, which may be an untagged intermediate image.
