@@ -200,13 +200,18 @@ func (m *Snapshotter) stopForMove(ctx context.Context, v *fsm.VolumeSnapshot) er
 		return nil
 	}
 	p := s.Project(v.Project)
-	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
-	defer cancel()
 	if p.Restore.Phase == fsm.RestoreSyncing {
+		waiting, cancel := context.WithTimeout(ctx, stopTimeout)
+		defer cancel()
 		// Let the services run until the jobs have finished, because the move would have to wait for those anyway.
-		if m.until(ctx, func(s *fsm.State) (bool, error) { return !m.jobRunning(s, p), nil }) != nil {
+		if m.until(waiting, func(s *fsm.State) (bool, error) { return !m.jobRunning(s, p), nil }) != nil {
 			return errs.New(errs.Timeout, "timed out after %s waiting for a job to stop using the volumes", stopTimeout).WithHint("wait for the job or cancel it, and try again")
 		}
+		release, err := m.Switches.Shared(waiting, p.Name, nil) // a stop would leave MariaDB's switch half done
+		if err != nil {
+			return errs.New(errs.Timeout, "timed out after %s waiting for a database import to finish", stopTimeout).WithHint("try again when the import has finished")
+		}
+		defer release()
 		if err := m.checkMovable(ctx, v); err != nil {
 			return err
 		}
@@ -219,6 +224,8 @@ func (m *Snapshotter) stopForMove(ctx context.Context, v *fsm.VolumeSnapshot) er
 			return err
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
+	defer cancel()
 	err := m.until(ctx, func(s *fsm.State) (bool, error) {
 		now := moveUsing(s, v)
 		if now == nil {

@@ -1,6 +1,7 @@
 package snapshotter
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"strings"
@@ -41,3 +42,35 @@ func TestAMoveKeepsItsSnapshotIfTheSourceCrashes(t *testing.T) {
 		})
 	}
 }
+
+func TestAMoveDoesNotStopADatabaseDuringAnImportsSwitch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, log := newHolder(t, "n2")
+		m.Node, m.Engine = "n1", noForeignWriters{}
+		log.Must(t, fsm.MoveStart{ID: fsm.NewID(), Project: "db", To: "n2"})
+		log.Must(t, fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+		report := log.State().Project("db").MoveReport()
+		report.Finished = true
+		log.Must(t, report)
+		release, err := m.Switches.Exclusive(t.Context(), "db", nil)
+		must(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() {
+			_ = m.stopForMove(ctx, log.State().VolumeSnapshot("db", log.State().Project("db").Restore.Snapshot))
+		}() // it ends with ctx
+		for _, want := range []fsm.RestorePhase{fsm.RestoreSyncing, fsm.RestoreStopping} {
+			synctest.Wait()
+			if got := log.State().Project("db").Restore.Phase; got != want {
+				t.Fatalf("the move is in phase %s, want %s", got, want)
+			}
+			if want == fsm.RestoreSyncing {
+				release()
+			}
+		}
+	})
+}
+
+type noForeignWriters struct{ Engine }
+
+func (noForeignWriters) CheckForeignWriters(context.Context, string, []string) error { return nil }
