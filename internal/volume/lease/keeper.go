@@ -410,10 +410,13 @@ func (k *Keeper) release(ctx context.Context, wanted map[string]fsm.Millis, unco
 // restorePolicies restores the restart policy of the containers of released leases.
 func (k *Keeper) restorePolicies(ctx context.Context) error {
 	for project, ids := range k.unrestored {
-		// If the volumes have left this node, the engine must never start the old containers again.
-		p := k.cfg.Replica.State().Project(project)
-		restart := p != nil && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Node == k.cfg.Node })
+		users, err := k.cfg.Engine.VolumeUsers(ctx, project)
+		if err != nil {
+			return err
+		}
 		for _, id := range ids {
+			// If its volumes have left this node, the engine must never start the old container again.
+			restart := slices.ContainsFunc(users, func(c engine.VolumeUser) bool { return c.ID == id && k.hasVolumes(project, c) })
 			unlock, err := k.policies.Exclusive(ctx, id, nil)
 			if err != nil {
 				return err
@@ -426,6 +429,15 @@ func (k *Keeper) restorePolicies(ctx context.Context) error {
 		delete(k.unrestored, project)
 	}
 	return nil
+}
+
+// hasVolumes reports whether this node has a volume of the container or, if its deployment is unknown, of the project.
+func (k *Keeper) hasVolumes(project string, c engine.VolumeUser) bool {
+	s := k.cfg.Replica.State()
+	p, d := s.Project(project), s.Deployment(c.Deployment)
+	return p != nil && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool {
+		return r.Node == k.cfg.Node && (d == nil || slices.ContainsFunc(d.Keeping().Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == r.Name }))
+	})
 }
 
 // maxContainers is the number of containers under one lease from which each renewal forgets those that were removed.

@@ -590,6 +590,12 @@ func TestTheEngineNeverRestartsWhatHasFailedOver(t *testing.T) {
 	onMachine(t, func(m *machine) {
 		m.stop()
 		m.after(2 * testLease)
+		// A volume that is no longer used stays on the node.
+		spec := m.log.State().ActiveOf(m.log.State().Project("db")).Spec
+		withOld := spec
+		withOld.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "old", Path: "/old"}}
+		m.log.DeployImage(m.t, "db", "n1", withOld)
+		m.log.DeployImage(m.t, "db", "n1", spec)
 		m.failOver("db")
 		// The node confirms the revocation, and dies before it has released the lease locally.
 		m.log.Must(m.t, fsm.LeaseRenew{Node: "n1", Seen: m.log.State().Lease("n1").ModifyIndex})
