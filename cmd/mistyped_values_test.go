@@ -23,13 +23,18 @@ func TestAChangeThatLosesSomethingCausesAWarning(t *testing.T) {
 		if strings.HasSuffix(r.URL.Path, "/settings") {
 			_ = json.NewEncoder(w).Encode(fsm.DefaultSettings())
 		} else {
-			_ = json.NewEncoder(w).Encode(api.EnvNames{Items: []api.EnvName{{Name: "KEY"}}})
+			env := api.EnvNames{Items: []api.EnvName{{Name: "KEY"}}, Deployment: []api.EnvName{{Name: "OWN"}}}
+			if r.Method != http.MethodGet && strings.Contains(r.URL.Path, "/scripted/") {
+				env.Warnings = []string{"the commands keep their value"}
+			}
+			_ = json.NewEncoder(w).Encode(env)
 		}
 	}))
 	defer node.Close()
 	for line, warning := range map[string]string{
 		"settings set keep=1": "keep is lowered from 5 to 1", "settings set keep=10": "", "settings set keep=1 builds=0": "",
-		"env set shop KEY=": "an empty value replaces KEY", "env set shop KEY=new OTHER=": "",
+		"env set shop KEY=": "an empty value replaces KEY", "env set shop KEY=new OTHER=": "", "env set scripted KEY=new": "the commands keep their value",
+		"env unset shop KEY -y": "", "env unset shop KYE -y": "KYE is not set", "env unset shop OWN -y": "OWN is not removed",
 	} {
 		writes.Store(0)
 		code, _, messages := cmdline{args: strings.Fields(line), env: map[string]string{"KONTIKI_SERVER": node.URL, "KONTIKI_TOKEN": "x"}, terminal: true, in: "n\n"}.run(t)

@@ -28,7 +28,8 @@ func newImport(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "import <project> [service] <file>", Short: "Replace a database's data with a dump", Args: cobra.RangeArgs(2, 3),
 		Long: `Loads a dump beside the current data, and switches to it once all of it has loaded. If the database has data, the command asks first,
-and takes a snapshot before the switch. Clients must reconnect.
+and takes a snapshot before the switch. That snapshot may pause the project's services with volumes on the node, for up to five minutes.
+MariaDB is read-only during the switch. Clients must reconnect.
 
 After an error or an interruption before the switch, the current data stays in use. A switch that has started finishes even if you
 interrupt the command, so check the data before you retry.
@@ -74,7 +75,7 @@ func (i *importCmd) run(ctx context.Context, c *client.Client, args []string) er
 		if file == "-" || input.started.Load() {
 			return cli.Usage("add --yes to replace it", "%s", reason)
 		}
-		how := "A snapshot is taken first."
+		how := "A snapshot is taken first, which may pause the project's services with volumes."
 		if i.options.NoSnapshot || i.target.Deployment != "" || fsm.IsPreviewName(i.target.Project) {
 			how = "This cannot be undone."
 		}

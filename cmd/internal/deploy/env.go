@@ -45,6 +45,9 @@ func (s envScope) change(ctx context.Context, a *cli.App, c *client.Client, proj
 	if err != nil {
 		return err
 	}
+	for _, warning := range after.Warnings {
+		a.Warn(warning)
+	}
 	if !s.previews || a.JSON {
 		return envChanged(ctx, a, c, project, after)
 	}
@@ -92,7 +95,7 @@ func (e *envSetCmd) run(ctx context.Context, project string, given []string) err
 	var emptied []string // usually by an unset shell variable
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		e.app.Say("%s %s", sign(before, name), name)
-		if env[name] == "" && hasVariable(before, name) && (slices.Contains(given, name) || slices.Contains(given, name+"=")) {
+		if env[name] == "" && hasVariable(before.Items, name) && (slices.Contains(given, name) || slices.Contains(given, name+"=")) {
 			emptied = append(emptied, name)
 		}
 	}
@@ -104,14 +107,14 @@ func (e *envSetCmd) run(ctx context.Context, project string, given []string) err
 
 // sign returns the plan marker for a new or a replaced variable.
 func sign(env api.EnvNames, name string) string {
-	if hasVariable(env, name) {
+	if hasVariable(env.Items, name) {
 		return "~ replace"
 	}
 	return "+ set"
 }
 
-func hasVariable(env api.EnvNames, name string) bool {
-	return slices.ContainsFunc(env.Items, func(v api.EnvName) bool { return v.Name == name })
+func hasVariable(env []api.EnvName, name string) bool {
+	return slices.ContainsFunc(env, func(v api.EnvName) bool { return v.Name == name })
 }
 
 func envChanged(ctx context.Context, a *cli.App, c *client.Client, project string, after api.EnvNames) error {
@@ -156,8 +159,19 @@ func newEnvUnset(a *cli.App) *cobra.Command {
 
 func (e *envUnsetCmd) run(ctx context.Context, c *client.Client, args []string) error {
 	project, names := args[0], args[1:]
+	before, err := e.list(ctx, c, project)
+	if err != nil {
+		return err
+	}
 	for _, name := range names {
-		e.app.Say("- remove %s", name)
+		switch {
+		case hasVariable(before.Items, name):
+			e.app.Say("- remove %s", name)
+		case hasVariable(before.Deployment, name):
+			e.app.Warn(name + " is not removed, because the live deployment sets it. Remove it from the project file or the --env flags, and run kontiki deploy")
+		default:
+			e.app.Warn(name + " is not set")
+		}
 	}
 	if err := e.app.Confirm(e.yes, "Remove "+strings.Join(names, ", ")+" from project "+project+"? The values cannot be recovered"); err != nil {
 		return err
