@@ -17,7 +17,7 @@ type Stage struct{ Project, ID string }
 type VolumeWriter interface {
 	// OpenStage returns the writer of a stage. It waits until the stage's previous writer is closed.
 	OpenStage(ctx context.Context, s Stage) (StageWriter, error)
-	// Stages lists the stages on this node.
+	// Stages lists the stages on this node that have no open writer.
 	Stages(ctx context.Context) ([]Stage, error)
 	// DiscardStage deletes a stage. A missing stage is not an error.
 	DiscardStage(ctx context.Context, s Stage) error

@@ -2,6 +2,7 @@ package docker
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -159,4 +160,30 @@ func (e *Engine) fillAfterHelpersDie(t *testing.T, d *fsm.Deployment, names []st
 	w.Close()
 	eventually(t, "the unused helpers are removed", func() bool { return len(helpers()) == 0 })
 	check(e.DiscardStage(t.Context(), stage))
+}
+
+// Discarding an open stage would block the sweep until its writer is closed, which can take hours.
+func TestAnOpenStageIsNotListed(t *testing.T) {
+	var e *Engine
+	dockerd := newEngine(t, oldestAPI, func(w http.ResponseWriter, _ *http.Request) {
+		labels := e.NodeLabels()
+		labels[daemon.LabelProject], labels["kontiki.stage"] = "shop", "1"
+		_ = json.NewEncoder(w).Encode(map[string]any{"Volumes": []any{map[string]any{"Name": e.VolumeName("shop", "stage.1"), "Labels": labels}}})
+	})
+	e, err := Open(t.Context(), engine.Config{Host: dockerd.host(), ClusterID: "c", NodeID: "n1", Leave: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	w, err := e.OpenStage(t.Context(), engine.Stage{Project: "shop", ID: "1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if stages, err := e.Stages(t.Context()); err != nil || len(stages) != 0 {
+		t.Errorf("while it is open: %v, %v", stages, err)
+	}
+	w.Close()
+	if stages, err := e.Stages(t.Context()); err != nil || len(stages) != 1 {
+		t.Errorf("once it is closed: %v, %v", stages, err)
+	}
 }

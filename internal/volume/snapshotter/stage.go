@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"strings"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -161,16 +162,22 @@ func (w *stageWriter) switchTo(ctx context.Context, root string, targets []strin
 	return w.Switch(ctx, stageVersion(root, w.volumes), owner, targets, w.volumes)
 }
 
+// listInterval is how often the sweep looks for stages that it does not know, such as one that FillVolumes has failed to discard.
+const listInterval = time.Minute
+
 // sweepStages deletes the stages that no operation needs, including those of an earlier process, until ctx ends.
 func (m *Snapshotter) sweepStages(ctx context.Context) {
-	for listed := false; ctx.Err() == nil; {
+	var listed time.Time
+	for ctx.Err() == nil {
 		changed := m.Replica.Changed()
-		if !listed {
+		if time.Since(listed) >= listInterval {
 			stages, err := m.Engine.Stages(ctx)
 			for _, stage := range stages {
 				m.stages.Store(stage, true)
 			}
-			listed = err == nil // the node reports an unreachable engine elsewhere
+			if err == nil { // the node reports an unreachable engine elsewhere
+				listed = time.Now()
+			}
 		}
 		for key := range m.stages.Range {
 			stage := key.(engine.Stage)

@@ -35,10 +35,14 @@ func (vm *Manager) StageMount(s engine.Stage) (m mount.Mount, root string) {
 	return mount.Mount{Type: mount.TypeVolume, Source: vm.stageName(s), Target: volumesMount}, path.Join(volumesMount, volume.StagedDir)
 }
 
+func stagePart(s engine.Stage) daemon.Part {
+	return daemon.Part{Role: roleStage, Project: s.Project, Deployment: s.ID}
+}
+
 // lockStage locks a stage, and removes the project's leftover helpers. With live restore, a helper survives an engine restart
 // and keeps its lock on the staging directory, for which the next helper would wait forever.
 func (vm *Manager) lockStage(ctx context.Context, s engine.Stage) (unlock func(), err error) {
-	if unlock, err = vm.Lock(ctx, daemon.Part{Role: roleStage, Project: s.Project, Deployment: s.ID}); err != nil {
+	if unlock, err = vm.Lock(ctx, stagePart(s)); err != nil {
 		return nil, err
 	}
 	if err := vm.toolbox.RetryHelperRemovals(ctx, s.Project); err != nil {
@@ -205,7 +209,10 @@ func (vm *Manager) Stages(ctx context.Context) (stages []engine.Stage, err error
 	listed, err := vm.ListVolumes(ctx, "the staging volumes", daemon.Labelled(vm.NodeLabels()))
 	for _, v := range listed {
 		if s := (engine.Stage{Project: v.Labels[daemon.LabelProject], ID: v.Labels[labelStage]}); s.ID != "" && v.Name == vm.stageName(s) {
-			stages = append(stages, s)
+			err = errors.Join(err, vm.IfUnlocked(stagePart(s), func() error {
+				stages = append(stages, s)
+				return nil
+			}))
 		}
 	}
 	return stages, err
