@@ -13,6 +13,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 )
 
 // stopTimeout is how long a restore waits for the containers that use its volumes to exit.
@@ -30,15 +31,7 @@ func (m *Snapshotter) restore(ctx context.Context, s *fsm.State, p *fsm.Project)
 	report := fsm.RestoreReport{Project: p.Name, ID: r.ID, Phase: r.Phase}
 	switch r.Phase {
 	case fsm.RestoreVerifying:
-		err = m.withStage(ctx, p.Name, r.ID, r.Volumes, func(w *stageWriter) (err error) {
-			if err := m.Engine.CheckForeignWriters(ctx, p.Name, r.Targets()); err != nil {
-				return err
-			}
-			if report.Replays, err = w.stageRestore(ctx, s, p); err != nil {
-				return err
-			}
-			return m.Engine.CheckForeignWriters(ctx, p.Name, r.Targets()) // staging can take hours, and the services stop next
-		})
+		report.Replays, err = m.verifyRestore(ctx, s, p)
 	case fsm.RestoreStopping:
 		report.Existing, err = m.awaitStop(ctx, p.Name, r)
 	case fsm.RestoreWriting:
@@ -65,6 +58,25 @@ func (m *Snapshotter) restore(ctx context.Context, s *fsm.State, p *fsm.Project)
 		return failed
 	}
 	return cmp.Or(err, failed)
+}
+
+// verifyRestore stages the data of a project's restore while its services run, and returns the results of its replays.
+func (m *Snapshotter) verifyRestore(ctx context.Context, s *fsm.State, p *fsm.Project) (replays []fsm.Replay, err error) {
+	r, retry := p.Restore, &retryWriter{m: m}
+	err = m.withStage(ctx, p.Name, r.ID, r.Volumes, func(w *stageWriter) (err error) {
+		if err := m.Engine.CheckForeignWriters(ctx, p.Name, r.Targets()); err != nil {
+			return err
+		}
+		if retriesRecovery(p) {
+			retry.StageWriter, w.StageWriter = w.StageWriter, retry
+		}
+		if replays, err = w.stageRestore(ctx, s, p); err != nil {
+			return err
+		}
+		return m.Engine.CheckForeignWriters(ctx, p.Name, r.Targets()) // staging can take hours, and the services stop next
+	})
+	retry.finish(ctx, engine.Stage{Project: p.Name, ID: r.ID}, err != nil)
+	return replays, err
 }
 
 // awaitStop waits until no container uses the restore's volumes, and returns those that exist. It fails if a container that Kontiki

@@ -64,6 +64,7 @@ type Snapshotter struct {
 	Switches lock.Locks
 
 	files   lock.Locks    // held exclusively during garbage collection
+	retries lock.Locks    // see retryWriter
 	stages  sync.Map      // the set of engine.Stage that may exist on this node
 	silent  sync.Map      // by node, when a query about pauses last timed out
 	stalls  stalls        // the sources that downloads avoid
