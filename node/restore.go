@@ -15,6 +15,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/backup"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/feature"
 	"kontiki/internal/blob"
@@ -43,6 +44,10 @@ type RestoreOptions struct {
 	Stopped func([]UnmanagedService)
 	// Missing, if not nil, is called with the volumes in use that neither the backup nor an imported snapshot restores.
 	Missing func([]LostVolumes)
+	// Warn, if not nil, is called before anything is written if the disk may be too small to unpack the volumes.
+	Warn func(message string)
+
+	space func(dir string) (free, total int64, err error) // disk.Space, unless a test sets it
 }
 
 // restoreTimeout is the timeout for committing the first log entries of a restored cluster, which includes listing its snapshots and WAL in S3.
@@ -58,6 +63,9 @@ func Restore(ctx context.Context, o RestoreOptions) (backup.Manifest, error) {
 	}
 	if err := checkEmpty(o.DataDir); err != nil { // fail early, before reading the whole file
 		return backup.Manifest{}, err
+	}
+	if o.space == nil {
+		o.space = disk.Space
 	}
 	m, err := o.read(o.dryRun)
 	if err != nil {

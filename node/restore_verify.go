@@ -14,7 +14,7 @@ import (
 	"kontiki/internal/volume"
 )
 
-// VerifyBackup reads a whole backup and restores it in memory. It returns an error for every file that Restore rejects.
+// VerifyBackup reads a whole backup and restores it in memory. It returns an error for every file that Restore rejects for its content.
 func VerifyBackup(r io.Reader, with backup.Openers) (backup.Manifest, error) {
 	const unused = "verify.invalid:1"
 	cfg := Config{ClusterAddr: unused, APIAddr: unused, IngressAddr: unused}
@@ -73,7 +73,7 @@ func (o RestoreOptions) dryRun(r io.Reader) (backup.Manifest, error) {
 	return m, err
 }
 
-// checkManifest rejects a backup that this version or this node ID cannot restore.
+// checkManifest rejects a backup that this version, this node ID or this disk cannot restore.
 func (o RestoreOptions) checkManifest(m backup.Manifest) error {
 	switch {
 	case m.Level > fsm.LevelNewest:
@@ -81,6 +81,8 @@ func (o RestoreOptions) checkManifest(m backup.Manifest) error {
 			WithHint("restore the backup with Kontiki %s or later", m.Version)
 	case slices.Contains(m.Nodes, o.NodeID):
 		return nodeIDTaken(o.NodeID)
+	case o.DataDir != "": // VerifyBackup has none
+		return o.checkSpace(m)
 	}
 	return nil
 }
