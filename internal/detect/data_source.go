@@ -73,7 +73,7 @@ func (p *project) searchSources() {
 	names := p.nearestFiles()
 	sources := p.readSources(names)
 	p.addEnvFile(sources)
-	p.noteVariables(sources)
+	p.noteVariables(sources, "")
 	p.noteDefaultSecrets(sources)
 	p.noteDefaultModes(sources, strings.Join(p.env, " ")+" "+p.commands())
 	p.noteFixedSecrets(sources)

@@ -255,7 +255,7 @@ func ServiceSettings(dockerfile string, tree fs.FS, build fsm.Build, env map[str
 	return p.reasons, p.warnings
 }
 
-// checkSettings reports the secrets and Django's settings in the source that a stage runs. env overrides the stage's variables.
+// checkSettings reports the variables, the secrets and Django's settings in the source that a stage runs. env overrides the stage's variables.
 func (p *project) checkSettings(dockerfile string, stage Stage, env map[string]string) {
 	const variable = "DJANGO_SETTINGS_MODULE"
 	_, encrypted := p.spec.Env[variable]
@@ -269,8 +269,11 @@ func (p *project) checkSettings(dockerfile string, stage Stage, env map[string]s
 	p.spec.Env = set
 	// The Dockerfile or a script may create the secrets, or replace the settings.
 	image := dockerfile + p.scriptsOf(stage)
+	sources := p.readSources(p.nearestFiles())
+	if (bareImage.MatchString(stage.base) || stage.isApache()) && p.spec.Build.Output == "" { // another base may only serve built files
+		p.noteVariables(sources, image+strings.Join(p.spec.Container.Command, " "))
+	}
 	if !strings.Contains(image, "SECRET") {
-		sources := p.readSources(p.nearestFiles())
 		p.noteDefaultSecrets(sources)
 		p.noteFixedSecrets(sources)
 	}

@@ -35,8 +35,8 @@ func clapVariables(text string) (names []string) {
 }
 
 // noteVariables names the variables that the code reads without a default. It is not a warning, because detection does not see
-// the stored variables.
-func (p *project) noteVariables(sources []sourceFile) {
+// the stored variables. image is the text that may set them.
+func (p *project) noteVariables(sources []sourceFile, image string) {
 	var names []string
 	settings := ""
 	for _, s := range sources {
@@ -60,9 +60,14 @@ func (p *project) noteVariables(sources []sourceFile) {
 			}
 		}
 	}
-	if _, set := p.spec.Env[settings]; !set && settings != "" {
+	if _, set := p.spec.Env[settings]; !set && settings != "" && !strings.Contains(image, settings) {
 		p.because("Flask reads its settings from the file that the variable %s names; if the project does not have it, add a file for production and set its path with kontiki env set", settings)
 	}
+	p.noteUnset(slices.DeleteFunc(names, func(name string) bool { return strings.Contains(image, name) }))
+}
+
+// noteUnset names the variables that are not set and that no earlier note requires.
+func (p *project) noteUnset(names []string) {
 	noted := strings.Join(p.reasons, "\n")
 	names = slices.DeleteFunc(names, func(name string) bool {
 		_, set := p.spec.Env[name]
