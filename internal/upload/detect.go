@@ -3,6 +3,7 @@ package upload
 import (
 	"errors"
 	"io/fs"
+	"maps"
 	"path"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/config"
 	"kontiki/internal/detect"
 	"kontiki/internal/source"
 )
@@ -94,10 +96,27 @@ func (c *Content) selectDetected(folder *source.Folder, plan *detect.Plan, compo
 	for _, name := range envFiles {
 		used := slices.ContainsFunc(c.EnvFiles, func(file string) bool { return filepath.Base(file) == path.Base(name) })
 		if !used && !slices.Contains([]string{".example", ".sample", ".template", ".dist", ".test", ".envrc"}, path.Ext(name)) {
-			c.Warnings = append(c.Warnings, name+" is not uploaded; to use its variables, pass --env-file "+name+" or run kontiki env set")
+			c.Warnings = append(c.Warnings, name+" is not uploaded; to use its variables, pass --env-file "+name+" or run kontiki env set"+envFileRisks(folder, name))
 		}
 	}
 	return nil
+}
+
+// envFileRisks returns the sentences that name the variables of an env file that are unfit for production, or "".
+func envFileRisks(folder *source.Folder, file string) (advice string) {
+	text, _ := fs.ReadFile(folder, file) // errors are reported if the file is used
+	env, _ := config.ParseComposeEnvFile(file, text, nil, func(string) {})
+	if modes := detect.DevelopmentModes(env); len(modes) > 0 {
+		advice = ". The file selects a development or debug mode, so first set a production value for " + errs.Clip(strings.Join(modes, ", "))
+	}
+	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(env)), func(name string) bool {
+		return env[name] == "" || name != "APP_KEY" && !strings.Contains(name, "SECRET")
+	})
+	// A folder without a .gitignore may not be shared at all.
+	if _, err := fs.Stat(folder.Checkout(func(string) bool { return false }), file); err == nil && len(keys) > 0 && folder.Has(".gitignore") {
+		advice += ". Git does not ignore the file, so use a new secret for " + errs.Clip(strings.Join(keys, ", "))
+	}
+	return advice
 }
 
 // deploysSubfolder reports whether the folder's only entry is a folder that is deployed as it is, although it has the marker of a

@@ -62,3 +62,16 @@ func TestAGeneratedBuildListsItsServicesAndJobs(t *testing.T) {
 		}
 	}
 }
+
+func TestASuggestedEnvFileIsCheckedForProduction(t *testing.T) {
+	for _, tt := range []struct{ env, ignored, suffix string }{
+		{"APP_DEBUG=true\nAPP_ENV=local", ".env", "a production value for APP_DEBUG, APP_ENV"},
+		{"APP_KEY=hunter2\nJWT_SECRET=\nMAPS_KEY=a", "*.log", "a new secret for APP_KEY"},
+		{"APP_KEY=hunter2\nAPP_DEBUG=false", ".env", "or run kontiki env set"},
+	} {
+		c := Content{Path: folderOf(t, map[string]string{"index.php": "", ".env": tt.env, ".gitignore": tt.ignored})}
+		if err := c.ScanFolder("p", &api.Spec{}); err != nil || len(c.Warnings) != 1 || !strings.HasSuffix(c.Warnings[0], tt.suffix) {
+			t.Errorf("%q: warnings %q, error %v", tt.env, c.Warnings, err)
+		}
+	}
+}
