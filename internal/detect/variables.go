@@ -135,10 +135,12 @@ func (p *project) noteFixedSecrets(sources []sourceFile) {
 		literal  = `(?:\[\]byte\(|b)?["'](?:[^"'\s{$<%#]|[$%#][^"'\s{(][^"'\s]{20})[^"'\n]*["']\)?[,;]?$` // not a template's placeholder
 		code     = `(` + name + `["'\]]* ?(?::?=|:) ?` + literal + `|\bsession\(\{[^}]*?\bsecret: ?["'][^"'\n]+["']|NewCookieStore\(\[\]byte\(")`
 		property = `^([\w.-]*` + name + `) ?= ?[^$\s]`
+		// Files for development and translations. The short words must be whole, as in dev.py or appDev.js, unlike devise.js.
+		unused = `((?i:example|sample|seed|compose|i18n)|(?:(?:^|[^a-z])(?:dev|lang|local)|Dev|DEV|Lang|Local)(?:el|elop|elopment|uage|e|host|server|setting|config)?s?[^a-z])`
 	)
 	var found []string
 	for _, s := range sources {
-		if isToolConfig(s.name) || !s.hasAny("ecret", "SECRET", "Key", "_key", ".key", "-key", "KEY", "CookieStore") || find(`(?i)(dev|local|example|sample|seed|compose|lang|i18n)`, s.name) != "" {
+		if isToolConfig(s.name) || !s.hasAny("ecret", "SECRET", "Key", "_key", ".key", "-key", "KEY", "CookieStore") || find(unused, s.name) != "" {
 			continue
 		}
 		if extension(s.name) != ".properties" {

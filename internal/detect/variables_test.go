@@ -61,15 +61,17 @@ func TestSecretsWithADefaultAreNamed(t *testing.T) {
 func TestFixedSecretsAreNamed(t *testing.T) {
 	const silent = "!the secret key"
 	checkCases(t, map[string]productionCase{
-		"Django":      {djangoFiles + files("shop/settings.py", "SECRET_KEY = 'hunter2'"), []string{"the secret key in shop/settings.py,", "!hunter2"}},
-		"Flask":       {flaskWith(`app.config["SECRET_KEY"] = "hunter2"`), []string{"the secret key in app.py,"}},
-		"Express":     {expressWith("app.use(session({\nresave: false,\nsecret: 'hunter2'}))"), []string{"the secret key in app.js,"}},
-		"Go":          {files("go.mod", "module a", "main.go", "package main\nvar signingKey = []byte(\"hunter2\")"), []string{"the secret key in main.go,"}},
-		"Spring Boot": {springWith("shop.jwt-secret=hunter2"), []string{"the variable SHOP_JWTSECRET overrides", "!hunter2"}},
-		"placeholder": {springWith("jwt.secret=${KEY}"), []string{silent}},
-		"overridden":  {flaskWith("SECRET_KEY = 'a'\nSECRET_KEY = os.environ['SECRET_KEY']"), []string{silent}},
-		"empty":       {flaskWith("SECRET_KEY = ''"), []string{silent}},
-		"development": {flaskWith("") + files("dev.py", "SECRET_KEY = 'a'"), []string{silent}},
+		"Django":         {djangoFiles + files("shop/settings.py", "SECRET_KEY = 'hunter2'"), []string{"the secret key in shop/settings.py,", "!hunter2"}},
+		"Flask":          {flaskWith(`app.config["SECRET_KEY"] = "hunter2"`), []string{"the secret key in app.py,"}},
+		"Express":        {expressWith("app.use(session({\nresave: false,\nsecret: 'hunter2'}))"), []string{"the secret key in app.js,"}},
+		"Go":             {files("go.mod", "module a", "main.go", "package main\nvar signingKey = []byte(\"hunter2\")"), []string{"the secret key in main.go,"}},
+		"Spring Boot":    {springWith("shop.jwt-secret=hunter2"), []string{"the variable SHOP_JWTSECRET overrides", "!hunter2"}},
+		"placeholder":    {springWith("jwt.secret=${KEY}"), []string{silent}},
+		"overridden":     {flaskWith("SECRET_KEY = 'a'\nSECRET_KEY = os.environ['SECRET_KEY']"), []string{silent}},
+		"empty":          {flaskWith("SECRET_KEY = ''"), []string{silent}},
+		"camel case":     {expressWith("") + files("appDev.js", "jwtSecret = 'a'", "locales/en.js", "jwtSecret = 'a'"), []string{silent}},
+		"part of a word": {expressWith("") + files("devices.js", "jwtSecret = 'a'"), []string{"the secret key in devices.js,"}},
+		"development":    {flaskWith("") + files("dev.py", "SECRET_KEY = 'a'"), []string{silent}},
 	})
 }
 
