@@ -165,6 +165,7 @@ func TestWhatAnApplicationExpectsOfItsHostIsReported(t *testing.T) {
 		"buildpack's wrapper":   {flaskWith("") + files("Procfile", "web: flask db upgrade && jemalloc.sh gunicorn app:app"), []string{"runs jemalloc.sh"}},
 		"script in a folder":    {flaskWith("") + files("Procfile", "web: cd a && ./run.sh", "a/run.sh", ""), []string{"!not in the source"}},
 		"H2 behind a default":   {springWith("spring.datasource.url=jdbc:h2:file:${shop.file:${user.dir}/var/shop}"), []string{"in ./var/shop ("}},
+		"Spring Boot 1":         {springWith("security.user.password=shop"), []string{"can read: SECURITY_USER_PASSWORD;"}},
 		"Spring's password":     {springWith("spring.security.user.password = shop"), []string{"SPRING_SECURITY_USER_PASSWORD"}},
 		"Django's secret":       {djangoFiles + files("shop/settings.py", "SECRET_KEY = os.getenv('SECRET')"), []string{"without a default: SECRET;"}},
 		"default address":       {rust + files("src/config.rs", `addr: "127.0.0.1:3001".into(),`), []string{"listens only on the loopback address"}},

@@ -90,8 +90,8 @@ func (p *project) noteDefaultSecrets(sources []sourceFile) {
 		if extension(s.name) == ".go" {
 			found = slices.Concat(findAll(goFallback, s.text), findAll(`\bOr\(os\.Getenv\("([A-Z0-9_]*SECRET[A-Z0-9_]*)"\), "[^"\n]`, s.text))
 		}
-		if find(`^(spring\.security\.user\.password *= *[^$\s])`, s.text) != "" {
-			found = append(found, "SPRING_SECURITY_USER_PASSWORD")
+		if key := find(`^((?:spring\.)?security\.user\.password) *= *[^$\s]`, s.text); key != "" { // Spring Boot 1 has no prefix
+			found = append(found, strings.ToUpper(strings.ReplaceAll(key, ".", "_")))
 		}
 		for _, name := range found {
 			if _, set := p.spec.Env[name]; !set && !isToolConfig(s.name) {
