@@ -16,6 +16,12 @@ type pyproject struct {
 		Dependencies   []string
 		RequiresPython string `toml:"requires-python"`
 	}
+	Tool struct{ UV uvSettings }
+}
+
+// uvSettings is the relevant part of uv.toml, or of uv's table in pyproject.toml.
+type uvSettings struct {
+	RequiredVersion string `toml:"required-version"`
 }
 
 func detectPython(p *project) error {
@@ -122,9 +128,10 @@ func (p *project) pinnedPython() (r request) {
 // installPython chooses the package manager, and returns the text that lists the dependencies.
 func (p *project) installPython(text string, manifest pyproject) string {
 	p.buildSetup = []string{"RUN python -m venv /opt/venv"}
+	version := "" // the tool's version specifier
 	use := func(tool, from, install string, files ...string) {
 		if tool != "pip" { // keep the tool and its dependencies out of the image
-			p.buildSetup = append(p.buildSetup, "RUN python -m venv /opt/tools && /opt/tools/bin/pip install "+tool)
+			p.buildSetup = append(p.buildSetup, "RUN python -m venv /opt/tools && /opt/tools/bin/pip install "+quote(tool+version))
 			install = "/opt/tools/bin/" + install
 		}
 		p.manifests, p.install = append(p.manifests, p.existing(files...)...), []string{install}
@@ -134,6 +141,10 @@ func (p *project) installPython(text string, manifest pyproject) string {
 	case p.has("uv.lock"):
 		const sync = "uv sync --frozen --no-dev --inexact"
 		p.buildSetup = append(p.buildSetup, "ENV UV_PROJECT_ENVIRONMENT=/opt/venv UV_PYTHON=/opt/venv/bin/python UV_NO_CACHE=1")
+		version = cmp.Or(decode[uvSettings](p, "uv.toml").RequiredVersion, manifest.Tool.UV.RequiredVersion)
+		if find(`\A(\d)`, version) != "" {
+			version = "==" + version
+		}
 		use("uv", "uv.lock", sync+" --no-install-local", "pyproject.toml", "uv.lock")
 		p.prepare = []string{"/opt/tools/bin/" + sync}
 		return text + p.read("uv.lock")
