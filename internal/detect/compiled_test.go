@@ -19,6 +19,7 @@ func TestJava(t *testing.T) {
 		"toolchain":         {files("build.gradle", "id 'org.springframework.boot' version '3'\nlanguageVersion = JavaLanguageVersion.of(22)") + wrapper("8.10") + jar, []string{"eclipse-temurin:22-jdk", "./gradlew --no-daemon clean assemble", "chmod +x -- gradlew"}},
 		"application":       {application + wrapper("7.6") + jar, []string{"Java 17", "clean installDist", "start command: ./start-app"}},
 		"wrapper lacks JAR": {application + wrapper("9.1"), []string{"gradle:9-jdk21", "!./gradlew"}},
+		"Git plugin":        {files("pom.xml", spring+"<artifactId>git-commit-id-maven-plugin</artifactId>"), []string{" -Dmaven.gitcommitid.skip=true package"}},
 		"Procfile":          {files("build.gradle", "task stage(dependsOn: 'build')", "Procfile", "web: java -jar build/libs/a.jar", "system.properties", "java.runtime.version=11"), []string{"Java 11", "clean stage", "!app.jar"}},
 		"credentials":       {files("pom.xml", spring, "settings.xml", ""), []string{"--settings settings.xml", "rm -f /app/settings.xml"}},
 		"library":           {files("pom.xml", "<!-- "+spring+" -->"), []string{"found a Java project, but no start command"}},

@@ -69,7 +69,7 @@ func detectJava(p *project) error {
 	switch {
 	case maven:
 		output = "target"
-		p.maven(version, modules, has(`<id>prod</id>`))
+		p.maven(version, modules, has)
 	case launcher:
 		output = "build/install"
 		p.gradle(version, has, "installDist")
@@ -192,7 +192,7 @@ func (p *project) configuresSpring(key string) bool {
 		func(name string) bool { return strings.Contains(p.read(name), key) })
 }
 
-func (p *project) maven(version string, modules []string, prodProfile bool) {
+func (p *project) maven(version string, modules []string, has func(pattern string) bool) {
 	p.because("built with Maven (pom.xml)")
 	p.buildImage, p.caches = "maven:3-eclipse-temurin-"+version, []string{"/root/.m2/repository"}
 	var outputs []string
@@ -206,7 +206,10 @@ func (p *project) maven(version string, modules []string, prodProfile bool) {
 	if p.has("settings.xml") {
 		command += " --settings settings.xml"
 	}
-	if prodProfile && p.has(".yo-rc.json") { // JHipster's default profile is for development
+	if has(`<artifactId>\s*git-commit-id`) { // it fails without .git, and has this property since version 2.2.3
+		command += " -Dmaven.gitcommitid.skip=true"
+	}
+	if has(`<id>prod</id>`) && p.has(".yo-rc.json") { // JHipster's default profile is for development
 		command += " -Pprod"
 	}
 	p.build = []string{command + " package"}
