@@ -242,6 +242,8 @@ func (p *project) addAssets(run bool) {
 	manager, setup := p.installNode(p)
 	if script != "" {
 		p.build = slices.Insert(p.build, 0, manager+" run "+script)
+	} else if !run {
+		p.build = append(p.railsAssetCommands(manifest, manager), p.build...)
 	}
 	p.buildSetup = slices.Concat(p.buildSetup, setup, p.installCalled(manager, manifest))
 }

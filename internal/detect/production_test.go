@@ -237,3 +237,14 @@ func TestBuildStepsOfOtherToolsGetAWarning(t *testing.T) {
 		"equivalent script": {netlify("npm ci && npm run lint && yarn same"), []string{silent}},
 	})
 }
+
+func TestRailsAssetScriptsRun(t *testing.T) {
+	const bundle, silent = "esbuild a.js --outdir=app/assets/builds", "!npm run build"
+	rails := files("Gemfile", "gem 'rails'\ngem 'propshaft'", "config/application.rb", "") +
+		nodeFiles("esbuild", "build:js", bundle, "build:live", bundle+" --watch", "build:docs", "jsdoc", "clean", "rm -r app/assets/builds")
+	checkCases(t, map[string]productionCase{
+		"no gem":    {rails, []string{"build command: npm run build:js && SECRET_KEY_BASE="}},
+		"gem":       {rails + files("Gemfile.lock", "    jsbundling-rails (1.3.1)"), []string{silent}},
+		"committed": {rails + files("app/assets/builds/a.js", ""), []string{silent}},
+	})
+}

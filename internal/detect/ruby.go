@@ -2,6 +2,7 @@ package detect
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -197,6 +198,21 @@ func (p *project) rails(assets bool) {
 		}
 		p.addAssets(false)
 	}
+}
+
+// railsAssetCommands returns the commands for the build scripts that create Rails assets. With jsbundling-rails or cssbundling-rails,
+// assets:precompile runs the scripts itself.
+func (p *project) railsAssetCommands(manifest packageJSON, manager string) (commands []string) {
+	const dir = "app/assets/builds"
+	if p.hasContent(dir) || p.mentions(`^[^#\n]*bundling-rails`, "Gemfile", "Gemfile.lock") {
+		return nil
+	}
+	for _, name := range findAll(`^(build[\w:-]*)$`, strings.Join(slices.Sorted(maps.Keys(manifest.Scripts)), "\n")) {
+		if script := manifest.Scripts[name]; strings.Contains(script, dir) && find(`(\b(?:watch|dev|development|test)\b| -w\b)`, name+" "+script) == "" {
+			commands = append(commands, manager+" run "+name)
+		}
+	}
+	return commands
 }
 
 // throughBundler makes the Ruby programs in a command use the locked gems.
