@@ -187,6 +187,8 @@ func (p *project) rails(assets bool) {
 	p.scripts = p.existing("bin/rails", "bin/rake", "bin/bundle")
 	p.noteMigrations()
 	p.requireVariable("SECRET_KEY_BASE", "create it with rails secret, or set RAILS_MASTER_KEY instead")
+	secrets := find(`^production:.*\n((?:(?:[ #].*)?(?:\n|\z))*)`, p.read("config/secrets.yml"))
+	p.noteUnset(findAll(`^[^#\n]*<%= *ENV(?:\[|\.fetch\()["'](\w+)["'][\])] *%>`, secrets))
 	p.prepare = append(p.prepare, "mkdir -p log tmp/pids")
 	if strings.Contains(p.read("config/puma.rb"), "processor_count") && len(p.workers) == 0 { // the node's cores may not fit into the memory limit
 		p.runtimeSetup = append(p.runtimeSetup, "ENV WEB_CONCURRENCY="+p.workerCount(defaultMemory, 8))

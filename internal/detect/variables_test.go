@@ -5,7 +5,9 @@ import "testing"
 func TestVariablesWithoutADefaultAreNamed(t *testing.T) {
 	const silent = "!without a default"
 	checkCases(t, map[string]productionCase{
-		"Python":            {flaskWith("a = os.environ['B_KEY']\nb = config('A_HOSTS', cast=Csv())"), []string{"without a default: A_HOSTS, B_KEY;"}},
+		"Python": {flaskWith("a = os.environ['B_KEY']\nb = config('A_HOSTS', cast=Csv())"), []string{"without a default: A_HOSTS, B_KEY;"}},
+		"Rails": {railsFiles + files("config/secrets.yml", "production:\n  a: <%= ENV['SHOP_KEY'] %>\n  b: <%= ENV['SECRET_KEY_BASE'] %>\n  c: <%= ENV['C'] || 1 %>\n"+
+			"test:\n  a: <%= ENV['TEST_KEY'] %>"), []string{"without a default: SHOP_KEY;"}},
 		"Python defaults":   {flaskWith("os.environ['TZ'] = 'UTC'\nconfig('DEBUG', default=False)\nos.environ['PORT']"), []string{silent}},
 		"WSGI":              {flaskWith("a = environ['PATH_INFO']\nb = request.environ['REMOTE_USER']"), []string{silent}},
 		"imported environ":  {flaskWith("from os import environ\na = environ['A_KEY']\nb = request.environ['REMOTE_USER']"), []string{"without a default: A_KEY;"}},
