@@ -82,6 +82,7 @@ func (p *project) searchSources() {
 	p.reportIgnoredSpringSettings()
 	p.reportIgnoredModule(sources)
 	p.reportProxyDownloads(sources)
+	p.reportQueueWorker(sources)
 	p.reportLocalURLs(sources)
 	p.reportLocalDefaults(sources)
 	p.reportRustListener(sources)

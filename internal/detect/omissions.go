@@ -456,6 +456,26 @@ func (p *project) reportDocumentedCron() {
 	}
 }
 
+// reportQueueWorker warns about a top-level Node.js script that consumes a queue, and that nothing imports or runs.
+func (p *project) reportQueueWorker(sources []sourceFile) {
+	if len(p.workers) > 0 || p.mainFile == "" || !strings.HasPrefix(p.runtimeImage, "node:") { // another kind of command may start it
+		return
+	}
+	called := p.calledScripts(decode[packageJSON](p, "package.json"))
+	for _, s := range sources {
+		stem := find(`^([\w.-]+)\.[cm]?js$`, s.name)
+		client := find(`(?:require\(|from )["'](amqplib|bee-queue|bull|bullmq|jackd|kafkajs|kue|pg-boss)["'/]`, s.text)
+		if stem == "" || client == "" || s.name == p.mainFile || strings.Contains(called, stem) || find(`(\.(?:consumer?|process|reserve|work)\(|new Worker\()`, s.text) == "" {
+			continue
+		}
+		if !slices.ContainsFunc(sources, func(other sourceFile) bool { return other.name != s.name && other.hasAny("/"+stem, s.name) }) {
+			p.warn("%s consumes a queue with %s, and does not run. Unless another project runs it, add \"worker: node %s\" to a Procfile that also has \"web: %s\", "+
+				"and deploy the queue's server", s.name, client, s.name, p.start)
+			return
+		}
+	}
+}
+
 // railsWorkers has the worker's command for each adapter of Active Job that requires one.
 var railsWorkers = map[string]string{"solid_queue": "rake solid_queue:start", "sidekiq": "sidekiq", "good_job": "good_job start",
 	"delayed_job": "rake jobs:work", "resque": "rake environment resque:work QUEUE='*'"}

@@ -623,3 +623,15 @@ func TestRailsSecretsAndSendmailAreChecked(t *testing.T) {
 		"installed":       {sendmail + files("Aptfile", "msmtp-mta"), []string{"!the image lacks"}},
 	})
 }
+
+func TestAnUnlistedQueueWorkerGetsAWarning(t *testing.T) {
+	silent := []string{"!consumes a queue"}
+	worker := files("mailer.js", "const { Worker } = require('bullmq')\nnew Worker('mail', send)")
+	checkCases(t, map[string]productionCase{
+		"unlisted": {expressWith("") + worker, []string{`add "worker: node mailer.js" to a Procfile that also has "web: node app.js"`}},
+		"imported": {expressWith("require('./mailer')") + worker, silent},
+		"Procfile": {expressWith("") + worker + files("Procfile", "web: node app.js\nmail: node mailer.js"), silent},
+		"started":  {expressWith("") + worker + nodeFiles("express", "start", "npm run jobs & node app.js", "jobs", "node mailer.js"), silent},
+		"producer": {expressWith("") + files("seed.js", "const { Queue } = require('bullmq')\nnew Queue('mail').add('a')"), silent},
+	})
+}
