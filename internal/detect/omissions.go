@@ -29,6 +29,7 @@ func (p *project) reportOmissions(s stack, undecided project) {
 		}
 	}
 	p.noteDockerfiles()
+	p.reportExcludedSource()
 	if _, err := fs.Stat(p.tree, "Procfile"); err == nil && p.dir != "." && p.output == "" && !p.has("Procfile") {
 		p.warn("the Procfile in the root is ignored, because it is outside build.context. Put this application's Procfile in %s", p.dir)
 	}
@@ -48,6 +49,18 @@ func (p *project) reportOmissions(s stack, undecided project) {
 		if server := DevelopmentServer(w.Command, p.read("package.json")); server != "" {
 			p.warn("the %s process in the Procfile runs a development server (%s). Remove that line, or change the command", w.Name, server)
 		}
+	}
+}
+
+// reportExcludedSource warns about a .dockerignore that admits only the output of a local build, as that of Quarkus does.
+func (p *project) reportExcludedSource() {
+	rules := p.read(".dockerignore")
+	included := findAll(`^!\.?/?([^/\s]+)`, rules)
+	if p.workspace == "" && find(`^(\*\*?|\*\*/\*)[ \t]*$`, rules) != "" &&
+		!slices.ContainsFunc(included, func(name string) bool {
+			return name != "target" && (strings.Contains(name, "*") || p.stat(name) != nil)
+		}) {
+		p.warn(".dockerignore excludes the whole source, so the generated build lacks the application. Remove the pattern that matches all files")
 	}
 }
 

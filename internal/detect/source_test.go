@@ -635,3 +635,12 @@ func TestAnUnlistedQueueWorkerGetsAWarning(t *testing.T) {
 		"producer": {expressWith("") + files("seed.js", "const { Queue } = require('bullmq')\nnew Queue('mail').add('a')"), silent},
 	})
 }
+
+func TestADockerignoreThatExcludesTheSourceGetsAWarning(t *testing.T) {
+	const warning = "excludes the whole source"
+	checkCases(t, map[string]productionCase{
+		"only the output": {springWith("") + files(".dockerignore", "*\n!target/*.jar\n!build/libs"), []string{warning}},
+		"included again":  {springWith("") + files(".dockerignore", "*\n!pom.xml\n!src/"), []string{"!" + warning}},
+		"some files":      {springWith("") + files(".dockerignore", "*.md"), []string{"!" + warning}},
+	})
+}
