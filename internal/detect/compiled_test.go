@@ -12,21 +12,22 @@ func TestJava(t *testing.T) {
 	}
 	jar, application := files("gradle/wrapper/gradle-wrapper.jar", ""), files("build.gradle.kts", "plugins {\n    application\n}")
 	checkCases(t, map[string]productionCase{
-		"Spring Boot":       {files("pom.xml", spring+"<java.version>1.8</java.version>"), []string{"Java 8, Spring Boot", "FROM maven:3-eclipse-temurin-8 ", "eclipse-temurin:8-jre", "java -Dserver.port=$PORT -jar app.jar"}},
-		"short-term Java":   {files("pom.xml", spring+"<java.version>19</java.version>"), []string{"Java 21"}},
-		"modules":           {files("pom.xml", "<module>api</module>", "api/pom.xml", spring, "api/target/old.jar", ""), []string{"sh target api/target", "rm -rf -- api/target"}},
-		"Quarkus":           {files("build.gradle", "id 'io.quarkus'"), []string{"gradle:8-jdk21", "-Dquarkus.http.port=$PORT", "sh build\n"}},
-		"toolchain":         {files("build.gradle", "id 'org.springframework.boot' version '3'\nlanguageVersion = JavaLanguageVersion.of(22)") + wrapper("8.10") + jar, []string{"eclipse-temurin:22-jdk", "./gradlew --no-daemon clean assemble", "chmod +x -- gradlew"}},
-		"application":       {application + wrapper("7.6") + jar, []string{"Java 17", "clean installDist", "start command: ./start-app"}},
-		"wrapper lacks JAR": {application + wrapper("9.1"), []string{"gradle:9-jdk21", "!./gradlew"}},
-		"Git plugin":        {files("pom.xml", spring+"<artifactId>git-commit-id-maven-plugin</artifactId>"), []string{" -Dmaven.gitcommitid.skip=true package"}},
-		"Procfile":          {files("build.gradle", "task stage(dependsOn: 'build')", "Procfile", "web: java -jar build/libs/a.jar", "system.properties", "java.runtime.version=11"), []string{"Java 11", "clean stage", "!app.jar"}},
-		"credentials":       {files("pom.xml", spring, "settings.xml", ""), []string{"--settings settings.xml", "rm -f /app/settings.xml"}},
-		"library":           {files("pom.xml", "<!-- "+spring+" -->"), []string{"found a Java project, but no start command"}},
-		"WAR":               {files("pom.xml", "<packaging>war</packaging>"), []string{"requires an application server"}},
-		"Android":           {files("settings.gradle", "", "app/build.gradle", "id 'com.android.application'"), []string{"Android application"}},
-		"front end":         {files("pom.xml", spring) + nodeFiles("vite", "build", "vite build"), []string{"detected Java"}},
-		"tool of a Node.js": {files("pom.xml", "<mainClass>Tool</mainClass>", "server.js", listens) + nodeFiles("express"), []string{"detected Node.js"}},
+		"Spring Boot":        {files("pom.xml", spring+"<java.version>1.8</java.version>"), []string{"Java 8, Spring Boot", "FROM maven:3-eclipse-temurin-8 ", "eclipse-temurin:8-jre", "java -Dserver.port=$PORT -jar app.jar"}},
+		"short-term Java":    {files("pom.xml", spring+"<java.version>19</java.version>"), []string{"Java 21"}},
+		"modules":            {files("pom.xml", "<module>api</module>", "api/pom.xml", spring, "api/target/old.jar", ""), []string{"sh target api/target", "rm -rf -- api/target"}},
+		"Quarkus":            {files("build.gradle", "id 'io.quarkus'"), []string{"gradle:8-jdk21", "-Dquarkus.http.port=$PORT", "sh build\n"}},
+		"toolchain":          {files("build.gradle", "id 'org.springframework.boot' version '3'\nlanguageVersion = JavaLanguageVersion.of(22)") + wrapper("8.10") + jar, []string{"eclipse-temurin:22-jdk", "./gradlew --no-daemon clean assemble", "chmod +x -- gradlew"}},
+		"application":        {application + wrapper("7.6") + jar, []string{"Java 17", "clean installDist", "start command: ./start-app"}},
+		"wrapper lacks JAR":  {application + wrapper("9.1"), []string{"gradle:9-jdk21", "!./gradlew"}},
+		"Git plugin":         {files("pom.xml", spring+"<artifactId>git-commit-id-maven-plugin</artifactId>"), []string{" -Dmaven.gitcommitid.skip=true package"}},
+		"Procfile's app.jar": {files("pom.xml", "", "Procfile", "web: java -jar -Xmx1g app.jar"), []string{"(test -e app.jar || sh -c ", " sh target)"}},
+		"Procfile":           {files("build.gradle", "task stage(dependsOn: 'build')", "Procfile", "web: java -jar build/libs/a.jar", "system.properties", "java.runtime.version=11"), []string{"Java 11", "clean stage", "!app.jar"}},
+		"credentials":        {files("pom.xml", spring, "settings.xml", ""), []string{"--settings settings.xml", "rm -f /app/settings.xml"}},
+		"library":            {files("pom.xml", "<!-- "+spring+" -->"), []string{"found a Java project, but no start command"}},
+		"WAR":                {files("pom.xml", "<packaging>war</packaging>"), []string{"requires an application server"}},
+		"Android":            {files("settings.gradle", "", "app/build.gradle", "id 'com.android.application'"), []string{"Android application"}},
+		"front end":          {files("pom.xml", spring) + nodeFiles("vite", "build", "vite build"), []string{"detected Java"}},
+		"tool of a Node.js":  {files("pom.xml", "<mainClass>Tool</mainClass>", "server.js", listens) + nodeFiles("express"), []string{"detected Node.js"}},
 	})
 }
 

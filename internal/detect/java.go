@@ -79,9 +79,6 @@ func detectJava(p *project) error {
 	default:
 		p.gradle(version, has)
 	}
-	if !p.needsStart() {
-		return nil
-	}
 	var applications []string
 	for i, module := range modules {
 		if strings.Contains(texts[i], "spring-boot-maven-plugin") && find(`(<packaging>\s*pom|<skip>\s*true)`, texts[i]) == "" {
@@ -89,7 +86,12 @@ func detectJava(p *project) error {
 		}
 		modules[i] = path.Join(module, output)
 	}
+	link := "sh -c " + quote(linkJar) + " sh " + quote(modules...)
 	switch {
+	case !p.needsStart():
+		if find(`\s(?:\./)?(app\.jar)(?:\s|$)`, p.commands()) != "" && !calls(p.commands(), "cd") && !launcher {
+			p.finish = []string{"(test -e app.jar || " + link + ")"}
+		}
 	case has(`com\.android\.|plugins\.android`) && framework == "" && !launcher:
 		return unsupported("project is an Android application", "set build.context in kontiki.yaml to the folder of its server")
 	case launcher:
@@ -101,7 +103,7 @@ func detectJava(p *project) error {
 		return unsupported("project builds a WAR file, which requires an application server", "use an embedded server")
 	case framework != "" || has(`(?i)main[-.]?class`):
 		p.start, p.startFrom = "java"+port+" -jar app.jar", "the JAR file that has a main class"
-		p.finish = []string{"sh -c " + quote(linkJar) + " sh " + quote(modules...)}
+		p.finish = []string{link}
 		if len(applications) > 1 {
 			p.warn("several modules are applications, so the build cannot choose one and fails: %s. Deploy each as a project, with build.start in kontiki.yaml set to: java%s -jar MODULE/target/*.jar",
 				errs.ClipTo(strings.Join(applications, ", "), 300), port)
