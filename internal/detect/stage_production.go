@@ -160,7 +160,11 @@ func (p *project) reportMountedSettings(dockerfile string, stage Stage) {
 	if compose == "" || len(stage.workdir) < 2 || slices.ContainsFunc(stage.copies, copyStep.copiesContext) {
 		return
 	}
-	for _, mount := range findAll(`^[ \t]*- ["']?\./(\w[\w.-]*\.(?:json|ya?ml|toml|ini|conf):/[\w./-]+)`, builtServices(p.read(compose))) {
+	services := slices.DeleteFunc(composeServices(p.read(compose)), func(service string) bool {
+		image := find(`^ +image: *["']?([^\s"']+)`, service)
+		return !isBuilt(service) && (image == "" || !strings.Contains(service, ":"+stage.workdir+"/") || !p.isOwnImage(image, "Makefile"))
+	})
+	for _, mount := range findAll(`^[ \t]*- ["']?(?:\.|\$PWD|\$\{PWD\})/(\w[\w.-]*\.(?:json|ya?ml|toml|ini|conf):/[\w./-]+)`, strings.Join(services, "\n")) {
 		file, target, _ := strings.Cut(mount, ":")
 		if name, known := p.sourceOf(stage, target); name == "" && known && within(target, stage.workdir) && !strings.Contains(dockerfile, path.Base(target)) {
 			p.warn("the image lacks %s, which only %s mounts. If the application needs it, provide %s and pass -f %s", target, compose, file, compose)

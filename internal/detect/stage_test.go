@@ -146,6 +146,8 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"other document root":     {apache + "ENV APACHE_DOCUMENT_ROOT=/var/www/html/public", files("shop.sql", ""), ""},
 		"default secret in PHP":   {apache, files("a.php", "$a = $_ENV['A_SECRET'] ?? 'a';\n$b = getenv('B_SECRET') ?: 'b';\n$c = $_ENV['C_SECRET'] ?? '';"), "can read: A_SECRET, B_SECRET;"},
 		"mounted settings":        {image, mounts, "lacks /srv/shop/site.json, which only compose.yaml mounts"},
+		"mount from PWD":          {image, service("build: .", "$PWD/site.toml:/srv/shop/site.toml"), "lacks /srv/shop/site.toml,"},
+		"mount in own image":      {image, service("image: example/shop:1", "${PWD}/site.toml:/srv/shop/site.toml") + files("README.md", "# Shop"), "lacks /srv/shop/site.toml,"},
 		"copied settings":         {image + "COPY . .", mounts, ""},
 		"moved data":              {moved, files(".gitignore", "data/", "app.js", "const dataDir = 'data'"), "no volume keeps /data/shop.db"},
 		"volumes of Compose":      {image, service("build: .", "a:/srv/shop/a/photos", "./b:/srv/shop/b/photos"), `["photos:/srv/shop/a/photos", "photos2:/srv/shop/b/photos"]`},
