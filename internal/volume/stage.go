@@ -137,9 +137,20 @@ func Switch(dir, version string, targets map[string]string) error {
 		} else if err == nil {
 			err = syncDir(filepath.Dir(target)) // an earlier call may have been interrupted after its rename
 		}
+		if invalid := checkDirectory(target); err == nil && invalid != nil { // a container that ran on the stage may have outlived the node's process
+			err = errors.Join(invalid, os.Remove(target))
+		}
 		if err != nil {
 			return fmt.Errorf("failed to replace the data of volume %s: %w", name, err)
 		}
+	}
+	return nil
+}
+
+// checkDirectory returns an error if a volume's data is something other than a directory. Docker would mount the target of a symbolic link.
+func checkDirectory(path string) error {
+	if info, err := os.Lstat(path); err == nil && !info.IsDir() {
+		return errors.New("the restored volume is not a directory")
 	}
 	return nil
 }
@@ -165,8 +176,8 @@ func prepareSwitch(dir, name, target string) (lost bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if info, err := os.Lstat(filepath.Join(dir, stageNew, name)); err == nil && !info.IsDir() { // Docker would mount a symbolic link's target
-		return false, errors.New("the staged volume is not a directory")
+	if err := checkDirectory(filepath.Join(dir, stageNew, name)); err != nil {
+		return false, err
 	}
 	if !begun {
 		if empty, err := isEmptyDir(filepath.Join(dir, stageNew, name)); err != nil || !empty {

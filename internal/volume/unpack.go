@@ -193,7 +193,7 @@ func fill(path string, h *tar.Header, content io.Reader) error {
 		if err := removeXattrs(path); err != nil {
 			return err
 		}
-		if flags = unix.O_NOFOLLOW; update == updateRewrite {
+		if flags = unix.O_NOFOLLOW | unix.O_NONBLOCK; update == updateRewrite { // a FIFO must not block
 			flags |= os.O_TRUNC
 		}
 	}

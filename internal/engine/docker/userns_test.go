@@ -3,12 +3,14 @@ package docker
 import (
 	"archive/tar"
 	"bytes"
+	"errors"
 	"io"
 	"log/slog"
 	"path"
 	"strings"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
@@ -68,7 +70,8 @@ func TestSystemUsernsRemap(t *testing.T) {
 		if err := e.PackVolumes(t.Context(), d.Project, names, &archive); err != nil {
 			t.Fatal(err)
 		}
-		w, err := e.OpenStage(t.Context(), engine.Stage{Project: d.Project, ID: fsm.NewID()})
+		stage := engine.Stage{Project: d.Project, ID: fsm.NewID()}
+		w, err := e.OpenStage(t.Context(), stage)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -83,11 +86,30 @@ func TestSystemUsernsRemap(t *testing.T) {
 			if err := w.Write(t.Context(), version, source); err != nil {
 				t.Fatal(err)
 			}
+			e.wantOnlyStagedDataWritable(t, d, stage)
 			if err := w.Switch(t.Context(), version, d, names, names); err != nil {
 				t.Fatal(err)
 			}
 		}
 	})
+}
+
+// wantOnlyStagedDataWritable checks where a project's image can write on a stage that has the volume uploads.
+func (e *Engine) wantOnlyStagedDataWritable(t *testing.T, d *fsm.Deployment, stage engine.Stage) {
+	t.Helper()
+	for dir, writable := range map[string]bool{"uploads": true, "..": false} {
+		p, err := e.StartOnStage(t.Context(), d, stage, api.ExecCommand{}, func(root string) []string {
+			return []string{"volume-data", "install", path.Join(root, dir), root}
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		code, err := p.Wait(t.Context(), &out, &out)
+		if err = errors.Join(err, p.Close()); err != nil || (code == 0) != writable || strings.Contains(out.String(), "read-only") == writable {
+			t.Errorf("a write to %s exited with code %d: %v: %s", dir, code, err, &out)
+		}
+	}
 }
 
 // ownedDatabase returns an archive with the SQLite database shop.db.

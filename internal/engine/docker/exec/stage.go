@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -29,6 +28,10 @@ func (gw *Gateway) StartOnStage(ctx context.Context, d *fsm.Deployment, s engine
 		return nil, err
 	}
 	stage, root := gw.volumes.StageMount(s)
+	mounts, err := gw.volumes.StagedDataMounts(ctx, s)
+	if err != nil {
+		return nil, err
+	}
 	install := volumes.Copier(s.Project, "install", stage) // the binary is removed with the stage
 	install.Args = append(install.Args, root)
 	if err := gw.toolbox.RunHelper(ctx, install, strings.NewReader(""), io.Discard); err != nil {
@@ -36,7 +39,7 @@ func (gw *Gateway) StartOnStage(ctx context.Context, d *fsm.Deployment, s engine
 	}
 	h := toolbox.Helper{Purpose: "run PostgreSQL on a copy of its data", Project: s.Project, Image: img.ID,
 		Program: path.Join(stage.Target, "kontiki"), Args: args(root), Env: cmd.Env, TTY: cmd.TTY,
-		Host: container.HostConfig{Mounts: []mount.Mount{stage}, Tmpfs: map[string]string{"/tmp": "mode=1777"},
+		Host: container.HostConfig{Mounts: mounts, Tmpfs: map[string]string{"/tmp": "mode=1777"},
 			CapAdd:    []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID"},
 			Resources: container.Resources{Memory: stageMemory, PidsLimit: new(int64(stageProcesses))}}}
 	if size := consoleSize(cmd); size != nil {

@@ -120,7 +120,7 @@ func (tb *Toolbox) CreateHelper(ctx context.Context, h Helper) (id string, err e
 	h.Host.NetworkMode = cmp.Or(h.Host.NetworkMode, "none")
 	config := container.Config{Image: h.Image, Labels: tb.Labels(daemon.Part{Role: daemon.RoleCopy, Project: h.Project}), NetworkDisabled: h.Host.NetworkMode.IsNone()}
 	claim, release := tb.Claim()
-	config.Labels[daemon.LabelProcess] = claim
+	config.Labels[daemon.LabelProcess], config.Labels[daemon.LabelImage] = claim, "" // a label of the image must not hide it from SweepHelpers
 	if h.Args == nil {
 		config.Entrypoint, config.Labels[daemon.LabelImage] = []string{"none"}, h.Image
 	} else {

@@ -35,6 +35,21 @@ func (vm *Manager) StageMount(s engine.Stage) (m mount.Mount, root string) {
 	return mount.Mount{Type: mount.TypeVolume, Source: vm.stageName(s), Target: volumesMount}, path.Join(volumesMount, volume.StagedDir)
 }
 
+// StagedDataMounts is like StageMount for a container that runs a project's code, which can write only to the staged volumes. The
+// helper that switches them has access to all of the node's volumes, and trusts the other entries of the stage.
+func (vm *Manager) StagedDataMounts(ctx context.Context, s engine.Stage) ([]mount.Mount, error) {
+	v, err := vm.lookUpVolume(ctx, vm.stageName(s))
+	if err != nil {
+		return nil, err
+	}
+	if v == nil {
+		return nil, errs.New(errs.Conflict, "the temporary copy of the data has been removed").WithHint("try again")
+	}
+	whole, root := vm.StageMount(s)
+	whole.ReadOnly = true
+	return []mount.Mount{whole, {Type: mount.TypeBind, Source: path.Join(v.Mountpoint, volume.StagedDir), Target: root}}, nil
+}
+
 func stagePart(s engine.Stage) daemon.Part {
 	return daemon.Part{Role: roleStage, Project: s.Project, Deployment: s.ID}
 }
