@@ -33,7 +33,7 @@ type Runner struct {
 	timedOutChecks sync.Map                         // by part, the exec ID of a health check that timed out
 	supervisors    sync.Map                         // by deployment ID, a cachedSupervisor
 	mu             sync.Mutex                       // guards imageConfigs
-	imageConfigs   map[string]image.InspectResponse // the image of each deployment, which is immutable, for ExpectedContainer
+	imageConfigs   map[string]image.InspectResponse // the image of each deployment, for ExpectedContainer
 }
 
 // New returns a Runner.
@@ -58,6 +58,7 @@ func (rn *Runner) EnsureContainer(ctx context.Context, d *fsm.Deployment, env ma
 	if err != nil {
 		return fsm.Instance{}, err
 	}
+	rn.cacheImage(d, img) // its ID changes with the engine's image store
 	b, err := rn.wantService(d, env, img)
 	if err != nil {
 		return fsm.Instance{}, err
@@ -214,14 +215,17 @@ func (rn *Runner) cachedImageOf(ctx context.Context, d *fsm.Deployment) (image.I
 		return img, nil
 	}
 	img, err := rn.images.ImageOf(ctx, d)
-	if err != nil {
-		return img, err
+	if err == nil {
+		rn.cacheImage(d, img)
 	}
+	return img, err
+}
+
+func (rn *Runner) cacheImage(d *fsm.Deployment, img image.InspectResponse) {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
 	if len(rn.imageConfigs) >= maxExpected {
 		clear(rn.imageConfigs)
 	}
 	rn.imageConfigs[d.ID] = img
-	return img, nil
 }
