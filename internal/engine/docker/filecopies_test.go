@@ -5,9 +5,12 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/docker/docker/api/types/container"
 
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
@@ -80,4 +83,39 @@ func TestSystemWritesToASourceFolderOutliveTheContainer(t *testing.T) {
 		}
 	}
 	e.wantVolumes(t, 2)
+}
+
+func TestSystemSourceFoldersFollowTheDataRoot(t *testing.T) {
+	dockerd := dockertest.Start(t)
+	bin, err := wholeBinary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := open(t, mountedFiles(t), func(c *engine.Config) { c.Host, c.Binary = dockerd.Host, bin })
+	d := e.deploy(t, dockertest.Image{Ports: []string{"8080/tcp"}}, func(s *fsm.Spec) {
+		s.Container.Port, s.Container.Command = 8080, []string{"serve"}
+		s.Container.Compose = &fsm.Compose{Files: "digest", Mounts: []fsm.Mount{
+			{Type: fsm.MountTree, Source: "html", Target: "/html", MayHoldData: true}, {Type: fsm.MountTree, Source: "app.conf", Target: "/etc/app.conf", ReadOnly: true}}}
+	})
+	trash := &recordingTrash{d: d}
+	e.Config.Trash = trash
+	old := e.ensureApp(t, d, nil)
+	if got := respond(t, old.Endpoint+"/write?path=/html/photo&text=cat"); !strings.HasPrefix(got, "200") {
+		t.Fatalf("a write returned %q", got)
+	}
+	dockerd.MoveRoot(t)
+	eventually(t, "the container runs again", func() bool {
+		return e.API.ContainerStart(t.Context(), old.Container, container.StartOptions{}) == nil && e.Ping(t.Context()) == nil
+	})
+
+	replaced := e.ensureApp(t, d, nil)
+	if replaced.Container == old.Container || !slices.Equal(trash.lost, []string{"/html"}) {
+		t.Errorf("container %s is now %s, and the changes to %v are reported as lost", old.Container, replaced.Container, trash.lost)
+	}
+	if got := respond(t, replaced.Endpoint+"/read?path=/html/photo"); !strings.HasSuffix(got, "cat") {
+		t.Errorf("a read returned %q", got)
+	}
+	if again := e.ensureApp(t, d, nil); again.Container != replaced.Container {
+		t.Error("the container was replaced twice")
+	}
 }

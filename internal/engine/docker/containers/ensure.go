@@ -96,6 +96,7 @@ func (sv *Supervisor) Run(ctx context.Context, want Desired) (c container.Inspec
 	}
 	var serving, others []container.InspectResponse
 	for _, old := range rest {
+		sv.reportMovedWrites(want.Part, old)
 		// A container on the project network cannot overlap with its replacement, because two containers cannot share
 		// an IP address.
 		if old.State.Running && !want.Exclusive && want.Network == nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -68,6 +69,24 @@ func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) er
 		return errs.New(errs.Unavailable, "%s was not removed: %w", p, err)
 	}
 	return fault.Point("docker.rescue.after")
+}
+
+// reportMovedWrites reports a loss if a running container can write to folders in an earlier data root of the engine.
+func (sv *Supervisor) reportMovedWrites(p daemon.Part, c container.InspectResponse) {
+	var paths []string
+	for _, m := range daemon.MovedBinds(c) {
+		// A symbolic link leads to the new data root.
+		if resolved, err := filepath.EvalSymlinks(m.Source); m.RW && c.State.Running && (err != nil || resolved == m.Source) {
+			paths = append(paths, m.Destination)
+		}
+	}
+	if sv.Config.Trash == nil || len(paths) == 0 {
+		return
+	}
+	if d, accepted := sv.Config.Trash.Accepts(p.Project, p.Deployment); accepted {
+		slices.Sort(paths)
+		sv.Config.Trash.Lost(d, paths, errors.New("changes since Docker's data root was moved are in the previous data root"))
+	}
 }
 
 // StopAndFindData stops a container permanently, and returns the paths of the databases and uploads that it has outside its volumes.

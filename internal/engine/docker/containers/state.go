@@ -93,6 +93,9 @@ func stateOf(c container.InspectResponse) inventory.ContainerState {
 	out := inventory.ContainerState{Project: c.Config.Labels[daemon.LabelProject], Deployment: c.Config.Labels[daemon.LabelDeployment], Container: c.ID,
 		Name: strings.TrimPrefix(c.Name, "/"), State: s.Status, Running: s.Running && !s.Restarting && !s.Paused,
 		Restarts: c.RestartCount, Image: c.Image, Config: c.Config.Labels[daemon.LabelConfig], Endpoint: daemon.Published(c)}
+	if len(daemon.MovedBinds(c)) > 0 {
+		out.Config = "outdated"
+	}
 	if s.Health != nil {
 		out.Unhealthy, out.Starting = s.Health.Status == container.Unhealthy, s.Health.Status == container.Starting
 	}

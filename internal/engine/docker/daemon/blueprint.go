@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/network"
 
 	projectnet "kontiki/internal/network"
@@ -53,7 +54,7 @@ func (b Blueprint) Digest() (string, error) {
 // Fit reports whether a container matches the blueprint and is either stopped or healthy.
 func (b Blueprint) Fit(c container.InspectResponse) bool {
 	s := c.State
-	if c.Config.Labels[LabelConfig] != b.Config.Labels[LabelConfig] || s.Dead || s.Paused || s.Status == container.StateRemoving {
+	if c.Config.Labels[LabelConfig] != b.Config.Labels[LabelConfig] || s.Dead || s.Paused || s.Status == container.StateRemoving || len(MovedBinds(c)) > 0 {
 		return false
 	}
 	if b.Network != nil && c.Config.Labels[LabelAddress] != b.Config.Labels[LabelAddress] {
@@ -76,15 +77,34 @@ func (b Blueprint) Fit(c container.InspectResponse) bool {
 // LostMAC reports whether a running container is on the project network with a generated MAC address, which the firewall does not
 // admit. Docker 25.0.3 and later generate one for containers that an engine before 25 has created, and so does docker network connect.
 func LostMAC(c container.InspectResponse) bool {
-	if c.Config.Labels[LabelAddress] == "" || !c.State.Running || c.HostConfig == nil || c.NetworkSettings == nil {
+	if !c.State.Running || c.NetworkSettings == nil {
 		return false
 	}
-	endpoint := c.NetworkSettings.Networks[string(c.HostConfig.NetworkMode)]
+	endpoint := c.NetworkSettings.Networks[projectnet.BridgeName(c.Config.Labels[LabelCluster])]
 	if endpoint == nil {
 		return false
 	}
 	mac, err := net.ParseMAC(endpoint.MacAddress)
 	return err == nil && !slices.Contains([][2]byte{projectnet.ContainerMAC, projectnet.RouterMAC}, [2]byte(mac))
+}
+
+// FilesMount is where a container has the volume with its copy of source files.
+const FilesMount = "/.kontiki-files"
+
+// MovedBinds returns a container's bind mounts of source files whose copy is in an earlier data root of the engine. The engine finds
+// the volume with the copy by its name, but keeps the path of a bind mount.
+func MovedBinds(c container.InspectResponse) (moved []container.MountPoint) {
+	for _, v := range c.Mounts {
+		if v.Type != mount.TypeVolume || !strings.HasPrefix(v.Destination, FilesMount) || !strings.HasSuffix(v.Source, "/"+v.Name+"/_data") {
+			continue
+		}
+		for _, m := range c.Mounts {
+			if m.Type == mount.TypeBind && strings.Contains(m.Source, "/"+v.Name+"/_data/") && !strings.HasPrefix(m.Source, v.Source+"/") {
+				moved = append(moved, m)
+			}
+		}
+	}
+	return moved
 }
 
 // Pairs returns the entries as sorted name=value pairs.

@@ -190,6 +190,18 @@ func (d *Daemon) Restart(t testing.TB) {
 	}
 }
 
+// MoveRoot stops the engine, and starts it with a copy of its data root. The previous data root remains.
+func (d *Daemon) MoveRoot(t testing.TB) {
+	t.Helper()
+	d.Stop()
+	root := &d.args[slices.Index(d.args, "--data-root")+1]
+	if out, err := exec.Command("cp", "-a", *root, *root+"2").CombinedOutput(); err != nil {
+		t.Fatalf("copy the data root: %v: %s", err, out)
+	}
+	*root += "2"
+	d.Restart(t)
+}
+
 // Upgrade stops the engine, and starts that of a Debian release with its data; see StartRelease.
 func (d *Daemon) Upgrade(t testing.TB, release string) {
 	t.Helper()

@@ -35,7 +35,7 @@ import (
 // mount the link's target from the host.
 const (
 	roleFiles  = "files"
-	filesMount = "/.kontiki-files"
+	filesMount = daemon.FilesMount
 )
 
 func isFile(m fsm.Mount) bool { return m.Type == fsm.MountTree || m.Type == fsm.MountVariable }
