@@ -20,6 +20,7 @@ func TestJava(t *testing.T) {
 		"application":        {application + wrapper("7.6") + jar, []string{"Java 17", "clean installDist", "start command: ./start-app"}},
 		"wrapper lacks JAR":  {application + wrapper("9.1"), []string{"gradle:9-jdk21", "!./gradlew"}},
 		"Git plugin":         {files("pom.xml", spring+"<artifactId>git-commit-id-maven-plugin</artifactId>"), []string{" -Dmaven.gitcommitid.skip=true package"}},
+		"copied app.jar":     {files("pom.xml", "", "Procfile", "web: cp target/a.jar app.jar && java -jar app.jar"), []string{"!test -e app.jar"}},
 		"Procfile's app.jar": {files("pom.xml", "", "Procfile", "web: java -jar -Xmx1g app.jar"), []string{"(test -e app.jar || sh -c ", " sh target)"}},
 		"Procfile":           {files("build.gradle", "task stage(dependsOn: 'build')", "Procfile", "web: java -jar build/libs/a.jar", "system.properties", "java.runtime.version=11"), []string{"Java 11", "clean stage", "!app.jar"}},
 		"credentials":        {files("pom.xml", spring, "settings.xml", ""), []string{"--settings settings.xml", "rm -f /app/settings.xml"}},

@@ -89,7 +89,7 @@ func detectJava(p *project) error {
 	link := "sh -c " + quote(linkJar) + " sh " + quote(modules...)
 	switch {
 	case !p.needsStart():
-		if find(`\s(?:\./)?(app\.jar)(?:\s|$)`, p.commands()) != "" && !calls(p.commands(), "cd") && !launcher {
+		if find(`\s(?:\./)?(app\.jar)(?:\s|$)`, p.commands()) != "" && !calls(p.commands(), "cd|cp|mv|ln|curl|wget") && !launcher {
 			p.finish = []string{"(test -e app.jar || " + link + ")"}
 		}
 	case has(`com\.android\.|plugins\.android`) && framework == "" && !launcher:

@@ -241,7 +241,7 @@ func TestBuildStepsOfOtherToolsGetAWarning(t *testing.T) {
 func TestRailsAssetScriptsRun(t *testing.T) {
 	const bundle, silent = "esbuild a.js --outdir=app/assets/builds", "!npm run build"
 	rails := files("Gemfile", "gem 'rails'\ngem 'propshaft'", "config/application.rb", "") +
-		nodeFiles("esbuild", "build:js", bundle, "build:live", bundle+" --watch", "build:docs", "jsdoc", "clean", "rm -r app/assets/builds")
+		nodeFiles("esbuild", "build:js", bundle+" 2>/dev/null", "build:clean", "rm app/assets/builds/*", "build:web", bundle+" --serve", "build:live", bundle+" --watch", "build:docs", "jsdoc", "clean", "rm -r app/assets/builds")
 	checkCases(t, map[string]productionCase{
 		"no gem":    {rails, []string{"build command: npm run build:js && SECRET_KEY_BASE="}},
 		"gem":       {rails + files("Gemfile.lock", "    jsbundling-rails (1.3.1)"), []string{silent}},

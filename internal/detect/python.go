@@ -145,6 +145,11 @@ func (p *project) installPython(text string, manifest pyproject) string {
 		if find(`\A(\d)`, version) != "" {
 			version = "==" + version
 		}
+		if version != "" { // it may lack --no-install-local
+			use("uv", "uv.lock", sync)
+			p.manifests = append(p.manifests, ".")
+			return text + p.read("uv.lock")
+		}
 		use("uv", "uv.lock", sync+" --no-install-local", "pyproject.toml", "uv.lock")
 		p.prepare = []string{"/opt/tools/bin/" + sync}
 		return text + p.read("uv.lock")

@@ -210,7 +210,8 @@ func (p *project) railsAssetCommands(manifest packageJSON, manager string) (comm
 		return nil
 	}
 	for _, name := range findAll(`^(build[\w:-]*)$`, strings.Join(slices.Sorted(maps.Keys(manifest.Scripts)), "\n")) {
-		if script := manifest.Scripts[name]; strings.Contains(script, dir) && find(`(\b(?:watch|dev|development|test)\b| -w\b)`, name+" "+script) == "" {
+		script := strings.ReplaceAll(manifest.Scripts[name], "/dev/null", "")
+		if strings.Contains(script, dir) && find(`(clean|clobber)`, name) == "" && find(`(\b(?:watch|serve|dev|development|test)\b| -w\b)`, name+" "+script) == "" {
 			commands = append(commands, manager+" run "+name)
 		}
 	}

@@ -102,7 +102,7 @@ func TestBuildHasWhatTheApplicationLoads(t *testing.T) {
 		"removed gem":        {railsFiles + files("Gemfile.lock", "    mimemagic (0.3.5)"), []string{"bundle update mimemagic", "shared-mime-info"}},
 		"Bower":              {nodeFiles("bower", "start", "node a", "postinstall", "bower install"), []string{"bower_allow_root=true"}},
 		"version of uv":      {flaskWith("") + files("uv.lock", "", "pyproject.toml", "[tool.uv]\nrequired-version = '>=0.8,<0.9'"), []string{"pip install 'uv>=0.8,<0.9'\n"}},
-		"version in uv.toml": {flaskWith("") + files("uv.lock", "", "uv.toml", "required-version = '0.8.1'"), []string{"pip install uv==0.8.1\n"}},
+		"version in uv.toml": {flaskWith("") + files("uv.lock", "", "uv.toml", "required-version = '0.8.1'"), []string{"pip install uv==0.8.1\n", "!--no-install-local"}},
 		"version of Ruff":    {flaskWith("") + files("uv.lock", "", "pyproject.toml", "[tool.ruff]\nrequired-version = '0.5'"), []string{"pip install uv\n"}},
 		"spelling of a pin":  {flaskWith("") + files("requirements.txt", "flask\nscikit_learn==1.2.2"), []string{"FROM python:3.11-slim"}},
 		"no requirements":    {files("manage.py", `"shop.settings"`, "shop/wsgi.py", ""), []string{"pip freeze"}},

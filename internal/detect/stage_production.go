@@ -164,10 +164,14 @@ func (p *project) reportMountedSettings(dockerfile string, stage Stage) {
 		image := find(`^ +image: *["']?([^\s"']+)`, service)
 		return !isBuilt(service) && (image == "" || !strings.Contains(service, ":"+stage.workdir+"/") || !p.isOwnImage(image, "Makefile"))
 	})
+	build := ""
+	if !slices.ContainsFunc(services, isBuilt) {
+		build = ", after you replace the service's image with \"build: .\""
+	}
 	for _, mount := range findAll(`^[ \t]*- ["']?(?:\.|\$PWD|\$\{PWD\})/(\w[\w.-]*\.(?:json|ya?ml|toml|ini|conf):/[\w./-]+)`, strings.Join(services, "\n")) {
 		file, target, _ := strings.Cut(mount, ":")
 		if name, known := p.sourceOf(stage, target); name == "" && known && within(target, stage.workdir) && !strings.Contains(dockerfile, path.Base(target)) {
-			p.warn("the image lacks %s, which only %s mounts. If the application needs it, provide %s and pass -f %s", target, compose, file, compose)
+			p.warn("the image lacks %s, which only %s mounts. If the application needs it, provide %s and pass -f %s%s", target, compose, file, compose, build)
 			return
 		}
 	}

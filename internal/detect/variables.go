@@ -63,7 +63,8 @@ func (p *project) noteVariables(sources []sourceFile, image string) {
 	if _, set := p.spec.Env[settings]; !set && settings != "" && !strings.Contains(image, settings) {
 		p.because("Flask reads its settings from the file that the variable %s names; if the project does not have it, add a file for production and set its path with kontiki env set", settings)
 	}
-	p.noteUnset(slices.DeleteFunc(names, func(name string) bool { return strings.Contains(image, name) }))
+	words := findAll(`(\w+)`, image)
+	p.noteUnset(slices.DeleteFunc(names, func(name string) bool { return slices.Contains(words, name) }))
 }
 
 // noteUnset names the variables that are not set and that no earlier note requires.

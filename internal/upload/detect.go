@@ -104,6 +104,9 @@ func (c *Content) selectDetected(folder *source.Folder, plan *detect.Plan, compo
 
 // envFileRisks returns the sentences that name the variables of an env file that are unfit for production, or "".
 func envFileRisks(folder *source.Folder, file string) (advice string) {
+	if info, err := folder.Stat(file); err != nil || !info.Mode().IsRegular() || info.Size() > 1<<20 { // reading a named pipe would block
+		return ""
+	}
 	text, _ := fs.ReadFile(folder, file) // errors are reported if the file is used
 	env, _ := config.ParseComposeEnvFile(file, text, nil, func(string) {})
 	if modes := detect.DevelopmentModes(env); len(modes) > 0 {
@@ -114,7 +117,7 @@ func envFileRisks(folder *source.Folder, file string) (advice string) {
 	})
 	// A folder without a .gitignore may not be shared at all.
 	if _, err := fs.Stat(folder.Checkout(func(string) bool { return false }), file); err == nil && len(keys) > 0 && folder.Has(".gitignore") {
-		advice += ". Git does not ignore the file, so use a new secret for " + errs.Clip(strings.Join(keys, ", "))
+		advice += ". This folder's .gitignore does not match the file; if it was committed, use a new secret for " + errs.Clip(strings.Join(keys, ", "))
 	}
 	return advice
 }
