@@ -13,7 +13,7 @@ type EnvNames struct {
 	Removed []EnvName `json:"removed,omitempty"`
 	// Deployment lists the variables that only the live deployment has, such as those from its project file.
 	Deployment []EnvName `json:"deployment,omitempty"`
-	// Warnings point out likely mistakes in an uploaded variables file.
+	// Warnings lists likely mistakes in the change.
 	Warnings []string `json:"warnings,omitempty"`
 }
 

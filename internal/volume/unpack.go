@@ -89,7 +89,7 @@ func Replace(root string, r io.Reader) error {
 	return write()
 }
 
-// Check validates an archive as Unpack does, without writing anything.
+// Check validates each entry of an archive as Unpack does, without writing anything. It does not find entries below symbolic links.
 func Check(r io.Reader) error {
 	return walk(r, func(*tar.Header, io.Reader) error { return nil })
 }

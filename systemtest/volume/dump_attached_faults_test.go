@@ -63,7 +63,7 @@ func TestAddedDatabasesSurviveImportsAndMoves(t *testing.T) {
 	keptRunning := a.KeepsRunning(t, "db-client", "redis-client")
 	for _, db := range databases {
 		prompt := u.InTerminal(t, "db import shop "+db.service+" "+filepath.Join(dir, db.service))
-		prompt.Prints(t, "A snapshot is taken first. [y/N]")
+		prompt.Prints(t, "services with volumes. [y/N]")
 		prompt.Press(t, "y\n", "--volume "+db.service+"-data")
 		prompt.Exits(t, 0, "")
 	}

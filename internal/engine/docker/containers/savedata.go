@@ -5,8 +5,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -75,8 +75,10 @@ func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) er
 func (sv *Supervisor) reportMovedWrites(p daemon.Part, c container.InspectResponse) {
 	var paths []string
 	for _, m := range daemon.MovedBinds(c) {
-		// A symbolic link leads to the new data root.
-		if resolved, err := filepath.EvalSymlinks(m.Source); m.RW && c.State.Running && (err != nil || resolved == m.Source) {
+		linked := slices.ContainsFunc(c.Mounts, func(v container.MountPoint) bool {
+			return v.Destination == daemon.FilesMount && os.SameFile(dataRoot(v), dataRoot(m))
+		})
+		if m.RW && c.State.Running && !linked {
 			paths = append(paths, m.Destination)
 		}
 	}
@@ -87,6 +89,12 @@ func (sv *Supervisor) reportMovedWrites(p daemon.Part, c container.InspectRespon
 		slices.Sort(paths)
 		sv.Config.Trash.Lost(d, paths, errors.New("changes since Docker's data root was moved are in the previous data root"))
 	}
+}
+
+// dataRoot returns the engine's data root that a mount is in, or nil. The node may have no access to its content.
+func dataRoot(m container.MountPoint) os.FileInfo {
+	info, _ := os.Stat(m.Source[:max(0, strings.LastIndex(m.Source, "/volumes/"))])
+	return info
 }
 
 // StopAndFindData stops a container permanently, and returns the paths of the databases and uploads that it has outside its volumes.
