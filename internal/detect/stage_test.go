@@ -111,7 +111,7 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"volume of root":          {image + "USER node", database, "runs as node and does not appear to create /data,"},
 		"default secret":          {image, secret, "can read: JWT_SECRET;"},
 		"generated secret":        {image + "ENTRYPOINT /start.sh", secret + files("docker/start.sh", "export JWT_SECRET=$(uuidgen)"), ""},
-		"required variable":       {image + "ENV A_SECRET=a OLD_B_KEY=b", files("app.js", "open(process.env.A_SECRET, process.env.B_KEY)"), "without a default: B_KEY;"},
+		"required variable":       {image + "ENV A_SECRET=a OLD_B_KEY=b", files("app.js", "open(process.env.A_SECRET)\nsign(process.env.B_KEY)"), "without a default: B_KEY;"},
 		"variable of a script":    {image + "ENTRYPOINT /start.sh", files("app.js", "open(process.env.B_KEY)", "start.sh", "export B_KEY=$(uuidgen)"), ""},
 		"variable of a site":      {"FROM nginx\nCMD nginx", files("app.js", "fetch(process.env.API_URL)"), ""},
 		"remote storage":          {image + "ENV STORAGE_DRIVER=s3", data, ""},

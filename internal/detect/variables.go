@@ -63,7 +63,7 @@ func (p *project) noteVariables(sources []sourceFile, image string) {
 	if _, set := p.spec.Env[settings]; !set && settings != "" && !strings.Contains(image, settings) {
 		p.because("Flask reads its settings from the file that the variable %s names; if the project does not have it, add a file for production and set its path with kontiki env set", settings)
 	}
-	words := findAll(`(\w+)`, image)
+	words := regexp.MustCompile(`\W+`).Split(image, -1)
 	p.noteUnset(slices.DeleteFunc(names, func(name string) bool { return slices.Contains(words, name) }))
 }
 
