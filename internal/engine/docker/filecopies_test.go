@@ -104,9 +104,10 @@ func TestSystemSourceFoldersFollowTheDataRoot(t *testing.T) {
 		t.Fatalf("a write returned %q", got)
 	}
 	dockerd.MoveRoot(t)
-	eventually(t, "the container runs again", func() bool {
-		return e.API.ContainerStart(t.Context(), old.Container, container.StartOptions{}) == nil && e.Ping(t.Context()) == nil
-	})
+	eventually(t, "the engine responds", func() bool { return e.Ping(t.Context()) == nil })
+	if err := e.API.ContainerStart(t.Context(), old.Container, container.StartOptions{}); err != nil {
+		t.Fatal(err)
+	}
 
 	replaced := e.ensureApp(t, d, nil)
 	if replaced.Container == old.Container || !slices.Equal(trash.lost, []string{"/html"}) {

@@ -195,9 +195,12 @@ func (d *Daemon) MoveRoot(t testing.TB) {
 	t.Helper()
 	d.Stop()
 	root := &d.args[slices.Index(d.args, "--data-root")+1]
-	if out, err := exec.Command("cp", "-a", *root, *root+"2").CombinedOutput(); err != nil {
+	old := *root
+	// Existing containers start only if it is on a shared mount, as it is with systemd.
+	if out, err := exec.Command("sh", "-c", `cp -a "$0" "$0"2 && mount --bind --make-shared "$0" "$0"`, old).CombinedOutput(); err != nil {
 		t.Fatalf("copy the data root: %v: %s", err, out)
 	}
+	t.Cleanup(func() { _ = exec.Command("umount", "--lazy", old).Run() }) // removing the engine's directory reports a mount that remains
 	*root += "2"
 	d.Restart(t)
 }
