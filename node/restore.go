@@ -47,7 +47,9 @@ type RestoreOptions struct {
 	// Warn, if not nil, is called before anything is written if the disk may be too small to unpack the volumes.
 	Warn func(message string)
 
-	space func(dir string) (free, total int64, err error) // disk.Space, unless a test sets it
+	// Tests set these to replace disk.Space and disk.MayCompress.
+	space       func(dir string) (free, total int64, err error)
+	mayCompress func(dir string) bool
 }
 
 // restoreTimeout is the timeout for committing the first log entries of a restored cluster, which includes listing its snapshots and WAL in S3.
@@ -65,7 +67,7 @@ func Restore(ctx context.Context, o RestoreOptions) (backup.Manifest, error) {
 		return backup.Manifest{}, err
 	}
 	if o.space == nil {
-		o.space = disk.Space
+		o.space, o.mayCompress = disk.Space, disk.MayCompress
 	}
 	m, err := o.read(o.dryRun)
 	if err != nil {

@@ -33,7 +33,7 @@ func (o RestoreOptions) checkSpace(m backup.Manifest) error {
 		projects[d.Project] += d.Size
 		largest = max(largest, projects[d.Project])
 	}
-	if need := data + disk.Reserved; free < need && !disk.MayCompress(dir) {
+	if need := data + disk.Reserved; free < need && !o.mayCompress(dir) {
 		return errs.New(errs.DiskFull, "not enough disk space: the backup's volume data requires %s in %s, but %s is free", bytesize.Format(need), o.DataDir, bytesize.Format(free)).
 			WithHint("free up space, or choose a data directory on a larger disk with --data; nothing was changed")
 	}

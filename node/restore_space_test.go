@@ -16,14 +16,12 @@ import (
 
 // withFreeSpace returns options whose data directory does not exist yet, on a disk of 100 GiB.
 func withFreeSpace(t *testing.T, free int64) RestoreOptions {
-	dir := t.TempDir()
-	if disk.MayCompress(dir) {
-		t.Skip("the temporary directory's file system may compress data")
-	}
-	return RestoreOptions{Config: config(filepath.Join(dir, "new", "data")), NodeID: "restored", space: func(dir string) (int64, int64, error) {
-		_, _, err := disk.Space(dir)
-		return free, 100 << 30, err
-	}}
+	return RestoreOptions{Config: config(filepath.Join(t.TempDir(), "new", "data")), NodeID: "restored",
+		mayCompress: func(string) bool { return false },
+		space: func(dir string) (int64, int64, error) {
+			_, _, err := disk.Space(dir)
+			return free, 100 << 30, err
+		}}
 }
 
 func TestRestoreRefusesVolumeDataThatCannotFit(t *testing.T) {
@@ -56,5 +54,13 @@ func TestRestoreWarnsWithoutSpaceForASecondCopy(t *testing.T) {
 		if got != want {
 			t.Errorf("with %d GiB free: got %q, want %q", free, got, want)
 		}
+	}
+}
+
+func TestRestoreOnlyWarnsIfTheDiskMayCompress(t *testing.T) {
+	o, warned := withFreeSpace(t, 1<<30), false
+	o.mayCompress, o.Warn = func(string) bool { return true }, func(string) { warned = true }
+	if err := o.checkSpace(backup.Manifest{Data: []backup.VolumeData{{Size: 2 << 30}}}); err != nil || !warned {
+		t.Errorf("got %v; warned: %t", err, warned)
 	}
 }
