@@ -128,6 +128,15 @@ func TestMariaDBDumpsAndImports(t *testing.T) {
 		t.Errorf("got %q as a user with a grant on the procedure", got)
 	}
 
+	// A client that fails after the exchange must not make the switch discard the previous tables as unused.
+	lost := s.withVariables()
+	lost.Start = func(ctx context.Context, c api.ExecCommand) (engine.Process, error) {
+		c.Args[2] = strings.Replace(c.Args[2], `step_evaluate "$@"`, `eval "$(sed '$s/^switch$/exchange="$exchange invalid;"; switch/')"`, 1)
+		return s.start(ctx, c)
+	}
+	lost.imports(t, own, 4)
+	check(t)
+
 	// A switch that ends after the exchange leaves the previous tables, and no import removes them.
 	interrupted := s.withVariables()
 	interrupted.Start = func(ctx context.Context, c api.ExecCommand) (engine.Process, error) {
@@ -138,6 +147,9 @@ func TestMariaDBDumpsAndImports(t *testing.T) {
 		t.Error("the interrupted switch has succeeded")
 	}
 	s.refuses(t, own, "kontiki_replaced may hold the previous tables")
+	if s.dump(t); !strings.Contains(s.log.String(), "triggers and events may be missing") {
+		t.Error("a dump does not warn of the unfinished switch")
+	}
 	if got := s.sh(t, root+"mariadb -NBe 'SELECT id FROM kontiki_replaced.orders; DROP DATABASE kontiki_replaced'"); got != "100\n" {
 		t.Errorf("the previous table has %q", got)
 	}
@@ -223,6 +235,13 @@ func TestRedisDumpsAndImports(t *testing.T) {
 			if _, err := s.tryImport(t.Context(), true, strings.NewReader(large)); err == nil || !strings.Contains(err.Error(), "maxmemory is 6291456 bytes") {
 				t.Errorf("got %v for a dump that exceeds maxmemory", err)
 			}
+			_, err := s.Import(t.Context(), true, func() (io.Reader, error) { return strings.NewReader(own), nil }, func(context.Context) error {
+				s.sh(t, "rm -r /tmp/kontiki-import") // as a stop and a start do
+				return nil
+			})
+			if err == nil || !strings.Contains(err.Error(), "the container was replaced") {
+				t.Errorf("got %v without the loaded dump", err)
+			}
 			s.want(t, "GET a", "2")
 
 			var directory string
@@ -244,6 +263,25 @@ func TestRedisDumpsAndImports(t *testing.T) {
 			s.await(t, ready)
 			s.want(t, "GET a\nHGET h f\nEXISTS later\nPERSIST expiring\nSELECT 3\nLRANGE l 0 -1", "1 v 0 1 OK x y")
 		})
+	}
+}
+
+func TestARedisThatRefusesToReplicateIsDumped(t *testing.T) {
+	t.Parallel()
+	s := startDumpServer(t, fsm.EngineRedis, "redis", "redis-cli ping | grep PONG", nil, "redis-server", "--save", "")
+	s.ask(t, "SET a 1\nACL SETUSER default -sync")
+	if err := s.Dump(t.Context(), io.Discard); err == nil || !strings.Contains(err.Error(), "NOPERM") {
+		t.Errorf("got %v without persistence, want the server's refusal", err)
+	}
+	s.sh(t, "[ ! -e dump.rdb ]") // a restart would load it
+	for key, setting := range map[string]string{"saved": "save '3600 1'", "appended": "appendonly yes"} {
+		s.ask(t, "CONFIG SET appendonly no save ''\nCONFIG SET "+setting+"\nSET "+key+" 1")
+		own := s.dump(t)
+		s.ask(t, "FLUSHALL")
+		if _, err := s.tryImport(t.Context(), true, strings.NewReader(own)); err != nil {
+			t.Fatal(err)
+		}
+		s.want(t, "GET a\nGET "+key, "1 1")
 	}
 }
 

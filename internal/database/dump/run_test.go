@@ -63,7 +63,7 @@ esac
 		}
 	}
 	for kind, c := range map[fsm.DatabaseEngine]struct{ call, want string }{
-		fsm.EngineRedis:   {"work=$PWD; step_switch", "replicaof no one"},
+		fsm.EngineRedis:   {"work=$PWD; echo data >dump.rdb; step_switch", "replicaof no one"},
 		fsm.EngineMariaDB: {"switch", "read_only = 0"},
 	} {
 		script, _, _ := strings.Cut(Server{Engine: kind}.command(step{name: "END"}).Args[2], "step_END")

@@ -75,6 +75,7 @@ FROM information_schema.columns WHERE table_schema = database() AND data_type = 
 	AND table_name IN (SELECT table_name FROM information_schema.tables WHERE table_schema = database() AND table_type <> 'VIEW') HAVING count(*) > 0;
 SQL
 	warn_of_others "$(other_databases)"
+	[ "$(switching)" != 1 ] || echo "warning: the switch of an import has not finished, so views, routines, triggers and events may be missing; restore the import's snapshot" >&2
 	before=$(columns) # the dump's transaction does not isolate it from changes to the schema
 	dump_database "$live" --hex-blob --comments
 	[ "$(columns)" = "$before" ] || echo "warning: the schema changed during the dump, which may be inconsistent; repeat it when the migration has finished" >&2
@@ -107,11 +108,13 @@ END //
 SQL
 }
 
-# The table kontiki_replaced.kontiki_switching exists while that database may hold the only copy of the previous tables.
+# switching prints 1 while the database kontiki_replaced may hold the only copy of the previous tables, and otherwise 0.
+switching() { sql -e "SELECT count(*) FROM information_schema.tables WHERE table_schema = 'kontiki_replaced' AND table_name = 'kontiki_switching'"; }
+
 step_clean() {
 	require_root
-	switching=$(sql -e "SELECT count(*) FROM information_schema.tables WHERE table_schema = 'kontiki_replaced' AND table_name = 'kontiki_switching'")
-	[ "$switching" = 0 ] || fail "the switch of an import has not finished, so the database kontiki_replaced may hold the previous tables. Restore the snapshot, or, as root, save what you need and run DROP DATABASE kontiki_replaced"
+	unfinished=$(switching)
+	[ "$unfinished" = 0 ] || fail "the switch of an import has not finished, so the database kontiki_replaced may hold the previous tables. Restore the snapshot, or, as root, save what you need and run DROP DATABASE kontiki_replaced"
 	disconnect "user = 'kontiki_import'"
 	sql -e 'SET foreign_key_checks = 0; DROP USER IF EXISTS kontiki_import@localhost; DROP DATABASE IF EXISTS kontiki_import; DROP DATABASE IF EXISTS kontiki_replaced'
 }
@@ -181,6 +184,8 @@ repair_defaults() {
 		FROM information_schema.columns WHERE table_schema = database() AND column_default LIKE '%val(\`kontiki_import\`.%';") && apply "$statements"
 }
 
+count_staged() { sql -e "SELECT count(*) FROM information_schema.tables WHERE table_schema = 'kontiki_import' AND table_type <> 'VIEW'"; }
+
 # switch requires the SQL in the variables exchange, create_new, revert and create_old. Writes are refused meanwhile, because
 # the tables have no triggers.
 switch() {
@@ -194,7 +199,8 @@ switch() {
 	disconnect "BINARY db = BINARY $(literal "$live")"
 	finished='DROP TABLE kontiki_replaced.kontiki_switching;'
 	apply 'CREATE TABLE kontiki_replaced.kontiki_switching (unused int);'
-	if apply "$exchange"; then
+	staged=$(count_staged)
+	if apply "$exchange" || [ "$(count_staged)" -lt "$staged" ]; then # the client can fail after the server has renamed the tables
 		if repair_defaults && apply "$create_new"; then
 			apply "$finished"
 			return

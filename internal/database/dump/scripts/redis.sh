@@ -26,13 +26,25 @@ case $reply in PONG | MISCONF*) ;; *) fail "$reply" ;; esac # after a failed sav
 
 step_shell() { exec "$flavor-cli" -p "$port" "$@"; }
 
-# Written to a pipe, the dump would end with a marker of the replication protocol.
+has_save_points() { [ "$(cli config get save | tr -d '\n')" != save ]; }
+
+# Written to a pipe, the dump would end with a marker of the replication protocol. That protocol fails if SYNC is disabled, and in
+# Valkey 9.1 if a hash field can expire, because its client gets an older format. The server's own file is the fallback.
 step_dump() {
 	file=$(mktemp "${work%/*}/kontiki-dump.XXXXXX")
 	trap 'rm -f "$file"' EXIT
 	trap 'exit 1' HUP PIPE
-	reply=$(cli --rdb "$file" 2>&1) || fail "$reply"
-	cat "$file"
+	if refusal=$(cli --rdb "$file" 2>&1); then
+		cat "$file"
+		return
+	fi
+	# A server without persistence would load the file at its next start.
+	[ "$(info persistence aof_enabled)" = 1 ] || has_save_points || fail "$refusal"
+	saved=$(config dir)/$(config dbfilename)
+	[ "$saved" != / ] || fail "$refusal" # CONFIG is disabled
+	await_idle
+	save 1 || fail "$refusal"
+	cat "$saved"
 }
 
 step_count() {
@@ -86,7 +98,7 @@ idle() { [ "$(cli info persistence | grep -cE '^(aof_rewrite_in_progress|aof_rew
 
 await_idle() {
 	until idle; do
-		cli ping >/dev/null
+		cli ping >/dev/null || exit
 		sleep 0.1
 	done
 }
@@ -106,16 +118,20 @@ has_room() {
 	[ $(($2 * 1024)) -gt "$1" ] && { [ -z "$5" ] || [ $(($3 * $5)) -gt "$1" ]; } && { [ "$limit" = max ] || [ "$limit" -gt $(($1 * 5 / 2)) ]; }
 }
 
-# step_save <largest size in bytes for which clients may wait, or 0>. It prefers SAVE, because BGSAVE needs more memory, and after a failure
-# makes the server refuse writes.
+# step_save <limit for save>
 step_save() {
-	[ "$(info persistence aof_enabled)" = 0 ] || return 0
-	[ "$(cli config get save | tr -d '\n')" != save ] || return 0 # there are no save points
+	[ "$(info persistence aof_enabled)" = 0 ] && has_save_points || return 0
 	await_idle # a save that is running lacks the latest changes
 	[ "$(info persistence rdb_changes_since_last_save)" != 0 ] || return 0
+	save "$1" || fail "there is too little memory or disk space for a background save; set appendonly yes"
+}
+
+# save <largest size in bytes for which clients may wait, or 0>. It prefers SAVE, because BGSAVE needs more memory, and after a failure
+# makes the server refuse writes. It returns 1 if there is no room for BGSAVE.
+save() {
 	used=$(info memory used_memory)
 	if [ "$1" != 0 ] && [ "${used:?}" -gt "$1" ]; then
-		has_room "$used" || fail "there is too little memory or disk space for a background save; set appendonly yes"
+		has_room "$used" || return 1
 		reply=$(cli bgsave)
 		await_idle
 		case $reply in 'Background saving started'*) [ "$(info persistence rdb_last_bgsave_status)" != ok ] || return 0 ;; esac
@@ -131,6 +147,7 @@ detach() {
 }
 
 step_switch() {
+	[ -s "$work/dump.rdb" ] || fail "the container was replaced during the import. The database is unchanged; import the dump again"
 	{
 		printf '%s\n' 'port 16380' 'bind 127.0.0.1' "requirepass $KONTIKI_IMPORT_PASSWORD" "dir \"$work\"" 'save ""' 'appendonly no' \
 			'repl-diskless-sync yes' 'repl-diskless-sync-delay 0' "databases $(config databases)"
