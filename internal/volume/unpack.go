@@ -61,7 +61,7 @@ func checkNoLinks(root, dir, checked string) error {
 		err := At(filepath.Join(root, dir), func(path string) error {
 			info, err := os.Lstat(path)
 			if err == nil && info.Mode()&fs.ModeSymlink != 0 {
-				return fmt.Errorf("the archive uses the symbolic link %q as a directory", dir)
+				return linkAsDirectory(dir)
 			}
 			return err
 		})
@@ -89,9 +89,35 @@ func Replace(root string, r io.Reader) error {
 	return write()
 }
 
-// Check validates each entry of an archive as Unpack does, without writing anything. It does not find entries below symbolic links.
+// Check validates a full archive as Unpack does, without writing anything.
 func Check(r io.Reader) error {
-	return walk(r, func(*tar.Header, io.Reader) error { return nil })
+	links := map[string]bool{}
+	noLinks := func(dir string) error {
+		for ; dir != "."; dir = filepath.Dir(dir) {
+			if links[dir] {
+				return linkAsDirectory(dir)
+			}
+		}
+		return nil
+	}
+	return walk(r, func(h *tar.Header, _ io.Reader) error {
+		name, target := filepath.Clean(h.Name), filepath.Clean(h.Linkname)
+		if h.PAXRecords[recordUpdate] != "" {
+			return fmt.Errorf("%q is a change to another archive", h.Name)
+		}
+		err := noLinks(name)
+		if h.Typeflag == tar.TypeLink && err == nil {
+			err = noLinks(filepath.Dir(target))
+		}
+		if h.Typeflag == tar.TypeSymlink || h.Typeflag == tar.TypeLink && links[target] {
+			links[name] = true
+		}
+		return err
+	})
+}
+
+func linkAsDirectory(name string) error {
+	return fmt.Errorf("the archive uses the symbolic link %q as a directory", name)
 }
 
 // walk validates each entry of an archive, calls visit with it, and reads r to its end.

@@ -59,8 +59,12 @@ func TestUnpackDoesNotFollowLinks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := Unpack(root, archiveOf(t, append([]tar.Header{dir("data")}, entries...)...)); err == nil || !slices.Equal(modes(), want) {
+		entries = append([]tar.Header{dir("data")}, entries...)
+		if err := Unpack(root, archiveOf(t, entries...)); err == nil || !slices.Equal(modes(), want) {
 			t.Fatalf("%s: the error is %v, and the modes outside are %v", name, err, modes())
+		}
+		if Check(archiveOf(t, entries...)) == nil {
+			t.Errorf("%s: Check accepts the archive", name)
 		}
 	}
 }
