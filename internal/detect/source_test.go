@@ -180,6 +180,7 @@ func TestWhatAnApplicationExpectsOfItsHostIsReported(t *testing.T) {
 		"ignored cache":         {files("index.php", "<?php\n$dir = 'cache';\nfile_put_contents($dir . $n, $t);", ".gitignore", "/cache/"), []string{"!no volume"}},
 		"started program":       {files("go.mod", "module a", "main.go", "package main\nexec.Command(\"git\", args...)"), []string{"ca-certificates git"}},
 		"Bun's modules":         {files("package.json", "{}", "server.js", `import { Database } from "bun:sqlite";`), []string{"build.start in kontiki.yaml to: bun server.js"}},
+		"adjacent arguments":    {files("package.json", "{}", "server.js", `open(process.env.DB_URL, process.env.DB_KEY)`), []string{"without a default: DB_KEY, DB_URL;"}},
 		"compared secret":       {files("package.json", "{}", "server.js", `if (req.body.password === process.env.ADMIN_KEY) {`), []string{"without a default: ADMIN_KEY;"}},
 		"scheduler add-on":      {flaskWith("") + files("app.json", `{"addons": ["scheduler:standard"]}`), []string{"scheduler add-on runs", "!replace its add-ons"}},
 		"pin in pyproject.toml": {files("pyproject.toml", "[project]\ndependencies = [\n  'flask',\n  'lxml==5.1.0',\n]", "src/a/wiki.py", "app = Flask(__name__)"), []string{"python:3.12", "a.wiki:app"}},

@@ -24,6 +24,9 @@ const addressOrSecret = `([A-Z0-9_]*(?:URI|URL|CLIENT_ID|SECRET|KEY|TOKEN|PASSWO
 // nodeVariableRead matches a variable that is used as a value, or that input is compared with: absent input equals an unset secret.
 const nodeVariableRead = `(?:[:,]|[^=!]=|\w\(|\breq\.\S+ [=!]==?)\s*process\.env\.` + addressOrSecret + `(?:!| as string)?\s*[,;)}]`
 
+// adjacentRead matches a comma that can end the match of one lookup and begin that of the next, so that two are needed.
+var adjacentRead = regexp.MustCompile(`,\s*(?:process\.env\.|\$_ENV\[)`)
+
 // clapVariables returns the variables that set clap's required options.
 func clapVariables(text string) (names []string) {
 	for _, field := range findAll(`^#\[(?:arg|clap)\(((?:[^\]]*[ ,\n])?env(?: ?=|[,)\n])[^\]]*\]\n(?:pub )?\w+: .*)`, text) {
@@ -47,6 +50,7 @@ func (p *project) noteVariables(sources []sourceFile, image string) {
 			settings = cmp.Or(settings, find(`\.from_envvar\(["'](\w+)["']`, s.text))
 		}
 		if pattern := variableReads[extension(s.name)]; pattern != "" && !isToolConfig(s.name) {
+			s.text = adjacentRead.ReplaceAllString(s.text, ",$0")
 			names = slices.Concat(names, findAll(pattern, s.text), findAll(`^SECRET_KEY *= *os\.(?:getenv|environ\.get)\(["'](\w+)["']\)$`, s.text))
 		}
 		if extension(s.name) == ".rs" {
