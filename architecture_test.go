@@ -53,7 +53,7 @@ var arrows = map[string][]string{
 	"internal/auth/oidc/oidctest":         {"api"},
 	"internal/backup":                     {"errs", "fsm", "internal/base/feature", "internal/base/iofunc"},
 	"internal/backup/create":              {"api", "errs", "fsm", "internal/backup", "internal/backup/schedule", "internal/backup/store", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/base/feature", "internal/base/iofunc", "internal/base/watchdog", "internal/blob", "internal/reconcile", "internal/secret/credential", "internal/volume", "pki"},
-	"internal/backup/project":             {"errs", "fsm", "internal/backup", "internal/base/fault", "internal/blob", "internal/database/wal", "internal/secret", "internal/volume/remote", "internal/volume/remote/layout", "pki"},
+	"internal/backup/project":             {"errs", "fsm", "internal/backup", "internal/base/fault", "internal/base/feature", "internal/blob", "internal/database/wal", "internal/secret", "internal/volume/remote", "internal/volume/remote/layout", "pki"},
 	"internal/backup/schedule":            {"errs", "fsm", "internal/base/backoff", "internal/base/fault", "internal/base/loop", "internal/propose"},
 	"internal/backup/store":               {"errs", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/base/iofunc", "internal/base/watchdog"},
 	"internal/base/backoff":               {},

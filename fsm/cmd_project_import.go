@@ -24,6 +24,8 @@ type ProjectImport struct {
 	Backup string `cbor:"backup,omitempty"`
 	// StoppedJobs names the jobs that were stopped individually.
 	StoppedJobs []string `cbor:"stopped_jobs,omitempty" level:"9"`
+	// Env replaces the deployments' Spec.Env if it is not nil; see Compact.
+	Env *ImportedEnv `cbor:"env,omitempty" level:"9"`
 }
 
 // Kind implements Body.
@@ -55,6 +57,9 @@ func (s *State) ExportProject(name string) (b ProjectImport, err error) {
 	for _, d := range all {
 		c := *d
 		c.Spec, c.History = d.Keeping().Spec, History{}
+		if s.imageIsPrivate(d) { // the deployments that say so are not exported
+			c.PhaseMetadata = map[string]string{MetadataPrivateImage: "true"}
+		}
 		b.Deployments = append(b.Deployments, c)
 	}
 	for j := range s.JobsOf(name) {
@@ -63,6 +68,20 @@ func (s *State) ExportProject(name string) (b ProjectImport, err error) {
 		}
 	}
 	return b, nil
+}
+
+// imageIsPrivate reports whether a project has built the image that d deploys by name, or needed a credential for it.
+func (s *State) imageIsPrivate(d *Deployment) bool {
+	if d.Source.Image == nil || d.Artifact == nil || d.Artifact.Image == nil {
+		return false
+	}
+	image := d.Artifact.Image
+	for other := range s.Deployments("") {
+		if other.HasPrivateImage() && slices.ContainsFunc([]string{image.ID, image.Identity, image.Reference}, other.Artifact.Image.Is) {
+			return true
+		}
+	}
+	return false
 }
 
 // Stop makes b create the project stopped, so that no service or job runs. The jobs are stopped individually,
@@ -213,6 +232,9 @@ func (b ProjectImport) check(s *State) error {
 
 func applyProjectImport(t *tx, cmd Command, b ProjectImport) (any, error) {
 	from := b.Project
+	if err := b.expand(); err != nil {
+		return nil, err
+	}
 	if err := b.check(t.state()); err != nil {
 		return nil, err
 	}
@@ -305,6 +327,9 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 		d.Origin = Origin{Scaled: old.Scaled, Environment: old.Environment, Requested: old.Requested, SetBy: old.SetBy, ClusterWide: old.ClusterWide, VariableUse: old.VariableUse}
 		d.Progress = Progress{Status: StatusActive, Phase: PhaseActive, PhaseProgress: PhaseActive.Progress(), PhaseUpdatedAt: t.now, Attempt: 1}
 		d.Artifact, d.Stopped, d.Connections = old.Artifact, old.Stopped, old.Connections
+		if t.has(feature.PrivateImports) && old.PhaseMetadata[MetadataPrivateImage] != "" {
+			d.PhaseMetadata = map[string]string{MetadataPrivateImage: "true"}
+		}
 		d.Tasks.Imported = t.has(feature.CompletedWork) && !old.OneShot && len(old.Spec.Container.Release) > 0 && old.Tasks.Done >= t.state().TaskCount(&old)
 		if t.has(feature.UnmanagedImport) && old.HasUnmanagedData() { // see UnmanagedDataNodes
 			if d.Targets = old.nodes(); len(d.Targets) == 0 || old.Stopped {

@@ -272,3 +272,29 @@ func TestAProjectIsImportedStoppedOnRequest(t *testing.T) {
 		}
 	}
 }
+
+func TestAnImportedImageStaysPrivate(t *testing.T) {
+	for _, credential := range []string{"", "registry"} {
+		l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+		l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest},
+			fsm.CredentialSet{Name: "registry", Type: fsm.CredentialRegistry, Server: "registry.example.org", Secret: fsm.Sealed{Key: strings.Repeat("k", 16), Box: make([]byte, 64)}})
+		id := fsm.NewID() // another deployment of the same image
+		l.Must(t, fsm.DeploymentCreate{ID: id, Project: "other", Create: true, Spec: fsm.DefaultSpec(),
+			Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:1", Credential: credential}}},
+			fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+		l.FinishImage(t, id, "n1")
+		l.Must(t, l.exportAndDelete())
+		if got := l.State().ActiveOf(l.project()).HasPrivateImage(); got != (credential != "") {
+			t.Errorf("with the credential %q, the image is private: %t", credential, got)
+		}
+	}
+}
+
+func TestProjectImportRejectsInconsistentVariables(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	b := l.exportAndDelete()
+	for _, b.Env = range []*fsm.ImportedEnv{{}, {Indexes: [][]int{{-1}}}, {Names: []string{"A"}, Indexes: [][]int{{0}}}} {
+		l.refuse(errs.BadCommand, b)
+	}
+}

@@ -121,6 +121,15 @@ func (r *ImageRef) Is(name string) bool {
 		len(name) == begin && strings.HasPrefix(r.ID, name))
 }
 
+// MetadataPrivateImage is the key in Deployment.PhaseMetadata that marks a deployment that uses a private image without naming a
+// credential. The mark keeps the image private after the deployment that built or pulled the image is pruned.
+const MetadataPrivateImage = "image_private"
+
+// HasPrivateImage reports whether d has an image that was built for a project or pulled with a credential.
+func (d *Deployment) HasPrivateImage() bool {
+	return d.Artifact != nil && d.Artifact.Image != nil && (d.Source.Image == nil || d.Source.Image.Credential != "" || d.PhaseMetadata[MetadataPrivateImage] != "")
+}
+
 // RunsOn reports whether a node of the given platform can run the image. It returns true if either platform is unknown.
 func (r *ImageRef) RunsOn(platform string) bool {
 	if platform == "" || len(r.Platforms) == 0 || slices.Contains(r.Platforms, platform) {

@@ -12,10 +12,6 @@ import (
 	"kontiki/internal/secret/credential"
 )
 
-// metadataPrivate marks a deployment that uses a private image without naming a credential. The mark keeps the image
-// private after the deployment that built or pulled the image is pruned.
-const metadataPrivate = "image_private"
-
 // imageUsers summarizes the deployments of one image in the state.
 type imageUsers struct {
 	own        bool     // the requesting project has deployed the image
@@ -38,8 +34,7 @@ func usersOf(s *fsm.State, by *fsm.Deployment, img engine.Image) (u imageUsers) 
 		if d.Artifact == nil || d.Artifact.Image == nil || !slices.ContainsFunc(names, d.Artifact.Image.Is) {
 			continue
 		}
-		built := d.Source.Image == nil
-		private := built || d.Source.Image.Credential != "" || d.PhaseMetadata[metadataPrivate] != ""
+		built, private := d.Source.Image == nil, d.HasPrivateImage()
 		u.own = u.own || grants(d, by)
 		u.built = u.built || built
 		u.private = u.private || private

@@ -137,7 +137,7 @@ func TestAReusedPrivateImageStaysPrivate(t *testing.T) {
 		s.create(1, "shop", src, appSpec())
 		s.want(1, fsm.StatusActive)
 		s.create(2, "shop", ofImage(reference), appSpec())
-		if d := s.want(2, fsm.StatusActive); d.PhaseMetadata[metadataPrivate] == "" {
+		if d := s.want(2, fsm.StatusActive); d.PhaseMetadata[fsm.MetadataPrivateImage] == "" {
 			t.Errorf("metadata of %s: %v", ref.ID, d.PhaseMetadata)
 		}
 	})

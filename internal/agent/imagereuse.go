@@ -167,8 +167,8 @@ func (st *step) reuse(ctx context.Context, from *fsm.Deployment, report *fsm.Ste
 	image := *from.Artifact.Image
 	st.log.line("info", fmt.Sprintf("using image %s of deployment #%d of project %s", image.ID, from.Number, from.Project))
 	report.Artifact, report.Metadata = from.Artifact, map[string]string{"kind": "image", "image": image.ID}
-	if from.PhaseMetadata[metadataPrivate] != "" || image.Reference != "" && usersOf(st.a.cfg.Replica.State(), st.d, engine.Image{ImageRef: image}).private {
-		report.Metadata[metadataPrivate] = "true"
+	if from.PhaseMetadata[fsm.MetadataPrivateImage] != "" || image.Reference != "" && usersOf(st.a.cfg.Replica.State(), st.d, engine.Image{ImageRef: image}).private {
+		report.Metadata[fsm.MetadataPrivateImage] = "true"
 	}
 	return st.a.claim(ctx, st.d, image)
 }

@@ -97,7 +97,7 @@ func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
 		report.Metadata["image_digest"] = digest
 	}
 	if usersOf(st.a.cfg.Replica.State(), st.d, engine.Image{ImageRef: img.ImageRef}).private {
-		report.Metadata[metadataPrivate] = "true"
+		report.Metadata[fsm.MetadataPrivateImage] = "true"
 	}
 	art := img.artifact(st.a.cfg.Replica.State().Level())
 	if err := st.declare(ctx, art, st.d.Spec); err != nil {

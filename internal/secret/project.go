@@ -17,9 +17,16 @@ func OpenProject(b *fsm.ProjectImport, keys map[string][]byte) error {
 	})
 }
 
-// SealProject encrypts the secrets that OpenProject has decrypted.
+// SealProject encrypts the secrets that OpenProject has decrypted. Copies of a secret stay equal, as ProjectImport.Compact requires.
 func (s *Sealer) SealProject(ctx context.Context, b *fsm.ProjectImport) error {
-	return mapProject(b, func(scope string, v fsm.Sealed) (fsm.Sealed, error) { return s.SealSecret(ctx, scope, string(v.Box)) })
+	done := map[[2]string]fsm.Sealed{}
+	return mapProject(b, func(scope string, v fsm.Sealed) (sealed fsm.Sealed, err error) {
+		key := [2]string{scope, string(v.Box)}
+		if _, ok := done[key]; !ok {
+			done[key], err = s.SealSecret(ctx, scope, string(v.Box))
+		}
+		return done[key], err
+	})
 }
 
 // mapProject replaces each secret of b, without modifying anything that b shares with a state.

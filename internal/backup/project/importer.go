@@ -18,6 +18,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/backup"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/blob"
 	"kontiki/internal/database/wal"
 	"kontiki/internal/secret"
@@ -77,7 +78,7 @@ func readHead(in *tar.Reader) (c contents, b fsm.ProjectImport, err error) {
 	if err != nil {
 		return c, b, invalid(err)
 	}
-	b.ID, b.Blobs, b.Data, b.Snapshots = fsm.NewID(), nil, nil, nil
+	b.ID, b.Blobs, b.Data, b.Snapshots, b.Env = fsm.NewID(), nil, nil, nil, nil
 	b.Backup = fmt.Sprintf("the backup of cluster %s created at %s", errs.Clip(c.Cluster), time.UnixMilli(int64(c.BackupAt)).UTC().Format(time.RFC3339Nano))
 	return c, b, nil
 }
@@ -102,6 +103,11 @@ func (im *Importer) Import(ctx context.Context, name string, archive io.Reader, 
 	}
 	if err := im.State().CheckProjectImport(b); err != nil {
 		return err
+	}
+	for _, domain := range b.Project.Domains {
+		if err := im.State().CheckDomainClaim(name, domain); err != nil {
+			return errs.From(err).WithHint("free the domain first, or omit the project's domains with --no-domains")
+		}
 	}
 	if _, _, _, err := im.commands(ctx, c, b); err != nil {
 		return err
@@ -188,6 +194,12 @@ func (im *Importer) commands(ctx context.Context, c contents, b fsm.ProjectImpor
 	} else if err != nil {
 		return b, nil, nil, errs.New(errs.Conflict, "cannot read the project's snapshots: %w", err).
 			WithHint("%s; or use --no-snapshots to restore only the data in the backup", cmp.Or(errs.From(err).Hint, "try again"))
+	}
+	if err := remote.CheckLevel(im.State(), snapshots); err != nil {
+		return b, nil, nil, err
+	}
+	if im.State().Has(feature.CompactImports) {
+		b.Compact()
 	}
 	if len(snapshots) > 0 {
 		b.Snapshots, snapshots = &snapshots[0], snapshots[1:]

@@ -30,10 +30,8 @@ func (r *Storage) ImportSnapshots(ctx context.Context, in api.ImportSnapshots, c
 		return out, errs.New(errs.NotFound, "the cluster has snapshots recorded in %s, but no snapshot catalog was found there", out.URL).
 			WithHint("check that no objects are missing from the bucket, and that the snapshots_to and backup_endpoint settings are correct")
 	}
-	for _, b := range imports { // an earlier level would drop these fields permanently
-		if s := r.State(); !s.Has(feature.Lineage) && slices.ContainsFunc(b.Snapshots, func(v fsm.VolumeSnapshot) bool { return len(v.Bases)+len(v.Discarded) > 0 }) {
-			return out, fsm.UpgradePending(fsm.Level(feature.Lineage), s.Level(), nil)
-		}
+	if err := CheckLevel(r.State(), imports); err != nil {
+		return out, err
 	}
 	for _, b := range imports {
 		if b.Recover = in.Restore; compare != nil {
@@ -54,6 +52,16 @@ func (r *Storage) ImportSnapshots(ctx context.Context, in api.ImportSnapshots, c
 		}
 	}
 	return out, nil
+}
+
+// CheckLevel returns an error if the snapshots have fields that the cluster would drop permanently, because its upgrade is not finished.
+func CheckLevel(s *fsm.State, imports []fsm.SnapshotsImport) error {
+	for _, b := range imports {
+		if !s.Has(feature.Lineage) && slices.ContainsFunc(b.Snapshots, func(v fsm.VolumeSnapshot) bool { return len(v.Bases)+len(v.Discarded) > 0 }) {
+			return fsm.UpgradePending(fsm.Level(feature.Lineage), s.Level(), nil)
+		}
+	}
+	return nil
 }
 
 // unusedSnapshots returns a warning for each volume that keeps other data than that of its newest snapshot in an import.
