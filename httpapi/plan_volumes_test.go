@@ -142,3 +142,22 @@ func TestOperationsWarnOfDataOutsideVolumes(t *testing.T) {
 		check("restart", true, restart.Warnings, err)
 	}
 }
+
+func TestScalingDownWarnsOfDataOutsideVolumes(t *testing.T) {
+	leader := twoNodesReport()
+	g := current(t, 1, func(d *httpapi.Deps) { d.Monitor = leader })
+	web := fsmtest.Service("web", "1")
+	web.Spec.Network.Private, web.Spec.Replicas = true, 3
+	g.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), web)
+	for _, w := range g.State().ActiveWorkloads(g.State().Project("shop")) {
+		if w.Replica == 1 {
+			leader.status.Nodes[w.Instances[0].Node] = api.NodeSummary{DatabaseFiles: map[string]string{w.ID: "/app/app.db"}}
+		}
+	}
+	for replicas, want := range map[fsm.Replicas]bool{1: true, 2: false} {
+		plan, err := g.client(t, adminSecret, 0).PlanUpdateServices(t.Context(), "shop", api.UpdateServices{Services: []fsm.ServiceUpdate{{Name: "web", Replicas: &replicas}}})
+		if err != nil || strings.Contains(fmt.Sprint(plan.Changes), "a removed replica loses the data outside the volumes: /app/app.db") != want {
+			t.Errorf("%d replicas: got %+v, %v", replicas, plan.Changes, err)
+		}
+	}
+}

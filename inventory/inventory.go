@@ -124,6 +124,9 @@ type OOMKill struct {
 	At         fsm.Time `json:"at"`
 }
 
+// LostMemory is the LostData.Paths of a database that was killed after it had failed to save the changes in its memory.
+const LostMemory = "(memory)"
+
 // LostData describes the databases or uploads that a container had outside its volumes when it was removed without a copy.
 type LostData struct {
 	Project    string   `json:"project"`

@@ -26,6 +26,7 @@ import (
 	"kontiki/internal/ingress/proxy"
 	"kontiki/internal/network"
 	"kontiki/internal/volume/hostpath"
+	"kontiki/internal/volume/lease"
 	volumetransfer "kontiki/internal/volume/transfer"
 	"kontiki/internal/volume/trash"
 )
@@ -113,7 +114,8 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	e, err := openContainerEngine(ctx, engine.Config{Host: n.cfg.DockerHost, ClusterID: n.identity.ClusterID, NodeID: n.ID(),
 		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, SaveOutput: n.logs.KeepOutput, Lazy: n.identity.Docker, Attach: n.attachToNetwork, OpenBlob: n.blobs.Open, Leases: leaseGate{n},
 		PausedSince: n.snapshots.PausedSince, OnDiskFull: n.copyStopped, CheckStorage: n.checkDockerStorage, DiskSpace: n.dockerSpace, BuildMemory: n.buildMemory,
-		Trash: trash.Containers{Node: n.ID(), Replica: n.fsm, Propose: n.proposeCommand, Losses: &n.losses},
+		Trash:    trash.Containers{Node: n.ID(), Replica: n.fsm, Propose: n.proposeCommand, Losses: &n.losses},
+		OnRemove: func(id string) { n.databases.Removing(id) },
 		AttachOneOff: func(ctx context.Context, deployment, id string) (network.Attachment, error) {
 			return n.network.AttachOneOff(ctx, deployment, id)
 		},
@@ -143,6 +145,7 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 		return nil, fmt.Errorf("failed to open the Docker engine: %w", err)
 	}
 	n.databases = agent.NewDatabaseScanner(e.DatabaseFiles, func(project, what string) { n.hints.Notify(project, what) }, n.cfg.Logger)
+	n.databases.Lost = n.losses.Lost
 	n.proxy = proxy.New(e, n.cfg.Logger)
 	n.proxy.Failures = proxy.NewFailures(n.fsm.State, func(project, what string) { n.hints.Notify(project, what) })
 	n.onClose(n.proxy.Close)
@@ -175,7 +178,8 @@ func (n *Node) agentApps() agent.Apps {
 		apps.ArchiveWAL = func(ctx context.Context, w *fsm.Deployment) { n.archive.BeforeStop(ctx, w) }
 		apps.Postgres, apps.SealSecret, apps.ReadyMembers = n.containers, n.secrets.SealSecret, n.readyMembers
 		apps.CheckHostPaths, apps.CoveredHostPath = n.mounts().Check, n.coveredHostPath
-		apps.Snapshot, apps.SaveMemory = n.snapshots.BeforeDeployment, n.snapshots.SaveMemory
+		apps.Snapshot, apps.BeforeStop, apps.LostMemory = n.snapshots.BeforeDeployment, n.snapshots.BeforeStop, n.losses.LostMemory
+		apps.HasProcesses = lease.HasProcesses
 	}
 	return apps
 }

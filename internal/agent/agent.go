@@ -65,8 +65,13 @@ type Apps struct {
 	PutBack func(ctx context.Context, d *fsm.Deployment) error
 	// Snapshot snapshots the project's volumes before a deployment, and returns the numbers of the snapshots. It may be nil.
 	Snapshot func(ctx context.Context, d *fsm.Deployment) ([]uint64, error)
-	// SaveMemory makes a database write the changes that it has only in memory, before a stop that may end in a kill. It may be nil.
-	SaveMemory func(ctx context.Context, d *fsm.Deployment)
+	// BeforeStop prepares a running database for a planned stop, after which release is called. unsaved says why the database could not
+	// write the changes that it has only in memory. It may be nil.
+	BeforeStop func(ctx context.Context, d *fsm.Deployment) (release func(), unsaved error)
+	// LostMemory reports that such a database was then killed. It is required if BeforeStop is set.
+	LostMemory func(d *fsm.Deployment, cause error)
+	// HasProcesses reports whether a container has processes on this machine, without asking the engine. It may be nil.
+	HasProcesses func(container string) (bool, error)
 	// FindVolumes looks up a project's volumes in the engine and returns one result per name, in order. It is nil if
 	// the node has no container engine.
 	FindVolumes func(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error)

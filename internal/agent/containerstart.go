@@ -127,6 +127,9 @@ func (a *Agent) whenReady(ctx context.Context, d *fsm.Deployment, log *stepLog, 
 	if err := a.requirePort(ctx, d); err != nil {
 		return err
 	}
+	if err := a.checkHidden(ctx, append(a.cfg.Replica.State().Displaced(d), d)...); err != nil {
+		return err
+	}
 	if err := a.checkVolumeChange(d, log); err != nil {
 		return err
 	}
@@ -242,7 +245,7 @@ func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog)
 		if err := fault.Point("agent.container.stop.before"); err != nil {
 			return err
 		}
-		a.saveMemory(ctx, other)
+		stopping, release := a.prepareStop(ctx, other)
 		grace := a.graceOf(other)
 		// A deployment that raises the grace period must not kill with the old one, but needs time for its own start.
 		if deadline, ok := ctx.Deadline(); ok && other != nil && other.Service == d.Service {
@@ -252,7 +255,8 @@ func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog)
 			log.warn(fsm.MetadataStopWarning, fmt.Sprintf("the previous container did not stop within %s and was killed, so it could not save data that it had only in "+
 				"memory. If a shell starts the program, start it with exec. If it needs more time, raise stop_grace or stop_grace_period", grace.Round(time.Second)))
 		}
-		if err := a.stopApp(engine.OnKill(ctx, killed), d.Project, c.Deployment, other, grace); err != nil {
+		err := a.stopApp(engine.OnKill(stopping, killed), d.Project, c.Deployment, other, grace)
+		if release(); err != nil {
 			return fmt.Errorf("failed to stop the container of deployment %s: %w", c.Deployment, err)
 		}
 		if err := fault.Point("agent.container.stop.after"); err != nil {

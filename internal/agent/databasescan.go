@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -22,6 +23,9 @@ const (
 // DatabaseScanner finds the databases and uploads that containers have written outside their volumes. It scans one container at a time, in the
 // background, so that it never delays a report.
 type DatabaseScanner struct {
+	// Lost is called if a container with such data has disappeared without a call of Removing. It may be nil.
+	Lost func(d *fsm.Deployment, paths []string, cause error)
+
 	find    func(ctx context.Context, container string) ([]string, error)
 	hint    func(project, what string)
 	logger  *slog.Logger
@@ -33,7 +37,10 @@ type DatabaseScanner struct {
 }
 
 type databaseScan struct {
-	project, found    string
+	deployment        *fsm.Deployment
+	paths             []string
+	found             string // describes paths
+	removed           bool
 	unscanned         inventory.ScanState
 	first, next, seen time.Time // first is when the first scan was queued
 }
@@ -54,7 +61,8 @@ func (s *DatabaseScanner) Lookup(d *fsm.Deployment, c *inventory.Container, now 
 		if c.ID == "" || c.State == stateMissing || c.Finished {
 			return "", ""
 		}
-		scan = databaseScan{project: d.Project, first: now}
+		scan = databaseScan{deployment: d, first: now}
+		s.recheckEarlier(d)
 		if known = d.CreatedAt > s.created; !known {
 			scan.unscanned = inventory.ScanPending
 		}
@@ -84,6 +92,28 @@ func (s *DatabaseScanner) Lookup(d *fsm.Deployment, c *inventory.Container, now 
 	return scan.found, scan.unscanned
 }
 
+// recheckEarlier queues the deployment's earlier containers that had data, to find out whether they have disappeared. The caller holds mu.
+func (s *DatabaseScanner) recheckEarlier(d *fsm.Deployment) {
+	for id, scan := range s.scans {
+		if scan.deployment.ID == d.ID && scan.found != "" && !scan.removed {
+			select {
+			case s.queue <- id:
+			default:
+			}
+		}
+	}
+}
+
+// Removing records that the node itself removes a container, and has taken care of its data.
+func (s *DatabaseScanner) Removing(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if scan, known := s.scans[id]; known {
+		scan.removed = true
+		s.scans[id] = scan
+	}
+}
+
 // Run scans the queued containers until ctx is done.
 func (s *DatabaseScanner) Run(ctx context.Context) {
 	for {
@@ -106,7 +136,9 @@ func (s *DatabaseScanner) scan(ctx context.Context, id string) {
 	before, known := s.scans[id]
 	scan := before
 	if err == nil {
-		scan.found, scan.unscanned = trash.DescribePaths(files), ""
+		scan.paths, scan.found, scan.unscanned = files, trash.DescribePaths(files), ""
+	} else if errs.CodeOf(err) == errs.NotFound && scan.found != "" {
+		scan.removed = true
 	} else if scan.unscanned != "" {
 		scan.unscanned, scan.next = inventory.ScanFailed, scan.seen.Add(min(firstScan+scan.seen.Sub(scan.first), maxScanInterval))
 	}
@@ -114,7 +146,10 @@ func (s *DatabaseScanner) scan(ctx context.Context, id string) {
 		s.scans[id] = scan
 	}
 	s.mu.Unlock()
+	if scan.removed && !before.removed && s.Lost != nil {
+		s.Lost(scan.deployment, scan.paths, errors.New("the container was removed outside Kontiki, or Docker's storage has changed"))
+	}
 	if known && (scan.found != before.found || scan.unscanned != before.unscanned) {
-		s.hint(scan.project, "a container was scanned for data outside its volumes")
+		s.hint(scan.deployment.Project, "a container was scanned for data outside its volumes")
 	}
 }

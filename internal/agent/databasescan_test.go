@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/inventory"
 )
@@ -64,8 +66,8 @@ func TestAContainerIsUnscannedUntilAScanSucceeds(t *testing.T) {
 	check(7*time.Hour, "", 0, "pp")
 
 	c.ID = "slow"
-	check(8*time.Hour, inventory.ScanPending, 1, "pp")
-	check(8*time.Hour+scanOverdue, inventory.ScanFailed, 1, "pp")
+	check(8*time.Hour, inventory.ScanPending, 2, "pp") // the earlier container is checked, too
+	check(8*time.Hour+scanOverdue, inventory.ScanFailed, 2, "pp")
 }
 
 func TestAStoppedContainerIsScannedOnce(t *testing.T) {
@@ -96,6 +98,38 @@ func TestTheContainerOfANewDeploymentIsNotScannedAtOnce(t *testing.T) {
 	for queued, uptime := range []time.Duration{0, firstScan} {
 		if _, unscanned := s.Lookup(d, c, c.StartedAt.Std().Add(uptime)); unscanned != "" || len(s.queue) != queued {
 			t.Errorf("after %s, the state is %q, and %d scans are queued", uptime, unscanned, len(s.queue))
+		}
+	}
+}
+
+func TestTheDataOfAVanishedContainerIsReportedOnce(t *testing.T) {
+	missing := errs.New(errs.NotFound, "no such container")
+	for name, c := range map[string]struct {
+		files   []string
+		failure error
+		removed bool
+		want    string
+	}{
+		"vanished":     {[]string{"/a.db"}, missing, false, "/a.db"},
+		"removed":      {[]string{"/a.db"}, missing, true, ""},
+		"without data": {nil, missing, false, ""},
+		"slow engine":  {[]string{"/a.db"}, errors.New("timeout"), false, ""},
+	} {
+		var failure error
+		s := NewDatabaseScanner(func(context.Context, string) ([]string, error) { return c.files, failure }, func(string, string) {}, slog.New(slog.DiscardHandler))
+		lost := ""
+		s.Lost = func(_ *fsm.Deployment, paths []string, _ error) { lost += strings.Join(paths, " ") }
+		for _, id := range []string{"first", "second", "third"} {
+			s.Lookup(&fsm.Deployment{ID: "d", Project: "shop"}, &inventory.Container{ID: id}, time.Unix(1e9, 0))
+			for len(s.queue) > 0 {
+				s.scan(t.Context(), <-s.queue)
+			}
+			if failure = c.failure; c.removed {
+				s.Removing(id)
+			}
+		}
+		if lost != c.want {
+			t.Errorf("%s: lost %q, want %q", name, lost, c.want)
 		}
 	}
 }

@@ -233,6 +233,9 @@ func (a *Agent) keepDataOf(ctx context.Context, d *fsm.Deployment) error {
 // stopApp stops a deployment's container and preserves the data in its image's volumes. d is nil if the deployment is
 // no longer in the state.
 func (a *Agent) stopApp(ctx context.Context, project, deployment string, d *fsm.Deployment, grace time.Duration) error {
+	if err := a.checkHidden(ctx, d); err != nil {
+		return err
+	}
 	if err := a.keepData(ctx, d); err != nil {
 		return err
 	}

@@ -90,8 +90,9 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 	if err := fault.Point("agent.retire.before"); err != nil {
 		return err
 	}
-	a.saveMemory(ctx, d)
-	if err := a.stopApp(ctx, r.Project, r.Deployment, d, a.graceOf(d)); err != nil {
+	stopping, release := a.prepareStop(ctx, d)
+	defer release()
+	if err := a.stopApp(stopping, r.Project, r.Deployment, d, a.graceOf(d)); err != nil {
 		return fmt.Errorf("failed to shut down the old container of deployment %s: %w", r.Deployment, err)
 	}
 	if err := a.releaseFiles(ctx, r.Project, d); err != nil {
@@ -99,20 +100,6 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 	}
 	return fault.Point("agent.retire.after")
 }
-
-// saveMemory precedes the planned stop of a deployment's container. A Redis server saves its data when it stops, but the grace period may be
-// too short for that, and a shell does not pass the signal on. d may be nil.
-func (a *Agent) saveMemory(ctx context.Context, d *fsm.Deployment) {
-	if d == nil || a.cfg.Apps.SaveMemory == nil || !keepsDataInMemory(d) {
-		return
-	}
-	all, _ := a.cfg.Apps.Containers.Containers(ctx, d.Project) // the stop reports an engine that fails
-	if c := best(all, d.Project, d.ID, ""); c != nil && c.Running {
-		a.cfg.Apps.SaveMemory(ctx, d)
-	}
-}
-
-func keepsDataInMemory(w *fsm.Deployment) bool { return w.DatabaseEngine() == fsm.EngineRedis }
 
 // hasEngine reports whether this node has a Docker engine. Without an engine it has no containers or images.
 func (a *Agent) hasEngine() bool {
@@ -216,8 +203,9 @@ func (a *Agent) endApp(ctx context.Context, project, deployment string) error {
 	if !ends {
 		return nil
 	}
-	a.saveMemory(ctx, d)
-	if err := a.stopApp(ctx, project, deployment, d, a.graceOf(d)); err != nil {
+	stopping, release := a.prepareStop(ctx, d)
+	defer release()
+	if err := a.stopApp(stopping, project, deployment, d, a.graceOf(d)); err != nil {
 		return fmt.Errorf("failed to stop the container of deployment %s: %w", deployment, err)
 	}
 	return nil
@@ -258,8 +246,9 @@ func (a *Agent) stopDeleted(ctx context.Context, project string, slots *lock.Sem
 				return err
 			}
 		}
-		a.saveMemory(ctx, order.inMemory[id]) // the volume can be restored from the trash
-		if err := a.cfg.Apps.Containers.StopContainer(ctx, project, id, engine.OwnGrace); err != nil {
+		stopping, release := a.prepareStop(ctx, order.prepared[id]) // the volume can be restored from the trash
+		err := a.cfg.Apps.Containers.StopContainer(stopping, project, id, engine.OwnGrace)
+		if release(); err != nil {
 			return fmt.Errorf("failed to remove the container of deployment %s: %w", id, err)
 		}
 	}

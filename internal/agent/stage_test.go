@@ -33,6 +33,8 @@ type stage struct {
 	checksDir string // Config.ChecksDir
 	// snapshot is Apps.Snapshot.
 	snapshot func(context.Context, *fsm.Deployment) ([]uint64, error)
+	// adjustApps changes the dependencies of the next agent. It may be nil.
+	adjustApps func(*Apps)
 }
 
 // journal collects the agent's log.
@@ -76,6 +78,9 @@ func (s *stage) start() {
 	done := make(chan struct{})
 	apps := s.disk.apps()
 	apps.Jobs, apps.Snapshot = s.jobs, s.snapshot
+	if s.adjustApps != nil {
+		s.adjustApps(&apps)
+	}
 	if s.without {
 		apps.Images, apps.Containers, apps.Output = engine.None{}, engine.None{}, engine.None{}
 	}

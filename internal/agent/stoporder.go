@@ -109,7 +109,7 @@ type stopOrder struct {
 type shutdown struct {
 	services []fsm.Member               // in start order
 	limit    time.Duration              // how long they may take to stop, one after another
-	inMemory map[string]*fsm.Deployment // by ID, the workloads whose memory is saved first
+	prepared map[string]*fsm.Deployment // by ID, the workloads that need prepareStop
 }
 
 // releaseTime is how long a node may take to release the address of a container that it has removed.
@@ -117,7 +117,7 @@ const releaseTime = 5 * time.Second
 
 // note records the services of an active deployment.
 func (o *stopOrder) note(s *fsm.State, d *fsm.Deployment) {
-	sh := shutdown{services: fsm.StartOrder(d.AllServices()), inMemory: map[string]*fsm.Deployment{}}
+	sh := shutdown{services: fsm.StartOrder(d.AllServices()), prepared: map[string]*fsm.Deployment{}}
 	for _, m := range sh.services {
 		for _, id := range m.Children() {
 			if w := s.Deployment(id); w != nil {
@@ -126,8 +126,8 @@ func (o *stopOrder) note(s *fsm.State, d *fsm.Deployment) {
 		}
 	}
 	for _, w := range s.Workloads(d) {
-		if keepsDataInMemory(w) {
-			sh.inMemory[w.ID] = w
+		if needsPreparedStop(w) {
+			sh.prepared[w.ID] = w
 		}
 	}
 	o.mu.Lock()

@@ -140,6 +140,8 @@ type Config struct {
 	SaveOutput func(ctx context.Context, last FinalOutput) error
 	// Trash receives the data that a removed container has outside its volumes. It may be nil.
 	Trash ContainerTrash
+	// OnRemove is called with the ID of a container whose data has been saved, right before it is removed. It may be nil.
+	OnRemove func(container string)
 	// Drain is called before a deployment's running container is stopped. It waits up to limit for the container's
 	// requests to finish, and reports whether they finished. It may be nil.
 	Drain func(ctx context.Context, deployment string, limit time.Duration) (bool, error)

@@ -8,6 +8,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/inventory"
 )
 
 // databaseAlerts returns an alert for each project with a container that has written a database or uploads outside its volumes.
@@ -31,8 +32,8 @@ func (o View) databaseAlerts() (out []api.Alert) {
 			name, target = "service "+d.Service+" of "+name, target+"/"+d.Service
 		}
 		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertDatabaseOutsideVolume, Object: d.Project, Project: d.Project,
-			Message: fmt.Sprintf("%s has data outside its volumes, which it loses when the container is replaced: %s", name, files[id]),
-			Hint: fmt.Sprintf("before you restart, deploy or drain its node, save the data with a dump or with kontiki cp %s:DIRECTORY . Then add a volume, and restore the data into it. "+
+			Message: fmt.Sprintf("%s has data outside its volumes, which it loses when the container is replaced or stopped: %s", name, files[id]),
+			Hint: fmt.Sprintf("before you restart, stop, deploy or drain its node, save the data with a dump or with kontiki cp %s:DIRECTORY . Then add a volume, and restore the data into it. "+
 				"If the data is disposable, %s", target, disposableHint(d))})
 	}
 	return out
@@ -91,7 +92,11 @@ func (o View) lostDataAlerts() (out []api.Alert) {
 				continue
 			}
 			message := fmt.Sprintf("project %s lost data outside its volumes on node %s: %s could not be saved: %s", lost.Project, node, lost.Paths, lost.Error)
-			if lost.Paths == "" {
+			hint := "restore the data from your own copy, and add a volume for it"
+			if lost.Paths == inventory.LostMemory {
+				message = fmt.Sprintf("project %s may have lost the changes since its database's last save on node %s: %s", lost.Project, node, lost.Error)
+				hint = "check the data, and fix the cause before the next stop; with appendonly yes, the server writes each change at once"
+			} else if lost.Paths == "" {
 				message = fmt.Sprintf("project %s may have lost data outside its volumes: node %s removed a container that it could not search for data: %s", lost.Project, node, lost.Error)
 			}
 			if i, found := reported[lost.Project]; found {
@@ -100,7 +105,7 @@ func (o View) lostDataAlerts() (out []api.Alert) {
 			}
 			reported[lost.Project] = len(out)
 			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertContainerDataLost, Object: lost.Project + "/" + node, Project: lost.Project, Message: message,
-				Hint: "restore the data from your own copy, and add a volume for it", OccurredAt: lost.At})
+				Hint: hint, OccurredAt: lost.At})
 		}
 	}
 	return out

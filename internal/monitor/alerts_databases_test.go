@@ -77,6 +77,11 @@ func TestContainerDataLostAlert(t *testing.T) {
 	if len(got) != 1 || !strings.Contains(got[0].Message, "may have lost data") {
 		t.Errorf("without paths, got %+v", got)
 	}
+	unknown.Lost[0].Paths = inventory.LostMemory
+	got = View{State: log.State(), Leader: &api.LeaderStatus{Nodes: map[string]api.NodeSummary{"n1": api.Summarise(unknown)}}}.lostDataAlerts()
+	if len(got) != 1 || !strings.Contains(got[0].Message, "last save on node n1: no space") || !strings.Contains(got[0].Hint, "appendonly") {
+		t.Errorf("for a killed database, got %+v", got)
+	}
 }
 
 func TestDatabaseAlertResolvesOnlyAfterAScan(t *testing.T) {

@@ -50,14 +50,19 @@ func TestDataOutsideVolumesGoesToTheTrash(t *testing.T) {
 			t.Errorf("the entry %+v has %d bytes: %v", e, archive.Len(), err)
 		}
 	}
-	harness.Await(t, "the status to name the entry", time.Minute, func() error {
-		if status := c.CLI(t, n, "status", "notes"); !strings.Contains(status, "saved from a removed container: /notes.db") {
-			return fmt.Errorf("it is %s", status)
-		}
-		return nil
-	})
+	awaitInStatus(t, c, "notes", "saved from a removed container: /notes.db")
 	purgeTrash(t, c)
 	if left := c.OwnedBy(t, "notes", "volume ls"); len(left) > 0 {
 		t.Errorf("the volumes %v are left", left)
 	}
+}
+
+func awaitInStatus(t *testing.T, c *harness.Cluster, project, text string) {
+	t.Helper()
+	harness.Await(t, "the status to say "+text, 2*time.Minute, func() error {
+		if status := c.CLI(t, c.Nodes[0], "status", project); !strings.Contains(status, text) {
+			return fmt.Errorf("it is %s", status)
+		}
+		return nil
+	})
 }

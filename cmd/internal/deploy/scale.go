@@ -77,6 +77,9 @@ func (s *scaleCmd) run(ctx context.Context, project string, args []string) error
 	for _, name := range stop {
 		plan.Changes = append(plan.Changes, api.PlanChange{Action: api.PlanRemove, Kind: api.ChangeService, Name: name, Message: "stop " + serviceOrProject(name, project)})
 	}
+	if len(stop) > 0 {
+		warnOfDataOutsideVolumes(ctx, s.app, c, project)
+	}
 	if err := s.showPlan(plan); err != nil || s.dryRun {
 		return err
 	}

@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	stopPoll   = 200 * time.Millisecond // interval at which stop checks whether the containers have exited
-	quietPolls = 15                     // checks before stop says what it is waiting for
+	stopPoll     = 200 * time.Millisecond // interval at which stop checks whether the containers have exited
+	quietPolls   = 15                     // checks before stop says what it is waiting for
+	alertTimeout = 3 * time.Second
 )
 
 type stopCmd struct {
@@ -50,6 +51,7 @@ You can also name jobs. A stopped job starts no runs until you run "kontiki star
 
 func (s *stopCmd) run(ctx context.Context, c *client.Client, args []string) error {
 	project, services := args[0], args[1:]
+	warnOfDataOutsideVolumes(ctx, s.app, c, project)
 	if err := s.app.ConfirmOnTerminal(s.yes, fmt.Sprintf("Stop %s?", describeServices(project, services))); err != nil {
 		return err
 	}
@@ -58,6 +60,18 @@ func (s *stopCmd) run(ctx context.Context, c *client.Client, args []string) erro
 		return err
 	}
 	return s.finish(ctx, c, p, services)
+}
+
+// warnOfDataOutsideVolumes precedes a stop, which removes the containers.
+func warnOfDataOutsideVolumes(ctx context.Context, a *cli.App, c *client.Client, project string) {
+	ctx, cancel := context.WithTimeout(ctx, alertTimeout)
+	defer cancel()
+	health, _ := c.MonitoringHealth(ctx) // a stop must work without it
+	for _, alert := range health.Alerts {
+		if alert.Project == project && alert.Kind == api.AlertDatabaseOutsideVolume {
+			a.Warn(alert.Message + "; " + alert.Hint)
+		}
+	}
 }
 
 func describeServices(project string, services []string) string {

@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"net/http"
+	"slices"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -113,5 +114,5 @@ func (s *Handlers) PlanServices(c *rest.Call) error {
 }
 
 func operationChanges(state *fsm.State, d *fsm.Deployment, hosts map[string]placement.Host) []api.PlanChange {
-	return append(deploy.OperationChanges(state, d), deploy.DataOutsideVolumes(state, d.Project, state.ReplacedServices(d), hosts)...)
+	return slices.Concat(deploy.OperationChanges(state, d), deploy.DataOutsideVolumes(state, d.Project, state.ReplacedServices(d), hosts), deploy.RemovedReplicaData(state, d, hosts))
 }

@@ -145,6 +145,15 @@ func TestFullDiskIsReported(t *testing.T) {
 	}
 }
 
+func TestAChangedAPIVersionAsksForARestart(t *testing.T) {
+	t.Parallel()
+	for _, response := range []string{"client version 1.41 is too old. Minimum supported API version is 1.44", "client version 1.50 is too new. Maximum supported API version is 1.41"} {
+		if _, err := openAt(t, failingEngine(t, response)).Containers(t.Context()); err == nil || !strings.Contains(err.Error(), "restart Kontiki") {
+			t.Error(err)
+		}
+	}
+}
+
 func TestAnEngineThatIgnoresTheFilter(t *testing.T) {
 	t.Parallel()
 	foreign := []container.Summary{{ID: "foreign", Names: []string{"/kontiki-shop-static-n1-c"}, State: "running",

@@ -68,6 +68,12 @@ func (linuxHost) Signal(containers []string, kill bool) (found int, failed error
 	return found, failed
 }
 
+// HasProcesses reports whether a container has processes on this machine.
+func HasProcesses(container string) (bool, error) {
+	found, err := linuxHost{}.Signal([]string{container}, false)
+	return found > 0, err
+}
+
 // killProcess checks the process again once it holds a pidfd, because its ID may have been reused.
 func killProcess(pid int, containers []string) error {
 	p, err := os.FindProcess(pid)
@@ -89,5 +95,6 @@ const shortID = 12
 
 func inContainer(pid int, containers []string) bool {
 	groups, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cgroup") // fails if the process has exited
-	return err == nil && slices.ContainsFunc(containers, func(id string) bool { return len(id) >= shortID && strings.Contains(string(groups), id) })
+	// Only a zombie can be in a deleted group.
+	return err == nil && !strings.Contains(string(groups), " (deleted)") && slices.ContainsFunc(containers, func(id string) bool { return len(id) >= shortID && strings.Contains(string(groups), id) })
 }

@@ -16,9 +16,26 @@ const (
 	blockingSaveBytes = 256 << 20
 )
 
-// SaveMemory makes a Redis or Valkey workload that is about to be stopped write its changes to its volume.
-func (m *Snapshotter) SaveMemory(ctx context.Context, w *fsm.Deployment) {
-	m.saveMemory(ctx, w, 0)
+// BeforeStop precedes the planned stop of a database. It waits for an import's switch, which a stop would leave half done, and no other
+// switch begins until release is called. It then makes a Redis or Valkey server write its changes to its volume, and returns why that failed.
+func (m *Snapshotter) BeforeStop(ctx context.Context, w *fsm.Deployment) (release func(), unsaved error) {
+	limited, cancel := limitPreparation(ctx)
+	defer cancel()
+	release, err := m.Switches.Shared(limited, w.Project, nil)
+	if err != nil {
+		m.Logger.Warn("stopping a database although an import has not finished its switch", "project", w.Project, "service", w.Service)
+		release = func() {}
+	}
+	return release, m.saveMemory(ctx, w, 0)
+}
+
+// limitPreparation limits a step before a stop or snapshot, because a server that hangs must still be replaced.
+func limitPreparation(ctx context.Context) (context.Context, context.CancelFunc) {
+	timeout := saveTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/4)
+	}
+	return context.WithTimeout(ctx, timeout)
 }
 
 // saveMemories precedes a snapshot of the volumes.
@@ -33,23 +50,18 @@ func (m *Snapshotter) saveMemories(ctx context.Context, project string, volumes 
 	}
 	for _, w := range s.WorkloadsOn(p, m.Node) {
 		if !w.Stopped && slices.ContainsFunc(w.Spec.Container.Volumes, func(v fsm.Volume) bool { return slices.Contains(volumes, v.Name) }) {
-			m.saveMemory(ctx, w, blockingSaveBytes)
+			_ = m.saveMemory(ctx, w, blockingSaveBytes) // it logs a failure, and older data is better than no snapshot
 		}
 	}
 }
 
 // saveMemory does nothing unless w runs Redis or Valkey. With their default settings, these servers keep up to an hour of changes only in
-// memory, which a snapshot lacks and a stop loses if it ends in a kill. A failure is only logged, because older data is better than no
-// snapshot. Attached databases have an append-only file.
-func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, maxBytes int) {
+// memory, which a snapshot lacks and a stop loses if it ends in a kill. Attached databases have an append-only file.
+func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, maxBytes int) error {
 	if w.DatabaseEngine() != fsm.EngineRedis || w.Attached != "" || !w.HasVolumes() {
-		return
+		return nil
 	}
-	timeout := saveTimeout
-	if deadline, ok := ctx.Deadline(); ok { // a server that hangs must still be replaced
-		timeout = min(timeout, time.Until(deadline)/4)
-	}
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	limited, cancel := limitPreparation(ctx)
 	defer cancel()
 	server, err := dump.ServerOf(limited, w, m.Engine, io.Discard, m.Secrets.Env)
 	if err == nil {
@@ -58,4 +70,5 @@ func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, maxByte
 	if err != nil && ctx.Err() == nil {
 		m.Logger.Warn("cannot save the changes that a database has only in memory", "project", w.Project, "service", w.Service, "error", err)
 	}
+	return err
 }

@@ -2,6 +2,7 @@ package trash
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -44,6 +45,11 @@ func (l *Losses) Lost(d *fsm.Deployment, paths []string, cause error) {
 		l.all = map[service]inventory.LostData{}
 	}
 	l.all[key] = lost
+}
+
+// LostMemory records that a database was killed after it had failed to save the changes in its memory.
+func (l *Losses) LostMemory(d *fsm.Deployment, cause error) {
+	l.Lost(d, []string{inventory.LostMemory}, fmt.Errorf("%s was killed at the end of its grace period: %w", d.DisplayName(), cause))
 }
 
 // Recent returns the losses of the last day, the oldest first.

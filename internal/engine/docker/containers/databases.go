@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 
 	"kontiki/errs"
@@ -26,6 +27,11 @@ const sqliteHeader = "SQLite format 3\x00"
 // DatabaseFiles implements engine.Engine.
 func (sv *Supervisor) DatabaseFiles(ctx context.Context, id string) ([]string, error) {
 	data, err := sv.findData(ctx, id, time.Time{})
+	if cerrdefs.IsNotFound(err) {
+		if _, failed := sv.InspectContainer(ctx, id); cerrdefs.IsNotFound(failed) { // otherwise only a file is missing
+			return nil, errs.New(errs.NotFound, "container %s does not exist", id)
+		}
+	}
 	return data.paths(), err
 }
 

@@ -232,6 +232,9 @@ func (sv *Supervisor) stopAndRemove(ctx context.Context, p daemon.Part, id strin
 	if err := sv.saveData(ctx, p, id); err != nil {
 		return err
 	}
+	if sv.Config.OnRemove != nil {
+		sv.Config.OnRemove(id)
+	}
 	return sv.Call(ctx, "remove container "+id, func(ctx context.Context) error {
 		return sv.API.ContainerRemove(ctx, id, container.RemoveOptions{RemoveVolumes: volumes})
 	})

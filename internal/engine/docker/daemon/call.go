@@ -49,8 +49,8 @@ func WrapError(action string, err error) error {
 		return errs.New(errs.DockerTimeout, "failed to %s: %w", action, err).WithHint("check that Docker is working: docker info")
 	case client.IsErrConnectionFailed(err):
 		return errs.New(errs.DockerError, "failed to %s: %w", action, err).WithHint("start Docker: systemctl start docker")
-	case strings.Contains(err.Error(), "is too old. Minimum supported API version"): // the client negotiates its version only once
-		return errs.New(errs.DockerError, "Docker was upgraded and no longer supports the API version in use; restart Kontiki on this node: %w", err)
+	case strings.Contains(err.Error(), "imum supported API version"): // a minimum or maximum; the client negotiates its version only once
+		return errs.New(errs.DockerError, "Docker was upgraded or downgraded, and no longer supports the API version in use; restart Kontiki on this node: %w", err)
 	case strings.Contains(err.Error(), "no space left on device"): // the engine has no error code for a full disk
 		return errs.New(errs.DiskFull, "failed to %s: %w", action, err).WithHint("free disk space in Docker's data directory; to see what uses it: docker system df")
 	}

@@ -1,0 +1,65 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/inventory"
+)
+
+// prepareStop precedes the planned stop of a deployment's container. It returns the context for that stop, and a function to call after it.
+// A Redis server saves its data when it stops, but the grace period may be too short for that, and a shell does not pass the signal on.
+// d may be nil.
+func (a *Agent) prepareStop(ctx context.Context, d *fsm.Deployment) (stopping context.Context, release func()) {
+	if d == nil || a.cfg.Apps.BeforeStop == nil || !needsPreparedStop(d) {
+		return ctx, func() {}
+	}
+	all, _ := a.cfg.Apps.Containers.Containers(ctx, d.Project) // the stop reports an engine that fails
+	if c := best(all, d.Project, d.ID, ""); c == nil || !c.Running {
+		return ctx, func() {}
+	}
+	release, unsaved := a.cfg.Apps.BeforeStop(ctx, d)
+	if unsaved != nil && !d.DataIsDisposable() {
+		ctx = engine.OnKill(ctx, func() { a.cfg.Apps.LostMemory(d, unsaved) })
+	}
+	return ctx, release
+}
+
+// needsPreparedStop reports whether a workload is a database that keeps data in memory, or whose import does not switch atomically.
+func needsPreparedStop(w *fsm.Deployment) bool {
+	return w.DatabaseEngine() == fsm.EngineRedis || w.DatabaseEngine() == fsm.EngineMariaDB
+}
+
+// checkHidden returns an error if a container that must be the only writer of its volumes still runs, although the engine no longer lists it.
+// That happens with live-restore when Docker's image store, storage driver or data root changes. A workload may be nil.
+func (a *Agent) checkHidden(ctx context.Context, workloads ...*fsm.Deployment) error {
+	for _, w := range workloads {
+		if w == nil || a.cfg.Apps.HasProcesses == nil || !w.Spec.Exclusive() {
+			continue
+		}
+		i := slices.IndexFunc(w.Instances, func(i fsm.Instance) bool { return i.Node == a.cfg.Node })
+		if i < 0 {
+			continue
+		}
+		listed, err := a.cfg.Apps.Containers.Containers(ctx, w.Project)
+		if err != nil {
+			return fmt.Errorf("failed to list containers that use the same volumes: %w", err)
+		}
+		for _, id := range slices.Compact([]string{w.Instances[i].Container, w.Instances[i].Run.Container}) {
+			if id == "" || slices.ContainsFunc(listed, func(c inventory.ContainerState) bool { return c.Container == id }) {
+				continue
+			}
+			if running, err := a.cfg.Apps.HasProcesses(id); err != nil {
+				return err
+			} else if running { // the report of a repair has no hint
+				return errs.New(errs.Conflict, "container %.12s still runs and writes to the volumes, but Docker no longer lists it; "+
+					"restore Docker's previous image store, storage driver and data root, or reboot node %s", id, a.cfg.Node)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,83 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+)
+
+func TestAHiddenContainerIsNeitherReplacedNorReportedAsStopped(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		s.run(1, withVolume)
+		var running atomic.Bool
+		running.Store(true)
+		hidden := s.get(1).Instances[0].Container
+		s.adjustApps = func(a *Apps) {
+			a.HasProcesses = func(id string) (bool, error) { return id == hidden && running.Load(), nil }
+		}
+		s.restartWith(func() {})
+		s.wantRunning()
+
+		s.run(2, withVolume)
+		if f := s.failed(2, errs.Conflict); !strings.Contains(f.Message, "Docker no longer lists it") {
+			t.Errorf("the failure is %+v", f)
+		}
+		s.must(fsm.DeploymentCancel{ID: id(2)})
+		pass(time.Minute)
+		s.wantRunning()
+		if s.agent.stopApp(t.Context(), "shop", id(1), s.get(1), 0) == nil {
+			t.Error("the stop has succeeded")
+		}
+
+		running.Store(false)
+		pass(2 * time.Minute)
+		s.wantRunning(1)
+	})
+}
+
+func TestOnlyAKillAfterAFailedSaveIsALoss(t *testing.T) {
+	full := errors.New("no space")
+	for _, c := range []struct {
+		unsaved      error
+		killed, lost bool
+	}{{full, true, true}, {full, false, false}, {nil, true, false}} {
+		onStage(t, nil, func(s *stage) {
+			s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+			var held, lost, stopped atomic.Bool
+			s.adjustApps = func(a *Apps) {
+				a.BeforeStop = func(context.Context, *fsm.Deployment) (func(), error) {
+					held.Store(true)
+					return func() { held.Store(false) }, c.unsaved
+				}
+				a.LostMemory = func(*fsm.Deployment, error) { lost.Store(true) }
+			}
+			s.restartWith(func() {})
+			const redis = "docker.io/library/redis:7"
+			_, image := s.version(1, false)
+			s.disk.set(func() { s.disk.registry[redis] = image })
+			s.create(1, "shop", ofImage(redis), appSpec(withVolume))
+			s.want(1, fsm.StatusActive)
+			s.disk.on(func(ctx context.Context, call string) error {
+				if call == "Containers.StopContainer" && held.Load() {
+					if stopped.Store(true); c.killed {
+						engine.Killed(ctx)
+					}
+				}
+				return nil
+			})
+			s.must(fsm.ProjectStop{Project: "shop"})
+			pass(time.Minute)
+			if !stopped.Load() || held.Load() || lost.Load() != c.lost {
+				t.Errorf("%+v: stopped while prepared: %t, not released: %t, lost: %t", c, stopped.Load(), held.Load(), lost.Load())
+			}
+		})
+	}
+}
