@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/api"
@@ -20,13 +21,19 @@ func (o View) databaseAlerts() (out []api.Alert) {
 	for _, node := range slices.Sorted(maps.Keys(o.Leader.Nodes)) {
 		maps.Copy(files, o.Leader.Nodes[node].DatabaseFiles)
 	}
-	reported := map[string]bool{}
+	reported := map[string]int{} // index in out, by project
 	for _, id := range slices.Sorted(maps.Keys(files)) {
 		d := o.State.Deployment(id)
-		if d == nil || !d.Live() || reported[d.Project] {
+		if d == nil || !d.Live() {
 			continue
 		}
-		reported[d.Project] = true
+		if i, found := reported[d.Project]; found {
+			if other := "service " + d.Service + " "; d.Service != "" && !strings.Contains(out[i].Message, other) {
+				out[i].Message += "; " + other + "has such data too"
+			}
+			continue
+		}
+		reported[d.Project] = len(out)
 		name, target := "project "+d.Project, d.Project
 		if d.Service != "" {
 			name, target = "service "+d.Service+" of "+name, target+"/"+d.Service

@@ -26,6 +26,20 @@ func TestDatabaseOutsideVolumeAlert(t *testing.T) {
 	}
 }
 
+func TestDatabaseAlertNamesEveryService(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "1"), fsmtest.Service("worker", "1"))
+	files := map[string]string{}
+	for _, w := range log.State().ActiveWorkloads(log.State().Project("shop")) {
+		files[w.ID] = "/app/app.db"
+	}
+	got := View{State: log.State(), Leader: &api.LeaderStatus{Nodes: map[string]api.NodeSummary{"n1": {DatabaseFiles: files}}}}.databaseAlerts()
+	if len(got) != 1 || !strings.Contains(got[0].Message, "service web ") || !strings.Contains(got[0].Message, "service worker ") {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestDatabaseAlertDoesNotSuggestLeavingImageVolumes(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
 	log.DeployImage(t, "shop", "n1", fsm.DefaultSpec())

@@ -156,7 +156,7 @@ func TestSQLiteSurvivesRedeployments(t *testing.T) {
 	c.AwaitServing(t, harness.Host("live"), "/?second", "notes: first second")
 
 	harness.Await(t, "the status reports the database", 6*time.Minute, func() error {
-		if status := c.AsDeveloper(t, "status", "old"); !strings.Contains(status, "loses when the container is replaced: /app/db.sqlite3") {
+		if status := c.AsDeveloper(t, "status", "old"); !strings.Contains(status, "loses when the container is replaced or stopped: /app/db.sqlite3") {
 			return errors.New(status)
 		}
 		return nil

@@ -210,7 +210,7 @@ func TestRedisDumpsAndImports(t *testing.T) {
 			s.ask(t, "SET a 1\nHSET h f v\nSET expiring 1 EX 9999\nSELECT 3\nRPUSH l x y\n")
 			for key, maxBytes := range map[string]int{"background": 1, "blocking": 0} {
 				s.ask(t, "SET "+key+" 1")
-				if err := s.SaveRedis(t.Context(), maxBytes); err != nil {
+				if _, err := s.SaveRedis(t.Context(), maxBytes); err != nil {
 					t.Error(err)
 				}
 				s.sh(t, "grep -rq "+key+" .")
@@ -228,6 +228,9 @@ func TestRedisDumpsAndImports(t *testing.T) {
 			wrong := s.withVariables("KONTIKI_REDIS_PASSWORD=wrong", "SECRET=wrong")
 			if wrong.refuses(t, own, "NOAUTH"); wrong.Dump(t.Context(), io.Discard) == nil {
 				t.Error("dumped with a wrong password")
+			}
+			if unsaved, err := wrong.SaveRedis(t.Context(), 0); unsaved || err == nil {
+				t.Errorf("with a wrong password, a save returned %t, %v", unsaved, err)
 			}
 			s.ask(t, "SETRANGE large 8000000 x")
 			large := s.dump(t)

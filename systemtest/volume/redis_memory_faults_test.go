@@ -79,7 +79,7 @@ func TestAKilledRedisThatCannotSaveRaisesAnAlert(t *testing.T) {
 	a := &harness.Application{Cluster: c, Project: "shop", Dir: t.TempDir(), Engines: o.Engines, CA: c.Nodes[0].Data("tls", "ca.crt")}
 	harness.ChangeFiles(t, a.Dir, map[string]string{"compose.yaml": "services: {redis: {image: 'redis:7.4-bookworm', stop_grace_period: 2s, volumes: ['data:/data']}}\nvolumes: {data: {}}"})
 	a.AwaitStatus(t, a.Start(t, "deploy", a.Dir), fsm.StatusActive)
-	a.CLI(t, "exec", "shop/redis", "--", "sh", "-c", "redis-cli set a 1 && rm -f /data/dump.rdb && mkdir /data/dump.rdb")
+	a.CLI(t, "exec", "shop", "--", "sh", "-c", "redis-cli set a 1 && rm -f /data/dump.rdb && mkdir /data/dump.rdb")
 	a.CLI(t, "stop", "shop")
 	awaitInStatus(t, c, "shop", "may have lost the changes since its database's last save")
 }

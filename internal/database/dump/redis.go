@@ -39,9 +39,11 @@ func (r redis) activate(ctx context.Context) error {
 }
 
 // SaveRedis makes a Redis or Valkey server write its dump file, if it has save points, unsaved changes and no append-only file. Its
-// clients wait meanwhile, unless the server uses more than maxBytes of memory and that is not 0.
-func (s Server) SaveRedis(ctx context.Context, maxBytes int) error {
-	return s.run(ctx, step{name: "save", args: []string{strconv.Itoa(maxBytes)}, what: "write the current data to disk"})
+// clients wait meanwhile, unless the server uses more than maxBytes of memory and that is not 0. After an error, unsaved reports
+// whether the server is known to depend on that file; it is false if the client cannot connect.
+func (s Server) SaveRedis(ctx context.Context, maxBytes int) (unsaved bool, err error) {
+	out, err := s.query(ctx, step{name: "save", args: []string{strconv.Itoa(maxBytes)}, what: "write the current data to disk"})
+	return err != nil && out != "", err
 }
 
 var (

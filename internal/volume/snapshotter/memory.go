@@ -56,7 +56,8 @@ func (m *Snapshotter) saveMemories(ctx context.Context, project string, volumes 
 }
 
 // saveMemory does nothing unless w runs Redis or Valkey. With their default settings, these servers keep up to an hour of changes only in
-// memory, which a snapshot lacks and a stop loses if it ends in a kill. Attached databases have an append-only file.
+// memory, which a snapshot lacks and a stop loses if it ends in a kill. Attached databases have an append-only file. It logs every
+// failure, but returns only that of a server that is known to need the save.
 func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, maxBytes int) error {
 	if w.DatabaseEngine() != fsm.EngineRedis || w.Attached != "" || !w.HasVolumes() {
 		return nil
@@ -64,11 +65,15 @@ func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, maxByte
 	limited, cancel := limitPreparation(ctx)
 	defer cancel()
 	server, err := dump.ServerOf(limited, w, m.Engine, io.Discard, m.Secrets.Env)
+	unsaved := false
 	if err == nil {
-		err = server.SaveRedis(limited, maxBytes)
+		unsaved, err = server.SaveRedis(limited, maxBytes)
 	}
 	if err != nil && ctx.Err() == nil {
 		m.Logger.Warn("cannot save the changes that a database has only in memory", "project", w.Project, "service", w.Service, "error", err)
+	}
+	if !unsaved {
+		return nil
 	}
 	return err
 }

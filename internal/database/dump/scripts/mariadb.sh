@@ -184,7 +184,15 @@ repair_defaults() {
 		FROM information_schema.columns WHERE table_schema = database() AND column_default LIKE '%val(\`kontiki_import\`.%';") && apply "$statements"
 }
 
-count_staged() { sql -e "SELECT count(*) FROM information_schema.tables WHERE table_schema = 'kontiki_import' AND table_type <> 'VIEW'"; }
+count_tables() {
+	sql -e "SELECT table_schema, count(*) FROM information_schema.tables WHERE table_schema IN ('kontiki_import', 'kontiki_replaced') AND table_type <> 'VIEW' GROUP BY 1 ORDER BY 1"
+}
+
+# renamed follows a failed exchange, because the client can fail after the server has renamed the tables.
+renamed() {
+	after=$(count_tables) || fail "The previous tables may be in the database kontiki_replaced."
+	[ "$after" != "$before" ]
+}
 
 # switch requires the SQL in the variables exchange, create_new, revert and create_old. Writes are refused meanwhile, because
 # the tables have no triggers.
@@ -199,8 +207,8 @@ switch() {
 	disconnect "BINARY db = BINARY $(literal "$live")"
 	finished='DROP TABLE kontiki_replaced.kontiki_switching;'
 	apply 'CREATE TABLE kontiki_replaced.kontiki_switching (unused int);'
-	staged=$(count_staged)
-	if apply "$exchange" || [ "$(count_staged)" -lt "$staged" ]; then # the client can fail after the server has renamed the tables
+	before=$(count_tables)
+	if apply "$exchange" || renamed; then
 		if repair_defaults && apply "$create_new"; then
 			apply "$finished"
 			return

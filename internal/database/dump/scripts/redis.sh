@@ -118,9 +118,10 @@ has_room() {
 	[ $(($2 * 1024)) -gt "$1" ] && { [ -z "$5" ] || [ $(($3 * $5)) -gt "$1" ]; } && { [ "$limit" = max ] || [ "$limit" -gt $(($1 * 5 / 2)) ]; }
 }
 
-# step_save <limit for save>
+# step_save <limit for save>. It prints a line if the server needs the save.
 step_save() {
 	[ "$(info persistence aof_enabled)" = 0 ] && has_save_points || return 0
+	echo needed
 	await_idle # a save that is running lacks the latest changes
 	[ "$(info persistence rdb_changes_since_last_save)" != 0 ] || return 0
 	save "$1" || fail "there is too little memory or disk space for a background save; set appendonly yes"
