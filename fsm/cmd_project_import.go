@@ -24,8 +24,8 @@ type ProjectImport struct {
 	Backup string `cbor:"backup,omitempty"`
 	// StoppedJobs names the jobs that were stopped individually.
 	StoppedJobs []string `cbor:"stopped_jobs,omitempty" level:"9"`
-	// Env replaces the deployments' Spec.Env if it is not nil; see Compact.
-	Env *ImportedEnv `cbor:"env,omitempty" level:"9"`
+	// Specs replaces the deployments' specs if it is not nil; see Compact.
+	Specs *ImportedSpecs `cbor:"specs,omitempty" level:"9"`
 }
 
 // Kind implements Body.
@@ -327,8 +327,11 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 		d.Origin = Origin{Scaled: old.Scaled, Environment: old.Environment, Requested: old.Requested, SetBy: old.SetBy, ClusterWide: old.ClusterWide, VariableUse: old.VariableUse}
 		d.Progress = Progress{Status: StatusActive, Phase: PhaseActive, PhaseProgress: PhaseActive.Progress(), PhaseUpdatedAt: t.now, Attempt: 1}
 		d.Artifact, d.Stopped, d.Connections = old.Artifact, old.Stopped, old.Connections
-		if t.has(feature.PrivateImports) && old.PhaseMetadata[MetadataPrivateImage] != "" {
+		if t.has(feature.PrivateImages) && old.PhaseMetadata[MetadataPrivateImage] != "" {
 			d.PhaseMetadata = map[string]string{MetadataPrivateImage: "true"}
+		}
+		if t.has(feature.ImportedOrigins) { // otherwise the next deployment takes the settings for those of the project file
+			d.Inherits = old.Inherits
 		}
 		d.Tasks.Imported = t.has(feature.CompletedWork) && !old.OneShot && len(old.Spec.Container.Release) > 0 && old.Tasks.Done >= t.state().TaskCount(&old)
 		if t.has(feature.UnmanagedImport) && old.HasUnmanagedData() { // see UnmanagedDataNodes

@@ -290,11 +290,57 @@ func TestAnImportedImageStaysPrivate(t *testing.T) {
 	}
 }
 
-func TestProjectImportRejectsInconsistentVariables(t *testing.T) {
+func TestProjectImportRejectsInconsistentSpecs(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
 	l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
 	b := l.exportAndDelete()
-	for _, b.Env = range []*fsm.ImportedEnv{{}, {Indexes: [][]int{{-1}}}, {Names: []string{"A"}, Indexes: [][]int{{0}}}} {
+	one, first := make([]fsm.Spec, 1), []int{0}
+	for _, b.Specs = range []*fsm.ImportedSpecs{{}, {Of: first}, {Of: first, Specs: one}, {Of: first, Specs: one, Variables: [][]int{{-1}}},
+		{Of: first, Specs: one, Variables: [][]int{first}, Names: []string{"A"}}} {
 		l.refuse(errs.BadCommand, b)
+	}
+}
+
+func TestAnImportedDeploymentRemembersThatItInherits(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	b := l.exportAndDelete()
+	b.Deployments[0].Inherits = fsm.NewID()
+	if l.Must(t, b); l.State().ActiveOf(l.project()).Inherits == "" {
+		t.Error("the import has dropped the origin")
+	}
+}
+
+func TestAVolumeIsRecoveredIfManySnapshotsOfOthersFollowItsLast(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	b, snapshots := l.exportAndDelete(), catalogOf(slices.Repeat([]fsm.Time{2000}, 250)...)
+	for i := range snapshots.Snapshots[1:] {
+		snapshots.Snapshots[i+1].Volumes = []string{"other"}
+	}
+	snapshots.BackupAt = 1000
+	parts := snapshots.Split()
+	b.Snapshots, b.Data = &parts[0], []fsm.KeptVolumes{{Digest: "sha256:" + strings.Repeat("b", 64), Size: 1, Names: []string{"data"}, From: "n1", Holder: "n2"}}
+	l.Must(t, b)
+	for _, part := range parts[1:] {
+		l.Must(t, part)
+	}
+	if next, recovers := l.State().NextRecovery(l.project()); !recovers || next.Snapshot != 1 || len(l.State().VolumeSnapshots("db")) != 250 {
+		t.Errorf("the recovery is %+v, and the project is %+v", next, l.project())
+	}
+}
+
+func TestSplitLimitsTheSizeOfImports(t *testing.T) {
+	b, total := catalogOf(make([]fsm.Time, 100)...), 0
+	for i := range b.Snapshots {
+		b.Snapshots[i].Volumes = []string{strings.Repeat("v", 12_000)}
+	}
+	for _, part := range b.Split() {
+		if total += len(part.Snapshots); len(fsm.NewCommand(part, "test").Encode()) > 256<<10 {
+			t.Errorf("a command with %d snapshots is too large", len(part.Snapshots))
+		}
+	}
+	if total != len(b.Snapshots) {
+		t.Errorf("the commands have %d snapshots", total)
 	}
 }

@@ -43,14 +43,39 @@ type ArchivedBase struct {
 // Kind implements Body.
 func (SnapshotsImport) Kind() Kind { return "snapshot.import" }
 
-// importBatch is the number of snapshots that fit in one command.
-const importBatch = 100
+// A command is full once it has this many snapshots, or bytes of them.
+const (
+	importBatch      = 100
+	importBatchBytes = 128 << 10
+)
 
-// Split returns commands of limited size that together have the effect of b. The first has the newest snapshots.
+// Split returns commands of limited size that together have the effect of b. The first has the newest snapshots. Only that one
+// is compared with a backup's data, so it also has the newest snapshot of each volume on each node.
 func (b SnapshotsImport) Split() (out []SnapshotsImport) {
-	for rest := b.Snapshots; len(out) == 0 || len(rest) > 0; {
-		n, part := max(len(rest)-importBatch, 0), b
-		rest, part.Snapshots, part.More = rest[:n], rest[n:], n > 0
+	var newest, rest []int // indexes, newest first
+	seen := map[[2]string]bool{}
+	for i, v := range slices.Backward(b.Snapshots) {
+		before := len(seen)
+		for _, name := range v.Volumes {
+			if !slices.Contains(v.Discarded, name) {
+				seen[[2]string{name, v.Node}] = true
+			}
+		}
+		if len(seen) > before {
+			newest = append(newest, i)
+		} else {
+			rest = append(rest, i)
+		}
+	}
+	for chosen := newest; len(out) == 0 || len(rest) > 0; chosen = nil {
+		for size := 0; len(rest) > 0 && len(chosen) < importBatch && size < importBatchBytes; rest = rest[1:] {
+			chosen, size = append(chosen, rest[0]), size+len(encode(b.Snapshots[rest[0]]))
+		}
+		part := b
+		part.Snapshots, part.More = nil, len(rest) > 0
+		for _, i := range slices.Sorted(slices.Values(chosen)) {
+			part.Snapshots = append(part.Snapshots, b.Snapshots[i])
+		}
 		if len(out) > 0 {
 			part.Expired, part.BackupAt, part.Archived, part.Generated = nil, 0, nil, nil
 		}

@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 	"strings"
+
+	"kontiki/internal/base/feature"
 )
 
 // SourceType is the kind of source that a deployment is built from.
@@ -128,6 +130,17 @@ const MetadataPrivateImage = "image_private"
 // HasPrivateImage reports whether d has an image that was built for a project or pulled with a credential.
 func (d *Deployment) HasPrivateImage() bool {
 	return d.Artifact != nil && d.Artifact.Image != nil && (d.Source.Image == nil || d.Source.Image.Credential != "" || d.PhaseMetadata[MetadataPrivateImage] != "")
+}
+
+// inheritPrivateImage marks a deployment that reuses the artifact of a marked one, which may be pruned first. It is called in each
+// phase, because a replica starts before the first one has pulled its image.
+func (t *tx) inheritPrivateImage(d *Deployment) {
+	if d.RollbackOf == "" || d.Source.Image == nil || !t.has(feature.PrivateImages) {
+		return
+	}
+	if of := t.state().Deployment(d.RollbackOf); of != nil && of.PhaseMetadata[MetadataPrivateImage] != "" {
+		d.PhaseMetadata = merge(d.PhaseMetadata, map[string]string{MetadataPrivateImage: "true"})
+	}
 }
 
 // RunsOn reports whether a node of the given platform can run the image. It returns true if either platform is unknown.

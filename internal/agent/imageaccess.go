@@ -38,7 +38,7 @@ func usersOf(s *fsm.State, by *fsm.Deployment, img engine.Image) (u imageUsers) 
 		u.own = u.own || grants(d, by)
 		u.built = u.built || built
 		u.private = u.private || private
-		// Ignore rollbacks, because they do not inherit the metadata that marks an image as private.
+		// Ignore rollbacks, because below level 9 they do not inherit the metadata that marks an image as private.
 		u.shared = u.shared || !private && d.RollbackOf == ""
 		if ref := d.Artifact.Image.Reference; ref != "" {
 			u.references = append(u.references, ref)

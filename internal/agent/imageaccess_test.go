@@ -140,6 +140,11 @@ func TestAReusedPrivateImageStaysPrivate(t *testing.T) {
 		if d := s.want(2, fsm.StatusActive); d.PhaseMetadata[fsm.MetadataPrivateImage] == "" {
 			t.Errorf("metadata of %s: %v", ref.ID, d.PhaseMetadata)
 		}
+		s.must(fsm.ProjectRestart{ID: id(3), Project: "shop"})
+		s.must(fsm.DeploymentStart{ID: id(3), Builder: "n1", Targets: []string{"n1"}})
+		if !s.want(3, fsm.StatusActive).HasPrivateImage() {
+			t.Error("a restart has dropped the mark")
+		}
 	})
 }
 

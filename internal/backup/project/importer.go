@@ -39,7 +39,7 @@ type Importer struct {
 }
 
 const (
-	maxDefinition = 16 << 20 // bytes
+	maxDefinition = 128 << 20 // bytes; each of up to 256 replicas has its own copy of the variables
 	// removalTimeout is how long an import waits for the nodes to remove a project that was just deleted.
 	removalTimeout = 2 * time.Minute
 )
@@ -78,7 +78,7 @@ func readHead(in *tar.Reader) (c contents, b fsm.ProjectImport, err error) {
 	if err != nil {
 		return c, b, invalid(err)
 	}
-	b.ID, b.Blobs, b.Data, b.Snapshots, b.Env = fsm.NewID(), nil, nil, nil, nil
+	b.ID, b.Blobs, b.Data, b.Snapshots, b.Specs = fsm.NewID(), nil, nil, nil, nil
 	b.Backup = fmt.Sprintf("the backup of cluster %s created at %s", errs.Clip(c.Cluster), time.UnixMilli(int64(c.BackupAt)).UTC().Format(time.RFC3339Nano))
 	return c, b, nil
 }

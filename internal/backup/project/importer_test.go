@@ -40,6 +40,7 @@ func TestAnImportHasEachVariableOnce(t *testing.T) {
 		own, err := sealer.SealSecret(t.Context(), "env/OWN", s.Name)
 		must(t, err)
 		s.Spec.Env = map[string]fsm.Sealed{"SHARED": shared, "OWN": own}
+		s.Spec.Replicas, s.Spec.Network.Private, s.Spec.Container.Command = 3, true, []string{strings.Repeat("c", 2000)}
 		services = append(services, s)
 	}
 	source.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), services...)
@@ -49,11 +50,11 @@ func TestAnImportHasEachVariableOnce(t *testing.T) {
 	size, err := restore(t, backUp(t, source, keys, nil), &Importer{State: target.State, Secrets: sealer}, target)
 	must(t, err)
 	workloads := target.State().ActiveWorkloads(target.State().Project("shop"))
-	if size > 2*len(large) || len(workloads) != len(services) {
+	if size > 50_000 || len(workloads) != 3*len(services) {
 		t.Errorf("a command of %d bytes has created %d services", size, len(workloads))
 	}
 	for _, w := range workloads {
-		if env, err := sealer.Env(t.Context(), w.Spec.Env); err != nil || env["SHARED"] != large || env["OWN"] != w.Service {
+		if env, err := sealer.Env(t.Context(), w.Spec.Env); err != nil || env["SHARED"] != large || env["OWN"] != w.Service || len(w.Spec.Container.Command) != 1 {
 			t.Errorf("%s has OWN=%s and %d bytes in SHARED: %v", w.Service, env["OWN"], len(env["SHARED"]), err)
 		}
 	}

@@ -28,7 +28,7 @@ type catalog struct {
 	Generated map[string]string `json:"generated,omitempty"`
 }
 
-const maxCatalog = 16 << 20 // bytes
+const maxCatalog = 256 << 20 // bytes, enough for about 400,000 snapshots of one project
 
 func catalogCipher(key []byte) (cipher.AEAD, error) {
 	block, err := aes.NewCipher(key)
