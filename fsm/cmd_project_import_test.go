@@ -344,3 +344,31 @@ func TestSplitLimitsTheSizeOfImports(t *testing.T) {
 		t.Errorf("the commands have %d snapshots", total)
 	}
 }
+
+func TestTheFirstPartOfAnImportHasTheNewestSnapshotByTime(t *testing.T) {
+	b := catalogOf(slices.Repeat([]fsm.Time{1000}, 250)...)
+	b.Snapshots[1].CreatedAt, b.Snapshots[0].Discarded = 2000, []string{"data"}
+	if first := b.Split()[0]; first.Snapshots[0].Number != 2 || !first.Marked {
+		t.Errorf("the first part begins with snapshot %d, and is marked: %t", first.Snapshots[0].Number, first.Marked)
+	}
+}
+
+func TestARenumberedImportKeepsTheOrderOfANode(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.SnapshotCreate{Project: "db"})
+	l.finish(0, "")
+	var times []fsm.Time
+	for i := range fsm.Time(150) {
+		times = append(times, 1000+i)
+	}
+	b := catalogOf(times...)
+	for i := range b.Snapshots {
+		b.Snapshots[i].Node, b.Snapshots[i].Volumes = "n2", []string{"other"}
+	}
+	for _, part := range b.Split() {
+		l.Must(t, part)
+	}
+	if v := l.State().ChooseSnapshot(fsm.SnapshotQuery{Project: "db", Volumes: []string{"other"}, Node: "n2"}).Snapshot; v == nil || v.CreatedAt != times[149] {
+		t.Errorf("got %+v", v)
+	}
+}

@@ -30,6 +30,8 @@ type SnapshotsImport struct {
 	BackupAt Time `cbor:"backup_at,omitzero"`
 	// Archived says how far the WAL in S3 leads from the newest bases. A base that will be rolled forward counts as that recent.
 	Archived []ArchivedBase `cbor:"archived,omitempty" level:"9,optional"`
+	// Marked is set if a snapshot in any part of the import has discarded volumes, so that the catalog records its lineage.
+	Marked bool `cbor:"marked,omitempty" level:"9,optional"`
 	// Generated has the project's variables that GeneratedVariable recognizes. Those that the project lacks are added.
 	Generated map[string]Sealed `cbor:"generated,omitempty" level:"9,optional"`
 }
@@ -53,15 +55,18 @@ const (
 // is compared with a backup's data, so it also has the newest snapshot of each volume on each node.
 func (b SnapshotsImport) Split() (out []SnapshotsImport) {
 	var newest, rest []int // indexes, newest first
-	seen := map[[2]string]bool{}
+	latest := map[[2]string]Time{}
 	for i, v := range slices.Backward(b.Snapshots) {
-		before := len(seen)
+		b.Marked = b.Marked || len(v.Discarded) > 0
+		first := false
 		for _, name := range v.Volumes {
-			if !slices.Contains(v.Discarded, name) {
-				seen[[2]string{name, v.Node}] = true
+			key := [2]string{name, v.Node}
+			// A renumbered snapshot, or one from an earlier catalog, is out of order.
+			if at, seen := latest[key]; (!seen || v.Instant() > at) && !slices.Contains(v.Discarded, name) {
+				latest[key], first = v.Instant(), true
 			}
 		}
-		if len(seen) > before {
+		if first {
 			newest = append(newest, i)
 		} else {
 			rest = append(rest, i)

@@ -59,6 +59,8 @@ func (s *State) ChooseSnapshot(q SnapshotQuery) (c SnapshotChoice) {
 	p, snapshots := s.Project(q.Project), s.VolumeSnapshots(q.Project)
 	if q.Node == "" { // an import renumbers snapshots whose numbers were used again
 		sortByInstant(snapshots, q.Now)
+	} else {
+		sortRenumbered(snapshots)
 	}
 	for _, v := range slices.Backward(snapshots) {
 		if v.Status != SnapshotComplete || q.Node != "" && v.Node != q.Node && !p.descendsFrom(v, q.Node, q.Volumes...) || !containsAny(v.Volumes, q.Volumes) {
@@ -91,6 +93,26 @@ func sortByInstant(snapshots []*VolumeSnapshot, now Time) {
 		instants[v.Number] = next
 	}
 	slices.SortStableFunc(snapshots, func(a, b *VolumeSnapshot) int { return cmp.Compare(instants[a.Number], instants[b.Number]) })
+}
+
+// sortRenumbered sorts the snapshots of each directory in S3 that has renumbered ones by time, and leaves all others in place. A large
+// import adds its oldest snapshots last, so they can get the highest numbers.
+func sortRenumbered(snapshots []*VolumeSnapshot) {
+	var dirs []string
+	for _, v := range snapshots {
+		if v.Renumbered && v.S3 != "" {
+			dirs = with(dirs, v.S3)
+		}
+	}
+	for _, dir := range dirs {
+		sorted := slices.DeleteFunc(slices.Clone(snapshots), func(v *VolumeSnapshot) bool { return v.S3 != dir })
+		slices.SortStableFunc(sorted, func(a, b *VolumeSnapshot) int { return cmp.Compare(a.Instant(), b.Instant()) })
+		for i, v := range snapshots {
+			if v.S3 == dir {
+				snapshots[i], sorted = sorted[0], sorted[1:]
+			}
+		}
+	}
 }
 
 // descendsFrom reports whether a node's data of all the volumes descends from v, which is another node's snapshot.
@@ -267,7 +289,7 @@ func (t *tx) importLineage(b SnapshotsImport, current bool) {
 	if !t.has(feature.Lineage) {
 		return
 	}
-	marked := slices.ContainsFunc(b.Snapshots, func(v VolumeSnapshot) bool { return len(v.Discarded) > 0 })
+	marked := b.Marked || slices.ContainsFunc(b.Snapshots, func(v VolumeSnapshot) bool { return len(v.Discarded) > 0 })
 	existing := map[string]*VolumeSnapshot{}
 	for _, v := range t.state().VolumeSnapshots(b.Project) {
 		existing[t.snapshotIdentity(v)] = v

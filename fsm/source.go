@@ -138,8 +138,11 @@ func (t *tx) inheritPrivateImage(d *Deployment) {
 	if d.RollbackOf == "" || d.Source.Image == nil || !t.has(feature.PrivateImages) {
 		return
 	}
-	if of := t.state().Deployment(d.RollbackOf); of != nil && of.PhaseMetadata[MetadataPrivateImage] != "" {
-		d.PhaseMetadata = merge(d.PhaseMetadata, map[string]string{MetadataPrivateImage: "true"})
+	for of := t.state().Deployment(d.RollbackOf); of != nil; of = t.state().Deployment(of.RollbackOf) {
+		if of.PhaseMetadata[MetadataPrivateImage] != "" {
+			d.PhaseMetadata = merge(d.PhaseMetadata, map[string]string{MetadataPrivateImage: "true"})
+			return
+		}
 	}
 }
 

@@ -11,6 +11,9 @@ import (
 // image or waits for its turn. The leader does not repair them, because it cannot tell how far the step has got.
 func (a *Agent) sweepDisplaced(ctx context.Context, s *fsm.State) {
 	for w := range s.DeploymentsIn(fsm.StatusRunning) {
+		if !w.Spec.Exclusive() { // it displaces nothing, and the check below reads all running deployments
+			continue
+		}
 		if d := s.ActiveFor(w); d != nil && a.awaitsReplacement(s, d) {
 			a.keepRunning(ctx, d, a.exitedUntouched)
 		}

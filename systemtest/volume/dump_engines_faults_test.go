@@ -286,6 +286,11 @@ func TestARedisThatRefusesToReplicateIsDumped(t *testing.T) {
 		}
 		s.want(t, "GET a\nGET "+key, "1 1")
 	}
+	s.sh(t, "redis-cli config set lua-time-limit 1; redis-cli eval 'while true do end' 0 >/dev/null 2>&1 &")
+	s.await(t, "redis-cli ping | grep BUSY")
+	if unsaved, err := s.SaveRedis(t.Context(), 0); !unsaved {
+		t.Errorf("a busy server is not reported as unsaved: %v", err)
+	}
 }
 
 func TestMariaDBBesideOtherDatabases(t *testing.T) {

@@ -3,6 +3,7 @@ package dump
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -40,10 +41,10 @@ func (r redis) activate(ctx context.Context) error {
 
 // SaveRedis makes a Redis or Valkey server write its dump file, if it has save points, unsaved changes and no append-only file. Its
 // clients wait meanwhile, unless the server uses more than maxBytes of memory and that is not 0. After an error, unsaved reports
-// whether the server is known to depend on that file; it is false if the client cannot connect.
+// whether the server depends on that file, or hangs; it is false if the client cannot connect.
 func (s Server) SaveRedis(ctx context.Context, maxBytes int) (unsaved bool, err error) {
 	out, err := s.query(ctx, step{name: "save", args: []string{strconv.Itoa(maxBytes)}, what: "write the current data to disk"})
-	return err != nil && out != "", err
+	return err != nil && (out != "" || errors.Is(ctx.Err(), context.DeadlineExceeded) || strings.Contains(err.Error(), "BUSY")), err
 }
 
 var (

@@ -57,7 +57,7 @@ func (m *Snapshotter) saveMemories(ctx context.Context, project string, volumes 
 
 // saveMemory does nothing unless w runs Redis or Valkey. With their default settings, these servers keep up to an hour of changes only in
 // memory, which a snapshot lacks and a stop loses if it ends in a kill. Attached databases have an append-only file. It logs every
-// failure, but returns only that of a server that is known to need the save.
+// failure, but returns only that of a server that needs the save or hangs.
 func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, maxBytes int) error {
 	if w.DatabaseEngine() != fsm.EngineRedis || w.Attached != "" || !w.HasVolumes() {
 		return nil
