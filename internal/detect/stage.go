@@ -303,7 +303,9 @@ func (p *project) scriptsOf(stage Stage) (text string) {
 		}
 	}
 	for _, name := range names[:min(len(names), 5)] {
-		text += p.read(cmp.Or(p.glob(name, "*/"+name)...)) + "\n"
+		if file := cmp.Or(p.glob(name, "*/"+name)...); !slices.Contains(p.head(file, 512), 0) { // not a compiled program
+			text += p.read(file) + "\n"
+		}
 	}
 	return text
 }

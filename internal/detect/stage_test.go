@@ -113,6 +113,7 @@ func TestDockerfileOmissionsAreReported(t *testing.T) {
 		"generated secret":        {image + "ENTRYPOINT /start.sh", secret + files("docker/start.sh", "export JWT_SECRET=$(uuidgen)"), ""},
 		"required variable":       {image + "ENV A_SECRET=a OLD_B_KEY=b", files("app.js", "open(process.env.A_SECRET)\nsign(process.env.B_KEY)"), "without a default: B_KEY;"},
 		"variable of a script":    {image + "ENTRYPOINT /start.sh", files("app.js", "open(process.env.B_KEY)", "start.sh", "export B_KEY=$(uuidgen)"), ""},
+		"variable of a program":   {image + "ENTRYPOINT /start", files("app.js", "open(process.env.B_KEY)", "start", "\x7fELF\x00 B_KEY "), "without a default: B_KEY;"},
 		"variable of a site":      {"FROM nginx\nCMD nginx", files("app.js", "fetch(process.env.API_URL)"), ""},
 		"remote storage":          {image + "ENV STORAGE_DRIVER=s3", data, ""},
 		"archive in the image":    {"FROM debian/eol:buster\nRUN apt-get update\n" + image, "", ""},
