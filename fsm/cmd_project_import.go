@@ -58,7 +58,7 @@ func (s *State) ExportProject(name string) (b ProjectImport, err error) {
 		c := *d
 		c.Spec, c.History = d.Keeping().Spec, History{}
 		if s.imageIsPrivate(d) { // the deployments that say so are not exported
-			c.PhaseMetadata = map[string]string{MetadataPrivateImage: "true"}
+			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataPrivateImage: "true"})
 		}
 		b.Deployments = append(b.Deployments, c)
 	}
