@@ -60,7 +60,7 @@ type Containers interface {
 	// image is absent.
 	ExpectedContainer(ctx context.Context, d *fsm.Deployment) (inventory.ContainerOrder, error)
 	// ListOwned lists all objects in the engine that this node owns, whether needed or not. An image is listed once for
-	// each project that has tagged it.
+	// each project that has tagged it, and may be omitted if the images cannot be searched.
 	ListOwned(ctx context.Context) ([]inventory.Zombie, error)
 	// RemoveZombie removes an orphaned container or build leftover listed by ListOwned. It returns errs.Conflict if
 	// this node no longer owns the object. A missing object is not an error.

@@ -1,12 +1,17 @@
 package docker
 
 import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/image"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -65,5 +70,28 @@ func TestSystemRemainsAndTheirRemoval(t *testing.T) {
 	}
 	if got, err := e.ListOwned(t.Context()); err != nil || slices.ContainsFunc(got, func(x inventory.Zombie) bool { return x.Kind != inventory.ZombieImage }) {
 		t.Errorf("there still is %+v, %v", got, err)
+	}
+}
+
+func TestASlowImageSearchIsNotAnEngineFailure(t *testing.T) {
+	ctx, timeOut := context.WithCancel(t.Context())
+	defer timeOut()
+	var e *Engine
+	e = openAt(t, newEngine(t, "1.41", func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case strings.HasSuffix(r.URL.Path, "/containers/json"):
+			_, _ = io.WriteString(w, "[]")
+		case strings.HasSuffix(r.URL.Path, "/images/json"):
+			tags := []string{e.AppTag("shop", fsm.NewID()), e.AppTag("shop", fsm.NewID())}
+			_ = json.NewEncoder(w).Encode([]image.Summary{{ID: "sha256:new", Created: 2, RepoTags: tags}, {ID: "sha256:old", Created: 1, RepoTags: tags}})
+		case strings.Contains(r.URL.Path, "sha256:new"):
+			timeOut()
+			<-r.Context().Done()
+		default:
+			_, _ = io.WriteString(w, `{"Id": "sha256:old"}`)
+		}
+	}))
+	if got, err := e.ListOwned(ctx); err != nil || len(got) != 1 || got[0].ID != "sha256:old" || ctx.Err() == nil {
+		t.Errorf("got %+v, %v, want the older image", got, err)
 	}
 }

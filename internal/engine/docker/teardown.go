@@ -124,7 +124,7 @@ func (e *Engine) takeDownNetwork(ctx context.Context, which []inventory.Belongin
 
 // ListOwned lists this node's objects in the engine: containers by their labels, images by their deployment tags (once
 // per project), and unused build leftovers. The caller must compare them with the cluster state to find out which of
-// them are orphans.
+// them are orphans. Images may be omitted: inspecting thousands can exceed the caller's timeout on a working engine.
 func (e *Engine) ListOwned(ctx context.Context) ([]inventory.Zombie, error) {
 	var out []inventory.Zombie
 	for _, kind := range []struct {
@@ -142,7 +142,8 @@ func (e *Engine) ListOwned(ctx context.Context) ([]inventory.Zombie, error) {
 	for _, more := range []func(context.Context) ([]inventory.Zombie, error){e.TaggedImages, e.BuildLeftovers} {
 		found, err := more(ctx)
 		if err != nil {
-			return nil, err
+			e.Config.Logger.Warn("cannot finish the search for orphaned images", "error", err)
+			return append(out, found...), nil
 		}
 		out = append(out, found...)
 	}

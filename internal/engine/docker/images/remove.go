@@ -1,6 +1,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -200,12 +201,13 @@ func (st *Store) RemoveImage(ctx context.Context, name string) error {
 	return fault.Point("docker.untag.after")
 }
 
-// TaggedImages returns the images that are tagged for this cluster's deployments.
+// TaggedImages returns the images that are tagged for this cluster's deployments. After an error, it returns those found so far.
 func (st *Store) TaggedImages(ctx context.Context) ([]inventory.Zombie, error) {
 	images, err := st.projectImages(ctx, "*")
 	if err != nil {
 		return nil, err
 	}
+	slices.SortFunc(images, func(a, b image.Summary) int { return cmp.Compare(a.Created, b.Created) }) // orphans tend to be old
 	var out []inventory.Zombie
 	for _, img := range images {
 		if len(img.RepoTags) == 1 && len(img.RepoDigests) == 0 && img.Labels[daemon.LabelCluster] != st.Config.ClusterID {
@@ -228,7 +230,7 @@ func (st *Store) TaggedImages(ctx context.Context) ([]inventory.Zombie, error) {
 			continue
 		}
 		if err != nil {
-			return nil, err
+			return out, err
 		}
 		for _, project := range slices.Compact(projects) {
 			out = append(out, inventory.Zombie{Kind: inventory.ZombieImage, ID: img.ID, Project: project, Also: known[1:]})
