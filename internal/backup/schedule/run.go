@@ -99,7 +99,12 @@ func (s *Schedule) execute(ctx context.Context, b *fsm.Backup) {
 	if err := fault.Point("backup.report.before"); err != nil {
 		return
 	}
-	if err := s.commit(ctx, report); err != nil && ctx.Err() == nil && errs.CodeOf(err) != errs.StaleReport {
+	if err = s.commit(ctx, report); errs.CodeOf(err) == errs.TooLarge {
+		log.Warn("the backup has too many volumes to compare their sizes with the previous backup's")
+		report.Content = nil
+		err = s.commit(ctx, report)
+	}
+	if err != nil && ctx.Err() == nil && errs.CodeOf(err) != errs.StaleReport {
 		log.Warn("failed to record the result of the backup", "error", err)
 	}
 }

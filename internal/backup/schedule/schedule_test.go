@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -32,6 +33,15 @@ type rig struct {
 	fail  map[string]error  // by node
 
 	deleted string // the ID of a backup that the bucket has lost
+	content *fsm.BackupContent
+}
+
+// propose has the size limit of a real cluster.
+func (r *rig) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
+	if len(cmd.Encode()) > 1<<20 {
+		return fsm.Result{}, errs.New(errs.TooLarge, "the change is too large to replicate")
+	}
+	return r.Propose(ctx, cmd)
 }
 
 func newRig(t *testing.T, change func(*fsm.Settings)) *rig {
@@ -56,7 +66,7 @@ func (r *rig) settings(t *testing.T, change func(*fsm.Settings)) {
 
 // node runs a node until the returned function is called, which simulates a crash.
 func (r *rig) node(t *testing.T, id string, leads bool) (kill func()) {
-	s := schedule.New(schedule.Config{Node: id, Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: r.Changed, Propose: r.Propose, ReadBarrier: func(context.Context) error { return nil },
+	s := schedule.New(schedule.Config{Node: id, Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: r.Changed, Propose: r.propose, ReadBarrier: func(context.Context) error { return nil },
 		Create: func(_ context.Context, b *fsm.Backup, alive func(int64), final func() error) (schedule.Created, error) {
 			alive(5)
 			if err := final(); err != nil {
@@ -68,7 +78,7 @@ func (r *rig) node(t *testing.T, id string, leads bool) (kill func()) {
 				return schedule.Created{}, err
 			}
 			r.files[b.Name] = id
-			return schedule.Created{Size: 10, Digest: digest}, nil
+			return schedule.Created{Size: 10, Digest: digest, Content: r.content}, nil
 		},
 		Missing: func(_ context.Context, b *fsm.Backup) bool { return b.ID == r.deleted },
 		Remove: func(_ context.Context, b *fsm.Backup) error {
@@ -365,4 +375,12 @@ func TestANewSnapshotLocationGetsOneBackup(t *testing.T) {
 	if r.Must(t, fsm.SnapshotsDisown{}); schedule.Plan(r.State(), fsm.Now(), never) == nil {
 		t.Error("no backup records the new generation")
 	}
+}
+
+func TestABackupOfVeryManyVolumesCompletes(t *testing.T) {
+	r := newRig(t, nil)
+	r.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	r.content = &fsm.BackupContent{Volumes: slices.Repeat([]fsm.BackupVolume{{Project: strings.Repeat("p", 60), Name: strings.Repeat("v", 60)}}, 10_000)}
+	r.node(t, "n1", true)
+	r.await(t, "the backup", func(s *fsm.State) bool { return s.LastBackup() != nil })
 }

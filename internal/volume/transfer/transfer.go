@@ -52,6 +52,10 @@ func (t *Volumes) Serve(mux *http.ServeMux) {
 // headerVolumes is the HTTP trailer that lists the volumes in a response.
 const headerVolumes = "Kontiki-Volumes"
 
+// maxTrailer is the longest value of a trailer that net/http reads. It takes many services to exceed it, and their backup takes
+// the names from the archive.
+const maxTrailer = 4096 - len(headerVolumes+": \r\n\r\n")
+
 const (
 	// writeTimeout is how long a reader of volume data may stall.
 	writeTimeout = 30 * time.Second
@@ -59,8 +63,8 @@ const (
 	progressInterval = time.Minute
 )
 
-// Open opens a project's volume data on any node. names is valid once r has been read to the end. progress is
-// called, possibly in another goroutine, while the node prepares the data.
+// Open opens a project's volume data on any node. names is valid once r has been read to the end, and empty beyond maxTrailer.
+// progress is called, possibly in another goroutine, while the node prepares the data.
 func (t *Volumes) Open(ctx context.Context, node, project string, progress func()) (r io.ReadCloser, names func() []string, err error) {
 	if node != t.Node {
 		if t.Replica.State().Node(node) == nil {
@@ -161,7 +165,9 @@ func (t *Volumes) serveVolumes(w http.ResponseWriter, r *http.Request) {
 		t.Logger.Warn("failed to read volume data", "project", r.PathValue("project"), "error", err)
 		panic(http.ErrAbortHandler) // ending the response normally would make partial data look complete
 	}
-	w.Header().Set(headerVolumes, strings.Join(names, " "))
+	if list := strings.Join(names, " "); len(list) <= maxTrailer {
+		w.Header().Set(headerVolumes, list)
+	}
 }
 
 // deadlineWriter extends the write deadline before each write, so that a stalled reader times out.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -51,6 +52,9 @@ func TestAnotherNodeReportsProgressAndErrors(t *testing.T) {
 			return nil, errs.New(errs.Timeout, "the pause was too long")
 		}
 		_, err := io.WriteString(w, "archive")
+		if length, _ := strconv.Atoi(project); length > 0 {
+			return []string{strings.Repeat("v", length)}, err
+		}
 		return []string{"data"}, err
 	}}).Serve(mux)
 	server := httptest.NewTLSServer(mux)
@@ -68,6 +72,16 @@ func TestAnotherNodeReportsProgressAndErrors(t *testing.T) {
 	}
 	if _, _, err := v.Open(t.Context(), "n1", "busy", func() {}); errs.CodeOf(err) != errs.Timeout {
 		t.Errorf("got %v, want the node's error", err)
+	}
+	for length, listed := range map[int]int{maxTrailer: 1, maxTrailer + 1: 0} {
+		r, names, err := v.Open(t.Context(), "n1", strconv.Itoa(length), func() {})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		if b, err := io.ReadAll(r); err != nil || string(b) != "archive" || len(names()) != listed {
+			t.Errorf("with %d bytes of names: got %q and %d names: %v", length, b, len(names()), err)
+		}
 	}
 }
 
