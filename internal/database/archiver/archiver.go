@@ -70,6 +70,8 @@ func (a *Archiver) Settings(group string) (map[string]string, error) {
 	}
 	if group == "" {
 		group = fmt.Sprint(st.Ino, st.Ctim.Nano())
+	} else if err := renewChangeTime(version, st); err != nil { // its own archive will lack the group's WAL and timelines
+		return nil, fmt.Errorf("failed to end the server's own WAL archive: %w", err)
 	}
 	archive := fmt.Sprintf("%.8x", sha256.Sum256([]byte(group)))
 	if err := errors.Join(os.MkdirAll(a.Spool.Dir, 0o700), chown(a.Spool.Dir, st), a.removeOverlays()); err != nil {
@@ -81,6 +83,15 @@ func (a *Archiver) Settings(group string) (map[string]string, error) {
 	// Standbys archive too, because a primary may fail before it has archived its last segments.
 	return map[string]string{"archive_mode": "always", "archive_library": "", "archive_command": a.Spool.ArchiveCommand(a.Program, archive),
 		"archive_timeout": "60"}, nil // in case Run fails
+}
+
+// renewChangeTime durably changes a file's ctime, and nothing else.
+func renewChangeTime(path string, st unix.Stat_t) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Chmod(fs.FileMode(st.Mode).Perm()), f.Sync(), f.Close())
 }
 
 // chown sets a file's owner to that of the data, if this process runs as root.
