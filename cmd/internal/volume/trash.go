@@ -137,6 +137,15 @@ func lastDeletion(entries []api.TrashEntry) (last, earlier []api.TrashEntry) {
 	return last, earlier
 }
 
+// onlyStale returns the stale entries of the deleted volumes that have no other entry, because their own node had left the cluster.
+func onlyStale(entries []api.TrashEntry) []api.TrashEntry {
+	stale := func(e api.TrashEntry) bool { return strings.HasPrefix(e.Reason, fsm.TrashedStale) }
+	return slices.DeleteFunc(slices.Clone(entries), func(e api.TrashEntry) bool {
+		return !stale(e) || e.Purging || !e.ProjectDeleted ||
+			slices.ContainsFunc(entries, func(o api.TrashEntry) bool { return o.Name == e.Name && o.ProjectIndex == e.ProjectIndex && !stale(o) })
+	})
+}
+
 // trashVariables splits the names of the entries' variables into those that a restore adds to env, and those that env has.
 func trashVariables(entries []api.TrashEntry, env map[string]fsm.Sealed) (restored, kept []string) {
 	var names []string
@@ -160,6 +169,10 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		return err
 	}
 	if len(args) == 0 {
+		for _, e := range onlyStale(entries) {
+			t.app.Notice("warning: this does not restore volume %s, because the trash has only stale copies of it, such as a standby's. To use the one on node %s, run: kontiki volume trash restore %s",
+				e.Name, e.Node, e.ID)
+		}
 		var earlier []api.TrashEntry
 		if entries, earlier = lastDeletion(entries); len(earlier) > 0 {
 			t.app.Notice("warning: the project was deleted more than once, and this restores the last deletion. To restore the data that was deleted %s, or before, give the IDs from: kontiki volume trash list %s",
