@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -59,9 +60,14 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 	}
 	if chosen := s.VolumeSnapshot(p.Name, source.Snapshot); chosen != nil && !source.Backup {
 		db := p.VolumeWriters[r.Name]
-		if conflict := chosen.WrittenBy[r.Name].ConflictWith(db); conflict != "" && db.Declared && s.VolumeInUse(p.Name, r.Name) {
+		switch conflict := chosen.WrittenBy[r.Name].ConflictWith(db); {
+		case conflict == "" || !s.VolumeInUse(p.Name, r.Name):
+		case db.Declared:
 			out = append(out, "volume "+r.Name+": "+conflict+". It is restored only while the database is stopped (kontiki stop "+p.Name+
 				"). Then deploy the database with the image that wrote the data")
+		default:
+			out = append(out, "volume "+r.Name+": "+conflict+". To use the data, "+
+				cmp.Or(s.RecoverySteps(p, r), "select its image with kontiki db update "+p.Name+" --image once the volume is restored"))
 		}
 	}
 	v := s.LatestSnapshotAnywhere(p.Name, r.Name, r.Node)

@@ -290,13 +290,20 @@ func (s *State) checkRestorable(project, volume string, w VolumeWriter, elsewher
 	}
 }
 
-// checkRecoverable returns an error if a database of the project's source would start on the snapshot's data, and cannot safely open it.
-// A restored deployment can be older than its data.
+// checkRecoverable returns an error if a database would start on the snapshot's data, and cannot safely open it. A restored deployment
+// can be older than its data. An attached Redis is exempt: it rejects such data, and kontiki db update then corrects its image.
 func (s *State) checkRecoverable(v *VolumeSnapshot, volumes []string) error {
 	for _, name := range volumes {
-		if db, err := s.checkWriter(v.Project, name, v.WrittenBy[name]); err != nil && db.Attached == "" {
+		w := v.WrittenBy[name]
+		switch db, err := s.checkWriter(v.Project, name, w); {
+		case err == nil:
+		case db.Attached == "":
 			return err.WithField("image").WithHint("run `kontiki stop %s`, wait until `kontiki volume list %[1]s` shows that the restore has finished, "+
-				"and deploy the database with %s", v.Project, v.WrittenBy[name].describe())
+				"and deploy the database with %s", v.Project, w.describe())
+		case db.Attached != EngineRedis:
+			steps := errs.From(s.checkRestorable(v.Project, name, w, "restore with --into <other-project>")).Hint
+			return err.WithField("image").WithHint("run `kontiki stop %s`, and %s. The restore command is: kontiki volume restore %[1]s --snapshot %[3]d --volume %s",
+				v.Project, steps, v.Number, name)
 		}
 	}
 	return nil

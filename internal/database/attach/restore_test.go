@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/database/attach"
@@ -190,5 +191,36 @@ func TestAnAddedDatabaseDoesNotGetTheDataOfAComposeService(t *testing.T) {
 		if b.WrittenBy.Declared = true; errs.CodeOf(b.Check(s.State())) != want {
 			t.Errorf("%s: got %v", engine, b.Check(s.State()))
 		}
+	}
+}
+
+func TestARecoveryDoesNotStartAnAddedDatabaseOnAnotherImagesData(t *testing.T) {
+	for image, waits := range map[string]bool{"postgres:17.9-bookworm": false, "postgres:17-trixie": true, "postgres:18-bookworm": true} {
+		s := newShop(t)
+		s.deploy()
+		s.add(attach.Options{Image: "postgres:17-bookworm"})
+		b, err := s.State().ExportProject("shop")
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.Snapshots = &fsm.SnapshotsImport{Project: "shop", Key: fsm.Sealed{Key: "k1", Box: []byte("box")}, Last: 1, Recover: true, Snapshots: []fsm.VolumeSnapshot{{
+			Number: 1, Node: "n1", Volumes: []string{"db-data"}, Trigger: fsm.SnapshotManual, CreatedAt: 2000, Root: "sha256:" + strings.Repeat("a", 64), S3: "s3://bucket/shop",
+			WrittenBy: map[string]fsm.VolumeWriter{"db-data": {Engine: fsm.EnginePostgres, Image: image}}}}}
+		b.ID, s = fsm.NewID(), newShop(t)
+		s.Must(t, b)
+		warnings := strings.Join(api.ImportedProjectOf(s.State(), s.State().Project("shop")).Warnings, "\n")
+		if strings.Contains(warnings, "--image "+image) != waits || strings.Contains(warnings, "kontiki volume restore shop --snapshot 1 --volume db-data") != waits {
+			t.Errorf("%s: the warnings are %q", image, warnings)
+		}
+		recovery := fsm.RecoveryStart{ID: fsm.NewID(), Project: "shop", Volume: "db-data", Node: "n1"}
+		if !waits {
+			s.Must(t, recovery)
+			continue
+		}
+		s.requireRefused(recovery, errs.Conflict, "kontiki db remove shop db")
+		s.Must(t, fsm.ProjectStop{Project: "shop"})
+		s.remove("db")
+		s.add(attach.Options{Image: image})
+		s.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1, Volume: "db-data"})
 	}
 }
