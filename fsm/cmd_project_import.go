@@ -60,6 +60,9 @@ func (s *State) ExportProject(name string) (b ProjectImport, err error) {
 		if s.imageIsPrivate(d) { // the deployments that say so are not exported
 			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataPrivateImage: "true"})
 		}
+		if generated := s.RecordedGenerated(d); generated != "" {
+			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataGenerated: generated})
+		}
 		b.Deployments = append(b.Deployments, c)
 	}
 	for j := range s.JobsOf(name) {
@@ -332,6 +335,9 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 		}
 		if t.has(feature.ImportedOrigins) { // otherwise the next deployment takes the settings for those of the project file
 			d.Inherits = old.Inherits
+			if generated := old.PhaseMetadata[MetadataGenerated]; generated != "" {
+				d.PhaseMetadata = merge(d.PhaseMetadata, map[string]string{MetadataGenerated: generated})
+			}
 		}
 		d.Tasks.Imported = t.has(feature.CompletedWork) && !old.OneShot && len(old.Spec.Container.Release) > 0 && old.Tasks.Done >= t.state().TaskCount(&old)
 		if t.has(feature.UnmanagedImport) && old.HasUnmanagedData() { // see UnmanagedDataNodes

@@ -123,6 +123,20 @@ func (r *ImageRef) Is(name string) bool {
 		len(name) == begin && strings.HasPrefix(r.ID, name))
 }
 
+// MetadataGenerated is the key of the phase metadata that says whether a single container's Dockerfile was generated: "true" or "false".
+// Earlier versions did not record it.
+const MetadataGenerated = "generated"
+
+// RecordedGenerated returns the MetadataGenerated of d, or else of the deployment whose image it reuses. It returns "" if there is none.
+func (s *State) RecordedGenerated(d *Deployment) string {
+	for ; d != nil; d = s.Deployment(d.RollbackOf) {
+		if value := d.PhaseMetadata[MetadataGenerated]; value == "true" || value == "false" { // it is masked if a secret equals it
+			return value
+		}
+	}
+	return ""
+}
+
 // MetadataPrivateImage is the key in Deployment.PhaseMetadata that marks a deployment that uses a private image without naming a
 // credential. The mark keeps the image private after the deployment that built or pulled the image is pruned.
 const MetadataPrivateImage = "image_private"

@@ -91,7 +91,7 @@ func (st *step) buildSource(ctx context.Context, archive Blob) (fsm.StepReport, 
 		return fsm.StepReport{}, err
 	}
 	if found.Kind == fsm.ArtifactImage {
-		report.Metadata[MetadataGenerated] = fmt.Sprint(found.Generated != nil)
+		report.Metadata[fsm.MetadataGenerated] = fmt.Sprint(found.Generated != nil)
 	}
 	if found.WatchDigest != "" {
 		report.Metadata[fsm.MetadataWatch] = found.WatchDigest

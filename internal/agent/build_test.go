@@ -209,7 +209,7 @@ func TestABuildRecordsWhetherItIsGenerated(t *testing.T) {
 			s.must(fsm.DeploymentCreate{ID: id(1), Project: "shop", Create: true, Spec: appSpec(), Source: ofGit()})
 			s.must(fsm.DeploymentStart{ID: id(1), Builder: "n1", Targets: []string{"n1"}})
 			pass(time.Second)
-			if got := s.want(1, fsm.StatusActive).PhaseMetadata[MetadataGenerated]; got != want {
+			if got := s.want(1, fsm.StatusActive).PhaseMetadata[fsm.MetadataGenerated]; got != want {
 				t.Errorf("got %q, want %s", got, want)
 			}
 		})

@@ -9,10 +9,6 @@ import (
 	"kontiki/internal/engine"
 )
 
-// MetadataGenerated is the key of the phase metadata that says whether a single container's Dockerfile was generated: "true" or "false".
-// Earlier versions did not record it.
-const MetadataGenerated = "generated"
-
 // Generated is a build with a Dockerfile that was generated from the source.
 type Generated struct {
 	// Configure replaces the Dockerfile, the context and the secrets of a build. b.Secrets must hold the deployment's variables.

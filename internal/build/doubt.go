@@ -4,11 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"strconv"
 
 	"kontiki/api"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/config/compose"
 	"kontiki/internal/detect"
 	"kontiki/internal/source"
@@ -43,12 +41,8 @@ func (a application) wasGenerated() (generated, known bool) {
 	if d.ServiceNames() != nil || !d.IsImage() || d.Source.Type == fsm.SourceImage {
 		return d.Source.Type != fsm.SourceImage, true
 	}
-	for ; d != nil; d = a.state().Deployment(d.RollbackOf) {
-		if generated, err := strconv.ParseBool(d.PhaseMetadata[agent.MetadataGenerated]); err == nil { // it is masked if a secret equals it
-			return generated, true
-		}
-	}
-	return false, false
+	recorded := a.state().RecordedGenerated(d)
+	return recorded == "true", recorded != ""
 }
 
 func (a application) files(ctx context.Context) source.Files {

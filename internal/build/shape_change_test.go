@@ -10,7 +10,6 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
-	"kontiki/internal/agent"
 )
 
 func railsTree(more map[string]string) map[string]string {
@@ -20,7 +19,7 @@ func railsTree(more map[string]string) map[string]string {
 	return tree
 }
 
-// deployBuilt deploys a single container that is built from source. generated is its agent.MetadataGenerated, if any.
+// deployBuilt deploys a single container that is built from source. generated is its fsm.MetadataGenerated, if any.
 func deployBuilt(t *testing.T, log *fsmtest.Log, spec fsm.Spec, generated string, imageVolumes ...string) {
 	t.Helper()
 	id := fsm.NewID()
@@ -28,7 +27,7 @@ func deployBuilt(t *testing.T, log *fsmtest.Log, spec fsm.Spec, generated string
 		Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("1", 64), Size: 5, Format: "tar"}})
 	log.Run(t, id, "n1", func(_ *fsm.Deployment, r *fsm.StepReport) {
 		if r.Artifact != nil {
-			r.Artifact.Image.Declares, r.Metadata = fsm.Declared(imageVolumes), map[string]string{agent.MetadataGenerated: generated}
+			r.Artifact.Image.Declares, r.Metadata = fsm.Declared(imageVolumes), map[string]string{fsm.MetadataGenerated: generated}
 		}
 	})
 }

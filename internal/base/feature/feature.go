@@ -102,7 +102,7 @@ const (
 	RemovedLeases      Feature = 9 // a failover or restore of a removed node's volume waits for its lease
 	ResumingReplicas   Feature = 9 // a replica's volume stays current until the replica has started again after a move
 	PrivateImages      Feature = 9 // a private image stays private through rollbacks, operations and the restore of its project
-	ImportedOrigins    Feature = 9 // a restored deployment remembers that it inherited its settings
+	ImportedOrigins    Feature = 9 // a restored deployment remembers that it inherited its settings, and whether its build was generated
 	CompactImports     Feature = 9 // the import of a project has each variable once, and one spec for all replicas of a service
 	Machines           Feature = 9 // each node's machine is recorded, so that a copy of the cluster starts a new generation in S3
 )
