@@ -36,7 +36,8 @@ func TestRestartStopAndStartButtons(t *testing.T) {
 			check(t, action, http.StatusForbidden, res, body)
 		}
 	}
-	wantText(t, page, c.text(t, deployer, page), "Restart web? Its containers are replaced without downtime.", "Restart db? Containers with volumes stop")
+	wantText(t, page, c.text(t, deployer, page), "Restart web? Its containers are replaced without downtime.", "Restart db? Containers with volumes stop",
+		"files outside them are deleted")
 
 	res, body := c.submit(t, deployer, page, page+"/restart", url.Values{"service": {"web"}})
 	wantRedirect(t, "restart", res, body, page)
