@@ -203,12 +203,21 @@ func (l *loader) noteProductionFile() {
 	if len(l.Files) == 0 {
 		report = l.warn
 	}
+	for _, name := range l.productionFiles() {
+		report(origin{file: name}, "the file is not used. To apply it, pass -f %s -f %s, or only the second option if the file is complete", first, name)
+	}
+}
+
+// productionFiles returns the unused files for production that are beside the first compose file.
+func (l *loader) productionFiles() (names []string) {
+	first := l.app.Files[0]
 	for _, infix := range []string{".prod", ".production", "-prod", "-production"} {
 		name := strings.TrimSuffix(first, path.Ext(first)) + infix + path.Ext(first)
 		if _, err := fs.Stat(l.tree, name); err == nil && !slices.Contains(l.app.Files, name) {
-			report(origin{file: name}, "the file is not used. To apply it, pass -f %s -f %s, or only the second option if the file is complete", first, name)
+			names = append(names, name)
 		}
 	}
+	return names
 }
 
 // warnOfLocalImage points out an image that the source's instructions build by hand. A name with a slash may also be published.

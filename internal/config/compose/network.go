@@ -30,8 +30,18 @@ var (
 )
 
 func (s *service) isDatastore() bool {
+	return datastoreImage.MatchString(s.imageName())
+}
+
+// isConsole reports whether the service runs a well-known web interface for administering a database.
+func (s *service) isConsole() bool {
+	return slices.Contains([]string{"adminer", "phpmyadmin", "pgadmin4", "pgweb", "mongo-express", "redis-commander", "redisinsight"}, s.imageName())
+}
+
+// imageName returns the last element of the image's repository.
+func (s *service) imageName() string {
 	name, _, _ := strings.Cut(path.Base(strings.Split(s.in.Image, "@")[0]), ":")
-	return datastoreImage.MatchString(name)
+	return name
 }
 
 // network sets the networks that the service joins, and its names in them.

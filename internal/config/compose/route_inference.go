@@ -22,7 +22,7 @@ func (c *converter) inferRoute(at origin) {
 		}
 	}
 	candidates := slices.DeleteFunc(slices.Clone(all), func(e endpoint) bool { return e.loopback || e.service.spec.Network.Internal() })
-	if on80 := slices.DeleteFunc(slices.Clone(candidates), func(e endpoint) bool { return !e.on80 }); len(on80) > 0 {
+	if on80 := slices.DeleteFunc(slices.Clone(candidates), func(e endpoint) bool { return !e.on80 || e.service.isConsole() }); len(on80) > 0 {
 		candidates = on80
 	}
 	live := slices.IndexFunc(all, func(e endpoint) bool { return e.String() == c.Live.Route })
@@ -49,12 +49,16 @@ func (c *converter) inferRoute(at origin) {
 		for _, e := range all[:min(len(all), 5)] {
 			reasons = append(reasons, e.String()+" "+e.privacy())
 		}
+		hint := routeHint
+		if unused := c.productionFiles(); unused != nil && len(c.Files) == 0 {
+			hint += ". To deploy the file for production instead, pass -f " + unused[0]
+		}
 		c.routeRequired = true
-		c.fail(at, routeHint, "cannot determine which port serves the project's URL, because all candidates are private: %s", strings.Join(reasons, "; "))
+		c.fail(at, hint, "cannot determine which port serves the project's URL, because all candidates are private: %s", strings.Join(reasons, "; "))
 	}
 }
 
-// privacy returns why the file does not mean the port to be public, or "".
+// privacy returns why the port is not meant to be public, or "".
 func (e endpoint) privacy() string {
 	switch {
 	case e.service.spec.Network.Internal():
@@ -63,6 +67,8 @@ func (e endpoint) privacy() string {
 		return "is bound to a specific host IP"
 	case e.exposed && !e.service.isEntryPoint():
 		return "is exposed only to other services"
+	case e.service.isConsole():
+		return "is a database console"
 	}
 	return ""
 }

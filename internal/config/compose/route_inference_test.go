@@ -1,10 +1,12 @@
 package compose
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 	"testing"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -42,6 +44,21 @@ func TestPrivatePortsAreNotInferred(t *testing.T) {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}
+}
+
+func TestDatabaseConsoleIsNotInferred(t *testing.T) {
+	const services = "services:\n  db: {image: postgres}\n  admin: {image: 'dpage/pgadmin4:8', ports: ['80:80']}\n"
+	source := files{"compose.yaml": services, "compose.prod.yaml": ""}
+	_, err := Load(source.tree(), Options{})
+	contains(t, fmt.Sprint(err), "admin:80 is a database console")
+	contains(t, errs.From(err).Hint, "pass -f compose.prod.yaml")
+
+	_, err = Load(files{"compose.yaml": services + "  web: {image: a, ports: ['3000:3000']}"}.tree(), Options{})
+	contains(t, fmt.Sprint(err), "the candidates are: admin:80, web:3000")
+
+	live := mustLoad(t, source, Options{Live: fsm.Shape{Route: "admin:80"}})
+	contains(t, strings.Join(live.Warnings, "\n"), "admin:80 stays public")
+	mustLoad(t, source, Options{ComposeOptions: fsm.ComposeOptions{Route: "admin"}})
 }
 
 func TestPortsOfInternalServicesAreNotPublished(t *testing.T) {
