@@ -97,13 +97,16 @@ func (p *project) nodeVersion(root *project) string {
 		requests = append(requests, in.versionFile(".nvmrc"), in.versionFile(".node-version"), in.toolVersion("nodejs|node"),
 			request{manifest.Volta["node"], "volta in package.json"}, request{manifest.Engines["node"], "engines in package.json"})
 	}
-	manifest, lock := decode[packageJSON](p, "package.json"), root.first("package-lock.json", "pnpm-lock.yaml")
+	known, manifest, lock := nodeVersions, decode[packageJSON](p, "package.json"), root.first("package-lock.json", "pnpm-lock.yaml")
 	// Only ranges with an upper limit matter. Those that end before Node.js 18 are stale.
 	limits := findAll(`(?:^\s+"node": "|engines: \{node: '?)((?:[^"'>,}\n]*\|\| *)?[\^~]?(?:18|2\d)[\d.x]*|[^"',}\n|]*<=? ?(?:19|2\d)[\d.x]*)["',}]`, root.read(lock))
 	if major := numbers(find(`(\d+)`, manifest.version("node-sass")))[0]; major > 0 { // it compiles only for the versions of its time
 		lock, limits = "package.json", []string{"<=" + strconv.Itoa(min(max(2*major+2, 14), 20))}
 	}
-	version := p.lockedVersion("Node.js", nodeVersions, lock, limits, requests...)
+	if limit := nodeSassLimit(root.read("yarn.lock")); limit != "" && !manifest.uses("node-sass") {
+		known, lock, limits = append(slices.Clip(known), "12", "10"), "yarn.lock", []string{limit}
+	}
+	version := p.lockedVersion("Node.js", known, lock, limits, requests...)
 	p.node = numbers(version)[0]
 	p.lacksNpmCI = resolveVersion("<8.12 || 9 || 10 <10.3", []string{version}) == version
 	if major := find(`^[\^~]?([1-8])\.`, manifest.version("better-sqlite3")); major != "" && p.node >= 24 && p.settings.Image == "" {
@@ -111,6 +114,22 @@ func (p *project) nodeVersion(root *project) string {
 	}
 	p.allowWebpack4(manifest)
 	return version
+}
+
+// nodeSassLimit returns the versions of Node.js that have a binary of the node-sass 4 in a yarn.lock, or "". Webpacker depends on it.
+func nodeSassLimit(lock string) string {
+	if !strings.Contains(lock, "node-sass@") || find(`^  (optionalDependencies):\n(?:    .*\n)*?    node-sass `, lock) != "" {
+		return ""
+	}
+	switch find(`^"?node-sass@.*\n  version:? "?4\.(\d+)`, lock) {
+	case "":
+		return ""
+	case "14":
+		return "<=14"
+	case "12", "13":
+		return "<=12"
+	}
+	return "<=10"
 }
 
 // nodeVariant returns the tag's suffix for Debian 13 if a dependency's binary requires glibc 2.38, or "". Exact versions may lack

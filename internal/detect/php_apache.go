@@ -35,6 +35,10 @@ func (p *project) apacheSetup(root, source string) string {
 		site = append(site, "FallbackResource /index.php")
 	}
 	site = append(site, "</Directory>", `RedirectMatch 404 /\.(?!well-known/)`)
+	// On a host that serves the project's root, links may include the directory. Unlike an alias, a rewrite keeps the rules for the file's own URL.
+	if name := regexp.QuoteMeta(root); root != "." && find(`^[ \t]*(RewriteRule) +\S+ +/?`+name+`/`, p.read(".htaccess")) != "" && !p.hasDir(path.Join(root, root)) {
+		site = append(site, "RewriteEngine On", "RewriteCond "+dir+"/$1 -f", "RewriteRule ^/"+name+"/(.+) /$1 [PT]")
+	}
 	if root == "." {
 		private += "|" + projectFiles
 		site = append(site, "RedirectMatch 404 "+projectDirectories)

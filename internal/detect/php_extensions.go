@@ -51,7 +51,7 @@ var packageExtensions = map[string]string{
 	"laravel/framework": "pdo_mysql pdo_pgsql", "illuminate/database": "pdo_mysql pdo_pgsql", "doctrine/orm": "pdo_mysql pdo_pgsql", "doctrine/dbal": "pdo_mysql pdo_pgsql",
 	"cakephp/cakephp": "intl pdo_mysql pdo_pgsql", "codeigniter4/framework": "intl mysqli", "yiisoft/yii2": "intl pdo_mysql", "drupal/core-recommended": "gd pdo_mysql",
 	"roots/wordpress": "gd mysqli", "filament/filament": "intl zip", "phpoffice/phpspreadsheet": "gd zip", "maatwebsite/excel": "gd zip", "intervention/image": "gd",
-	"laravel/horizon": "pcntl redis",
+	"laravel/horizon": "pcntl redis", "dompdf/dompdf": "gd", "barryvdh/laravel-dompdf": "gd",
 }
 
 // builtInExtensions are those of the official image.

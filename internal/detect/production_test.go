@@ -248,3 +248,43 @@ func TestRailsAssetScriptsRun(t *testing.T) {
 		"committed": {rails + files("app/assets/builds/a.js", ""), []string{silent}},
 	})
 }
+
+func TestLinksMayIncludeTheDocumentRoot(t *testing.T) {
+	const rule = "'RewriteCond /app/public/$1 -f' 'RewriteRule ^/public/(.+) /$1 [PT]'"
+	shared := files("public/index.php", "", ".htaccess", "RewriteRule ^(.*)$ public/index.php [L]")
+	checkCases(t, map[string]productionCase{
+		"rewritten to it":  {shared, []string{"DocumentRoot /app/public", rule}},
+		"no rewrite":       {files("public/index.php", ""), []string{"!RewriteRule"}},
+		"nested directory": {shared + files("public/public/a.css", ""), []string{"!RewriteRule"}},
+	})
+}
+
+func TestRenderersHaveWhatTheyRequire(t *testing.T) {
+	const warning = "the image has no browser"
+	node := nodeFiles("playwright", "start", "node app.js")
+	checkCases(t, map[string]productionCase{
+		"Dompdf":             {files("composer.json", `{"require": {"dompdf/dompdf": "^3"}}`, "index.php", ""), []string{"PHP extensions: gd"}},
+		"Playwright":         {node, []string{warning, "executablePath"}},
+		"in Python":          {flaskWith("from playwright.sync_api import sync_playwright\np.chromium.launch()"), []string{warning, "executable_path"}},
+		"after the fix":      {node + files("kontiki.yaml", "build: {packages: [chromium]}"), []string{"!" + warning}},
+		"only for the tests": {files("package.json", `{"scripts": {"start": "node app.js"}, "devDependencies": {"playwright": "1"}}`), []string{"!" + warning}},
+	})
+}
+
+func TestOldRailsGetsTheToolsOfItsTime(t *testing.T) {
+	const outdated, bundler = "outdated settings for Bundler", "gem install bundler --no-document --version 2.1.4"
+	ruby := func(version string) string {
+		return railsFiles + files(".ruby-version", version, "Gemfile.lock", "BUNDLED WITH\n   2.1.4")
+	}
+	sass := func(kind, version string) string {
+		return nodeFiles("", "start", "node app.js") + files("yarn.lock", "loader@1:\n  "+kind+":\n    node-sass \"^4\"\n\nnode-sass@^4:\n  version \""+version+"\"")
+	}
+	checkCases(t, map[string]productionCase{
+		"image before 2020":  {ruby("2.6.3"), []string{outdated}},
+		"Bundler 2":          {ruby("2.6.10"), []string{bundler, "!" + outdated}},
+		"image has Bundler":  {ruby("2.7.1"), []string{"!" + bundler, "!" + outdated}},
+		"node-sass 4.14":     {sass("dependencies", "4.14.1"), []string{"FROM node:14 ", "a package in yarn.lock"}},
+		"node-sass 4.9":      {sass("dependencies", "4.9.4"), []string{"FROM node:10 "}},
+		"optional node-sass": {sass("optionalDependencies", "4.14.1"), []string{"FROM node:24 "}},
+	})
+}

@@ -21,6 +21,7 @@ func detectRuby(p *project) error {
 	p.env = []string{"RACK_ENV=production", "GEM_HOME=/opt/bundle", "BUNDLE_PATH__SYSTEM=true", "PATH=/opt/bundle/bin:$PATH", "BUNDLE_WITHOUT=development:test"}
 	p.manifests, p.install = p.existing("Gemfile", "Gemfile.lock", ".ruby-version", ".tool-versions", "vendor/cache"), []string{"mkdir -p /opt/bundle", "bundle install"}
 	p.artifacts = []string{"COPY --from=build /opt/bundle /opt/bundle"}
+	p.supportOldRuby(version, lock)
 	p.because("dependencies are installed with Bundler (%s)", p.first("Gemfile.lock", "Gemfile"))
 	if find(`^  (ruby|\S+-linux\S*)$`, lock) != "" {
 		p.env = append(p.env, "BUNDLE_FROZEN=true")
@@ -91,6 +92,21 @@ func detectRuby(p *project) error {
 		}
 	}
 	return nil
+}
+
+// supportOldRuby installs Bundler 2 if the lock file requires it, because the images before Ruby 2.7 have Bundler 1. It warns about
+// images from before 2020, which set a BUNDLE_PATH that conflicts with BUNDLE_PATH__SYSTEM.
+func (p *project) supportOldRuby(version, lock string) {
+	if p.settings.Image != "" || slices.Compare(numbers(version), []int{2, 7}) >= 0 {
+		return
+	}
+	if bundler := find(`^BUNDLED WITH\s+(2\.[\d.]+)$`, lock); bundler != "" {
+		p.install = slices.Insert(p.install, 1, "gem install bundler --no-document --version "+bundler)
+	}
+	if resolveVersion("<2.4.9 || 2.5 <2.5.7 || 2.6 <2.6.5", []string{version}) == version {
+		p.warn("the image of Ruby %s has outdated settings for Bundler, so the build is likely to fail. Select 2.4.10, 2.5.9, 2.6.10 or a later series in the Gemfile and .ruby-version, "+
+			"and run: bundle install", version)
+	}
 }
 
 // sinatraFile returns the file that starts a Sinatra application, or "". Beside another stack, the less usual names may be tools.

@@ -71,8 +71,23 @@ func (p *project) findPrograms(sources []sourceFile) {
 			bun = s.name
 		}
 	}
+	p.reportPlaywright(sources)
 	if bun != "" && strings.HasPrefix(p.start, "node ") {
 		p.warn("%s requires Bun, and the application is started with Node.js. Set build.start in kontiki.yaml to: bun %s", bun, strings.TrimPrefix(p.start, "node "))
+	}
+}
+
+// reportPlaywright warns about an application that drives a browser, which the package does not include.
+func (p *project) reportPlaywright(sources []sourceFile) {
+	option := ""
+	if strings.HasPrefix(p.runtimeImage, "node:") && decode[packageJSON](p, "package.json").Dependencies["playwright"] != "" {
+		option = "executablePath"
+	} else if slices.ContainsFunc(sources, func(s sourceFile) bool { return s.hasAny("from playwright.") && s.hasAny(".launch(") }) {
+		option = "executable_path"
+	}
+	if option != "" && p.settings.Image+p.settings.RuntimeImage == "" && !slices.Contains(slices.Concat(p.settings.Packages, p.runtimePackages), "chromium") {
+		p.warn("the application depends on Playwright, and the image has no browser. If it launches one, add chromium to build.packages in kontiki.yaml, "+
+			"and set the launch option %s to /usr/bin/chromium", option)
 	}
 }
 
