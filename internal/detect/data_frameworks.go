@@ -162,9 +162,9 @@ func (p *project) findLaravelData() {
 	}
 }
 
-// findLaravelDirectories records the directories outside storage/app that uploads are moved to, or that are the root of a disk in use.
+// findLaravelDirectories records the directories outside storage/app that uploads are moved or saved to, or that are the root of a disk in use.
 func (p *project) findLaravelDirectories() {
-	use := regexp.MustCompile(`(?:["']([\w-]{1,50})["']\s*=>\s*\[[^\[\]]*["']root["']\s*=>|->move\()\s*(public|storage|base)_path\(\s*["']/?(\w[\w/-]*)["']`)
+	use := regexp.MustCompile(`(?:["']([\w-]{1,50})["']\s*=>\s*\[[^\[\]]*["']root["']\s*=>|->(?:move|save)\()\s*(public|storage|base)_path\(\s*["']/?(\w[\w/-]*)["']`)
 	sources := p.readSources(p.glob("config/filesystems.php", "config/media*.php", "app/Http/Controllers/*.php", "app/Http/Controllers/*/*.php", "app/Services/*.php"))
 	selects := func(disk string) bool {
 		return slices.ContainsFunc(sources, func(s sourceFile) bool {

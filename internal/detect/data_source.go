@@ -204,10 +204,8 @@ func (p *project) reportSQLite(sources []sourceFile) {
 	p.reportUnkept("SQLite data", found, "Unless production uses another database, add", example)
 }
 
-// reportDataFiles warns about the other files in which the application stores records: embedded databases, and files that it appends
-// to, or both writes and reads.
-func (p *project) reportDataFiles(sources []sourceFile) {
-	var found []string
+// unkeptJavaDatabases describes the files of the databases that run inside a Java process, unless a volume may keep them.
+func (p *project) unkeptJavaDatabases(sources []sourceFile) (found []string) {
 	for _, s := range sources {
 		if _, elsewhere := p.spec.Env["SPRING_DATASOURCE_URL"]; !elsewhere && strings.Contains(s.text, "jdbc:") {
 			text := regexp.MustCompile(`(jdbc:\w+:file:)\$\{[\w.-]+:`).ReplaceAllString(s.text, "$1") // use a placeholder's default
@@ -215,6 +213,15 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 				found = append(found, m[1]+m[2]+" ("+s.name+")")
 			}
 		}
+	}
+	return found
+}
+
+// reportDataFiles warns about the other files in which the application stores records: embedded databases, and files that it appends
+// to, or both writes and reads.
+func (p *project) reportDataFiles(sources []sourceFile) {
+	found := p.unkeptJavaDatabases(sources)
+	for _, s := range sources {
 		if isToolConfig(s.name) || !s.hasAny("File", "file_put", "open(", "writeJ", "TinyDB") {
 			continue
 		}

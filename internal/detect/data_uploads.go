@@ -28,6 +28,9 @@ const (
 // uploadSave matches a call that always moves an uploaded file to the disk, wherever that is.
 const uploadSave = `(move_uploaded_file\(|SaveUploadedFile\(|\.mv\()`
 
+// multerVariable matches the name of a variable that is multer's destination.
+const multerVariable = `\bdest(?:ination)?\s*(?::\s*|[:(](?s:.{0,200}?)\(\s*null\s*,\s*)(\w+)\s*[,)}]`
+
 // conditionalPath matches "variable ? path :", on one line or several. The path that follows applies if the variable is not set.
 const conditionalPath = `(process\.env\.\w+)\s*\?\s[^:;]{1,200}:\s`
 
@@ -59,6 +62,9 @@ func (p *project) findUploads(sources []sourceFile) {
 		named := findAll(uploadSetting, text)
 		if strings.Contains(lower, "multer") {
 			named = append(named, findAll(multerOption, text)...)
+			if variable := find(multerVariable, text); variable != "" {
+				named = append(named, findAll(`\b(?:const|let|var) `+variable+` = (.*)`, text)...)
+			}
 		}
 		all := slices.Concat(named, findAll(diskWrite, text), findAll(uploadPath, text), findAll(uploadLiteral, text))
 		for i, expression := range all[:min(len(all), 10)] {
@@ -139,7 +145,7 @@ func uploadStore(file, expression string, named bool) (s store, ok bool) {
 		s = store{what: uploadData, dir: dir, setting: "the upload directory in " + file, guessed: true,
 			unless: find(`(?i:env)[\w.]*?[.(\[]["']?([A-Z][A-Z_]+)\b`, expression)}
 		switch {
-		case hasBase && find(`(__dirname|__DIR__|root_path)`, before) != "", !hasBase && !path.IsAbs(dir) && extension(file) == ".php":
+		case hasBase && find(`(__dirname|meta\.dirname|__DIR__|root_path)`, before) != "", !hasBase && !path.IsAbs(dir) && extension(file) == ".php":
 			s.dir = path.Join(path.Dir(file), dir)
 		case hasBase && find(`(process\.cwd|os\.getcwd)\(\), *$`, before) != "":
 			s.dir = path.Join(".", dir)

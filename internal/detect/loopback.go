@@ -19,6 +19,8 @@ const (
 	// localRedis matches an address of Redis on the loopback interface that is a whole argument or setting, and not a default.
 	localRedis = `((?:\bAddr:|"LOCATION":|'LOCATION':|(?:BROKER_URL|REDIS_URL|broker) ?=|(?:from_url|Redis|Client::open)\(|"tcp",) ?["'](?:redis://(?:localhost|127\.0\.0\.1)\b|(?:localhost|127\.0\.0\.1):6379)|` +
 		`Redis\((?:host=)?["'](?:localhost|127\.0\.0\.1)["']|["'](?:localhost|127\.0\.0\.1)["'], ?6379\))`
+	// defaultRedis matches a client of Redis that is created without an address, and so connects to localhost.
+	defaultRedis = `(\b(?:[rR]edis\.createClient|redis\.(?:Strict)?Redis|new (?:IO)?Redis)\(\)|\bcreateClient\b.*["']redis["'](?s:.*)[= ]createClient\(\))`
 	// localURL matches a URL on the loopback interface that is requested, or assigned to a name for an address.
 	localURL = `(?i)(?:(?:url|urlroot|host|endpoint)["']?\s*(?:=>|[:=,])|\b(?:fetch|axios(?:\.\w+)?|io)\()\s*["'\x60](https?://(?:localhost|127\.0\.0\.1)(?::\d{2,5})?)[/"'\x60]`
 )
@@ -27,7 +29,11 @@ var databasePorts = []string{"3306", "5432", "6379"}
 
 // mayUseLoopback reports whether a file names the loopback interface and may be used in production.
 func (s sourceFile) mayUseLoopback() bool {
-	return (strings.Contains(s.text, "localhost") || strings.Contains(s.text, "127.0.0.1")) && find(`(?i)(dev|local|example|sample|seed|compose|migrat|liquibase)`, s.name) == ""
+	return s.hasAny("localhost", "127.0.0.1") && s.mayRunInProduction()
+}
+
+func (s sourceFile) mayRunInProduction() bool {
+	return find(`(?i)(dev|local|example|sample|seed|compose|migrat|liquibase)`, s.name) == ""
 }
 
 // reportLocalDatabase warns about the files that connect to a database on localhost, if no variable can select another server.
@@ -42,6 +48,10 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 	create, fix := "Create one with kontiki db add", "read its address from a variable such as DATABASE_URL"
 	for _, s := range sources {
 		if !s.mayUseLoopback() {
+			// The client for PHP gets its address from a later call.
+			if fixedRedis && s.hasAny("Redis()", "createClient()") && extension(s.name) != ".php" && s.mayRunInProduction() && find(defaultRedis, s.text) != "" {
+				redis = append(redis, s.name)
+			}
 			continue
 		}
 		address := find(localDatabase, regexp.MustCompile(`(?i)\b(mail|smtp)[^\n/]*\n?[^\n/]*host.*`).ReplaceAllString(s.text, ""))

@@ -17,7 +17,7 @@ var (
 	instruction = regexp.MustCompile(`(?m)^[ \t]*(?i:(FROM|ADD|CMD|COPY|ENTRYPOINT|ENV|EXPOSE|USER|VOLUME|WORKDIR))[ \t]+((?:--\S+[ \t]+)*)(.*)$`)
 	lineBreak   = regexp.MustCompile(`\\[ \t\r]*\n`)
 	// bareImage matches the base images that expose no port and declare no volume.
-	bareImage = regexp.MustCompile(commonImages + `|^(docker\.io/)?(oven/bun|denoland/deno|(library/)?amazoncorretto)([:@]|$)`)
+	bareImage = regexp.MustCompile(commonImages + `|^(docker\.io/)?(oven/bun|denoland/deno|(library/)?(amazoncorretto|maven))([:@]|$)`)
 )
 
 // commonImages matches the bare images that Kontiki knows well enough to reject a deployment. The others get only warnings.
@@ -190,7 +190,7 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string
 	}
 	if image := find(`(?i)^[ \t]*FROM[ \t]+(?:--\S+[ \t]+)*((?:openjdk|java):[\w.-]+|centos(?::latest)?)(?:\s|$)`, dockerfile); image != "" {
 		p.warn("the Dockerfile uses %s, a deprecated image whose tags are being removed, so the build may fail. "+
-			"Replace it with a maintained one, such as eclipse-temurin for Java or almalinux for CentOS", errs.Clip(image))
+			"Replace it with a maintained one, such as eclipse-temurin for Java or almalinux for CentOS, or %s", errs.Clip(image), useAuto)
 	}
 	p.reportArchivedPackages(dockerfile)
 	p.reportIgnoredSpringSettings()
@@ -272,6 +272,9 @@ func (p *project) checkSettings(dockerfile string, stage Stage, env map[string]s
 	sources := p.readSources(p.nearestFiles())
 	if (bareImage.MatchString(stage.base) || stage.isApache()) && p.spec.Build.Output == "" { // another base may only serve built files
 		p.noteVariables(sources, image+strings.Join(p.spec.Container.Command, " "))
+		if !strings.Contains(image, "sed ") {
+			p.reportLocalURLs(sources)
+		}
 	}
 	if !strings.Contains(image, "SECRET") {
 		p.noteDefaultSecrets(sources)

@@ -109,14 +109,21 @@ func (p *project) isBelowData(stage Stage, s store) bool {
 	})
 }
 
-// reportDatabaseBesideMounts warns about an SQLite file in the code, if nothing refers to the project's mounts.
+// reportDatabaseBesideMounts warns about a database file in the code, if nothing refers to the project's mounts.
 func (p *project) reportDatabaseBesideMounts(dockerfile string, stage Stage) {
 	commands := stage.settings() + " " + p.scriptsOf(stage)
 	if !plainWord.MatchString(stage.workdir) || len(p.spec.Container.Command) > 0 || find(selectsDatabase, commands)+find(`(?i)\b(cd |ln -)`, commands) != "" || strings.Contains(dockerfile, "ln -") {
 		return
 	}
 	if sources := p.readSources(p.nearestFiles()); !p.mayUseMount(sources, stage.workdir, commands) {
-		p.reportSQLite(sources)
+		p.reportDatabaseFiles(stage, sources)
+	}
+}
+
+// reportDatabaseFiles warns about the files of SQLite, and those of Java's embedded databases unless the stage may select another one.
+func (p *project) reportDatabaseFiles(stage Stage, sources []sourceFile) {
+	if p.reportSQLite(sources); find(`(?i)(datasource|profiles)`, stage.settings()) == "" {
+		p.reportUnkept("data", p.unkeptJavaDatabases(sources), "Unless production uses another database, add", "")
 	}
 }
 
@@ -166,7 +173,7 @@ func (p *project) newVolume(dir string, others ...string) string {
 	return volumeName(dir, p.spec, p.warnings, slices.Concat(p.composeNames, others)...) + ":" + dir
 }
 
-// reportImageDatabase warns about an SQLite file in the code or at a relative path in the Dockerfile, for a container without volumes.
+// reportImageDatabase warns about a database file in the code, or an SQLite file at a relative path in the Dockerfile, for a container without volumes.
 func (p *project) reportImageDatabase(stage Stage) {
 	if find(selectsDatabase, stage.settings()) == "" {
 		search := *p
@@ -176,7 +183,7 @@ func (p *project) reportImageDatabase(stage Stage) {
 			}
 			search.spec.Container.Volumes = append(slices.Clip(search.spec.Container.Volumes), fsm.Volume{Name: "suggested", Path: dir})
 		}
-		search.reportSQLite(p.readSources(p.nearestFiles()))
+		search.reportDatabaseFiles(stage, p.readSources(p.nearestFiles()))
 		p.warnings = search.warnings
 	} else if m := regexp.MustCompile(relativeDatabase).FindStringSubmatch(strings.Join(stage.env, "\n")); m != nil && stage.unkeptDatabase(p.spec) == "" {
 		if _, set := p.spec.Env[m[1]]; !set {

@@ -14,6 +14,7 @@ func TestEachPathOfAnImageIsChecked(t *testing.T) {
 	service := func(file, from string, mounts ...string) string {
 		return files(file, "services:\n  web:\n    "+from+"\n    volumes:\n    - "+strings.Join(mounts, "\n    - "))
 	}
+	maven, h2 := "FROM maven:3\nWORKDIR /srv\nCOPY . .\nCMD java -jar a.jar\n", springWith("spring.datasource.url=jdbc:h2:file:./state/shop")
 	uploads := files("app.js", "multer({dest: 'uploads/'})")
 	both := uploads + service("compose.yaml", "build: .", "a:/srv/uploads", "b:/srv/state")
 	photos := service("compose.yaml", "build: .", "./src:/srv", "./photos:/photos", "./cache:/cache", "gems:/usr/local/bundle", "/etc/localtime:/zone")
@@ -38,6 +39,10 @@ func TestEachPathOfAnImageIsChecked(t *testing.T) {
 		"variable":             {other, "", "/data", "/srv/private.sqlite", "the variable DB names"},
 		"variable with a URL":  {image, "", "", "sqlite:///private.db", "the variable DB names"},
 		"variable in a volume": {image, "", "/data", "sqlite:////data/private.db", ""},
+		"H2":                   {maven, h2, "", "", "the data in ./state/shop ("},
+		"H2 beside a volume":   {maven, h2, "/unrelated", "", "the data in ./state/shop ("},
+		"H2 in a volume":       {maven, h2, "/srv/state", "", ""},
+		"H2 and a profile":     {maven + "ENV SPRING_PROFILES_ACTIVE=prod", h2, "", "", ""},
 		"overridden default":   {image + "ENV DB=/state/a.db", "", "", "postgres://private.db", ""},
 	} {
 		spec := specWithPort()

@@ -86,20 +86,25 @@ func (p *project) noteUnset(names []string) {
 
 // noteDefaultSecrets names the variables for secrets that fall back to a literal, with which the application starts and is insecure.
 func (p *project) noteDefaultSecrets(sources []sourceFile) {
-	const fallback = `(?:(?:getenv|environ\.get|ENV\.fetch|\bconfig|\benv(?:\.str)?)\(\s*["']|ENV\[["']|process\.env\.)([A-Z0-9_]*SECRET[A-Z0-9_]*)(?:["'],(?:\s*default=)?|["'][)\]] (?:or|\|\||\?[?:])| (?:\|\||\?\?))\s*["'][^"'\n]`
+	const (
+		secret = `([A-Z0-9_]*(?:SECRET[A-Z0-9_]*|PASSWORD))`
+		// outgoing matches the passwords that the application sends to another server. A wrong one causes an error.
+		outgoing = `((?:DB|DATABASE|SQL|POSTGRES|PG|MONGO|REDIS|CACHE|MAIL|SMTP|MQ|BROKER|ELASTIC|NEO4J|LDAP)\w*PASSWORD)$`
+	)
+	const fallback = `(?:(?:[eE]nv(?:_?[vV]ar|_?[sS]tr|\.str)?|environ\.get|ENV\.fetch|\bconfig)\(\s*["']|ENV\[["']|process\.env\.)` + secret + `(?:["'],(?:\s*default=)?|["'][)\]] (?:or|\|\||\?[?:])| (?:\|\||\?\?))\s*["'][^"'\n]`
 	// Go has no operator for a default, so the code uses a helper function, cmp.Or or a condition.
-	const goFallback = `(?:[gG]et[eE]nv\w*|\benv)\("([A-Z0-9_]*SECRET[A-Z0-9_]*)"(?:, |\)(?:\nif |; )[\w.]+ == "" \{\n(?:s?log\..*\n)?[\w.]+ = )"[^"\n]`
+	const goFallback = `(?:[gG]et[eE]nv\w*|\benv)\("` + secret + `"(?:, |\)(?:\nif |; )[\w.]+ == "" \{\n(?:s?log\..*\n)?[\w.]+ = )"[^"\n]`
 	var names []string
 	for _, s := range sources {
 		found := findAll(fallback, s.text)
 		if extension(s.name) == ".go" {
-			found = slices.Concat(findAll(goFallback, s.text), findAll(`\bOr\(os\.Getenv\("([A-Z0-9_]*SECRET[A-Z0-9_]*)"\), "[^"\n]`, s.text))
+			found = slices.Concat(findAll(goFallback, s.text), findAll(`\bOr\(os\.Getenv\("`+secret+`"\), "[^"\n]`, s.text))
 		}
 		if key := find(`^((?:spring\.)?security\.user\.password) *= *[^$\s]`, s.text); key != "" { // Spring Boot 1 has no prefix
 			found = append(found, strings.ToUpper(strings.ReplaceAll(key, ".", "_")))
 		}
 		for _, name := range found {
-			if _, set := p.spec.Env[name]; !set && !isToolConfig(s.name) {
+			if _, set := p.spec.Env[name]; !set && !isToolConfig(s.name) && find(outgoing, name) == "" {
 				names = append(names, name)
 			}
 		}

@@ -54,9 +54,11 @@ func TestDjangoWithoutADefaultSettingsModule(t *testing.T) {
 
 func TestSecretsWithADefaultAreNamed(t *testing.T) {
 	checkCases(t, map[string]productionCase{
-		"Python":  {flaskWith("os.getenv('A_SECRET', 'hunter2')\nos.environ.get('SECRET_KEY') or 'hunter2'"), []string{"can read: A_SECRET, SECRET_KEY;", "!hunter2"}},
-		"Node.js": {expressWith("sign(process.env.JWT_SECRET || 'a')"), []string{"can read: JWT_SECRET;"}},
-		"empty":   {flaskWith("os.getenv('A_SECRET', '')\nos.getenv('B_SECRET') or None"), []string{"!can read"}},
+		"Python":   {flaskWith("os.getenv('A_SECRET', 'hunter2')\nos.environ.get('SECRET_KEY') or 'hunter2'"), []string{"can read: A_SECRET, SECRET_KEY;", "!hunter2"}},
+		"Node.js":  {expressWith("sign(process.env.JWT_SECRET || 'a')"), []string{"can read: JWT_SECRET;"}},
+		"password": {flaskWith("os.getenv('ADMIN_PASSWORD', 'a')\nos.getenv('DB_PASSWORD', 'a')\nos.getenv('MIN_PASSWORD_LENGTH', '8')"), []string{"can read: ADMIN_PASSWORD;"}},
+		"function": {flaskWith("KEY = read_env('TOKEN_SECRET', 'a')"), []string{"can read: TOKEN_SECRET;"}},
+		"empty":    {flaskWith("os.getenv('A_SECRET', '')\nos.getenv('B_SECRET') or None"), []string{"!can read"}},
 	})
 }
 
