@@ -121,7 +121,7 @@ func (s *State) MajorVersionChange(w *Deployment) string {
 }
 
 // DistributionChange is like MajorVersionChange for an image of the same major version with another C library. The nodes check
-// replicated and attached databases, for which that cannot be accepted.
+// attached databases, and replicated ones that replace the image that wrote their data, for which that cannot be accepted.
 func (s *State) DistributionChange(w *Deployment) string {
 	data, found := s.resortedData(w)
 	if !found {
@@ -133,11 +133,21 @@ func (s *State) DistributionChange(w *Deployment) string {
 func (s *State) resortedData(w *Deployment) (_ postgresData, found bool) {
 	for _, data := range s.postgresDataOf(w) {
 		unchanged := !data.restored && w.SameImage(data.live) // less may be known about the live deployment's image
-		if next := w.postgresBuild(); w.Attached == "" && !w.Replicated() && !unchanged && next.major != "" && data.sortsDifferently(next) {
+		byNode := w.Attached != "" || w.Replicated() && !data.restored && (data.live.Replicated() || !data.live.Stopped)
+		if next := w.postgresBuild(); !byNode && !unchanged && next.major != "" && data.sortsDifferently(next) {
 			return data, true
 		}
 	}
 	return postgresData{}, false
+}
+
+// PostgresPredecessor returns the workload with whose image a node compares that of the supervised database w, or nil. Restored data
+// has nothing to do with the live image, and checkPostgresData has compared w with the image that wrote it.
+func (s *State) PostgresPredecessor(w *Deployment) *Deployment {
+	if w.Attached == "" && slices.ContainsFunc(s.postgresDataOf(w), func(data postgresData) bool { return data.restored && data.distribution != "" }) {
+		return nil
+	}
+	return s.Predecessor(w)
 }
 
 // checkPostgresData returns an error if w would open existing data with another major version of PostgreSQL or another C library,

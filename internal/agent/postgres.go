@@ -37,7 +37,7 @@ func (a *Agent) awaitTurn(ctx context.Context, d *fsm.Deployment, env map[string
 	if !d.Supervised() || d.Status != fsm.StatusRunning || d.Phase != fsm.PhaseCopyingFiles || a.cfg.Apps.Postgres == nil {
 		return nil
 	}
-	if err := a.cfg.Apps.Postgres.CheckPostgresImage(ctx, d, a.cfg.Replica.State().Predecessor(d), env); err != nil {
+	if err := a.cfg.Apps.Postgres.CheckPostgresImage(ctx, d, a.cfg.Replica.State().PostgresPredecessor(d), env); err != nil {
 		return err
 	}
 	// A failover during the wait for the other standby changes the order, so that wait is followed by another round.

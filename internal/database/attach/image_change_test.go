@@ -9,6 +9,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 )
 
 func (s shop) tryDeploy(services ...fsm.Service) *fsm.Deployment {
@@ -213,4 +214,32 @@ func TestRestoredDataGetsTheImageThatWroteIt(t *testing.T) {
 			t.Errorf("%s: got the image %q", reference, image)
 		}
 	}
+}
+
+func TestAReplicatedDatabaseIsComparedWithTheImageThatWroteItsData(t *testing.T) {
+	services := func(image string, mode fsm.PostgresMode) []fsm.Service {
+		db := postgresService(image)
+		db.Input, db.Spec.Container.Postgres = image+string(mode), mode
+		return []fsm.Service{service("web"), db}
+	}
+	s := shop{fsmtest.NewReplicated(t, 3).Log, t}
+	s.deploy(services("postgres:17-bookworm", "")...)
+	restore := s.snapshot()
+	s.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"pg"}})
+	s.requireFailed(s.tryDeploy(services("postgres:17-trixie", fsm.PostgresReplicated)...), "may sort text differently")
+	s.acceptChange()
+	s.deploy(services("postgres:17-trixie", fsm.PostgresReplicated)...)
+	id := fsm.NewID()
+	s.apply(fsm.ProjectStart{ID: id, Project: "shop"}, id)
+
+	s.Must(t, fsm.ProjectStop{Project: "shop"}, restore)
+	for r := s.State().Project("shop").Restore; r.Active(); r = s.State().Project("shop").Restore {
+		s.Must(t, fsm.RestoreReport{Project: "shop", ID: r.ID, Phase: r.Phase})
+	}
+	id = fsm.NewID()
+	s.requireFailed(s.try(fsm.ProjectStart{ID: id, Project: "shop"}, id), "may sort text differently")
+	if live := s.State().PostgresPredecessor(s.service("pg")); live != nil {
+		t.Errorf("a node would refuse any other image than %s", live.Source.Image.Reference)
+	}
+	s.deploy(services("postgres:17-bookworm", fsm.PostgresReplicated)...)
 }
