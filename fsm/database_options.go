@@ -28,24 +28,43 @@ func (d *Deployment) RunsDatabase() bool {
 	return known && engineOfImage[name] == "" && !d.OneShot && d.HasVolumes()
 }
 
-// databaseOptionChange is like VolumeChange for a command line that makes a database ignore the data in its unchanged volumes.
+// databaseOptionChange is like VolumeChange for a command line that makes a database ignore the data in the volumes and host paths that it keeps.
 func databaseOptionChange(live, next *Deployment) string {
-	if live.Source.Image == nil || !live.HasVolumes() || !slices.Equal(live.Spec.Container.Volumes, next.Spec.Container.Volumes) {
+	if live.Source.Image == nil {
 		return ""
 	}
 	name, _ := splitImage(live.Source.Image.Reference)
 	o, known := dataOptions[name]
-	if !known {
+	before, after := live.Spec.Container, next.Spec.Container
+	was, now := path.Clean(before.option(o.flag, o.standard)), path.Clean(after.option(o.flag, o.standard))
+	from, to := before.storage(), after.storage()
+	// Another volume for the data is an explicit choice, which VolumeChange judges.
+	replaced := func(all, others []Volume, dir string) bool {
+		return slices.ContainsFunc(all, func(v Volume) bool { return strings.HasPrefix(dir+"/", v.Path+"/") && !slices.Contains(others, v) })
+	}
+	if !known || !slices.ContainsFunc(from, func(v Volume) bool { return slices.Contains(to, v) }) || replaced(from, to, was) || replaced(to, from, now) {
 		return ""
 	}
-	before, after := live.Spec.Container, next.Spec.Container
-	if was, now := path.Clean(before.option(o.flag, o.standard)), path.Clean(after.option(o.flag, o.standard)); was != now {
+	if was != now {
 		return fmt.Sprintf("the database is in %s, but %s would be %s", clip(was), o.flag, clip(now))
 	}
 	if o == redisData && before.option("--appendonly", "no") == "no" && after.option("--appendonly", "no") == "yes" {
 		return "with --appendonly yes, the server ignores its dump file unless CONFIG SET appendonly yes has been run first"
 	}
 	return ""
+}
+
+// storage returns the names and paths of the container's volumes, writable host paths and driver volumes.
+func (c Container) storage() (all []Volume) {
+	for _, v := range c.Volumes {
+		all = append(all, Volume{Name: v.Name, Path: v.Path})
+	}
+	for _, m := range c.Options().Mounts {
+		if m.holdsData() {
+			all = append(all, Volume{Name: string(m.Type) + " " + m.Source, Path: m.Target})
+		}
+	}
+	return all
 }
 
 // option returns the last value of a long option in the container's command line, which may be a shell script.

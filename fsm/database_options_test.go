@@ -38,3 +38,25 @@ func FuzzOption(f *testing.F) {
 		}
 	})
 }
+
+func TestAnOptionIsCheckedWhereverTheDataIsKept(t *testing.T) {
+	data, host := Volume{Name: "data", Path: "/data"}, []Mount{{Type: MountHost, Source: "/srv/redis", Target: "/data"}}
+	for _, tt := range []struct {
+		live, next Container
+		command    string
+		refused    bool
+	}{
+		{Container{Runtime: Runtime{Mounts: host}}, Container{Runtime: Runtime{Mounts: host}}, "--appendonly yes", true},
+		{Container{Volumes: []Volume{data}}, Container{Volumes: []Volume{data, {Name: "dumps", Path: "/dumps"}}}, "--appendonly yes", true},
+		{Container{Volumes: []Volume{data, {Name: "dumps", Path: "/dumps"}}}, Container{Volumes: []Volume{data}}, "--dir /data/new", true},
+		{Container{Volumes: []Volume{data}}, Container{Volumes: []Volume{data, {Name: "new", Path: "/new"}}}, "--dir /new", false},
+		{Container{Volumes: []Volume{data}}, Container{Volumes: []Volume{{Name: "data", Path: "/redis"}}}, "--dir /redis", false},
+		{Container{}, Container{}, "--appendonly yes", false},
+	} {
+		tt.next.Command = strings.Fields(tt.command)
+		live := &Deployment{Spec: Spec{Container: tt.live}, Source: Source{Type: SourceImage, Image: &Image{Reference: "redis:7"}}}
+		if change := databaseOptionChange(live, &Deployment{Spec: Spec{Container: tt.next}}); (change != "") != tt.refused {
+			t.Errorf("%+v: %q", tt, change)
+		}
+	}
+}

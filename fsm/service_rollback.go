@@ -163,6 +163,11 @@ func (s *State) CheckAutomatic(d *Deployment) error {
 		if left := slices.DeleteFunc(s.ownVolumes(s.ActiveFor(old)), old.Keeping().mounts); len(left) > 0 {
 			return errs.New(errs.Conflict, "the rollback would run %s without the data in %s", old.DisplayName(), join(left))
 		}
+		if live := s.ActiveFor(old); live != nil && !old.OneShot && old.Attached == "" {
+			if change := cmp.Or(unmanagedChange(live, old.Keeping()), databaseOptionChange(live, old.Keeping())); change != "" {
+				return errs.New(errs.Conflict, "the rollback would run %s without its current data: %s", old.DisplayName(), change)
+			}
+		}
 	}
 	// Between a single container and named services, the main service has another name.
 	if live, target := s.ActiveOf(s.Project(d.Project)), s.Deployment(cmp.Or(d.RollbackOf, d.Reverts)); live != nil && target != nil && live.hasNamedServices() != target.hasNamedServices() {
@@ -180,7 +185,7 @@ func (s *State) checkAutomaticDatabases(d *Deployment, earlier []string) error {
 	p, target := s.Project(d.Project), s.Deployment(cmp.Or(d.RollbackOf, d.Reverts))
 	attached := slices.ContainsFunc(s.ActiveWorkloads(p), func(w *Deployment) bool { return w.Attached != "" })
 	for _, old := range s.Workloads(target) {
-		if attached && old.DatabaseEngine() != "" && old.mountsAny(earlier) {
+		if attached && (old.RunsDatabase() || old.postgresMajor() != "") && old.mountsAny(earlier) {
 			return errs.New(errs.Conflict, "the rollback would return to the former database in %s", old.DisplayName())
 		}
 		// The rollback keeps such a database running, with the password that its supervisor has applied.

@@ -47,8 +47,8 @@ func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 		if active == nil || d.Number <= active.Number || d.Status != StatusFailed {
 			continue
 		}
-		// A rollback or a start is refused only for PostgreSQL's image.
-		if s.DescribeVolumeChange(d) != "" && (!s.returnsToVolumes(d) || s.Has(feature.Databases) && s.MajorVersionChange(d)+s.DistributionChange(d) != "") {
+		// A rollback or a start is also refused for PostgreSQL's image.
+		if s.DescribeVolumeChange(d) != "" && (!s.returnsToData(d) || s.Has(feature.Databases) && s.MajorVersionChange(d)+s.DistributionChange(d) != "") {
 			return d
 		}
 	}
@@ -103,6 +103,12 @@ func (s *State) returnsToVolumes(d *Deployment) bool {
 	return d.isRedeployment() && !(s.Has(feature.PreviewPromotion) && s.Promotes(d))
 }
 
+// returnsToData is like returnsToVolumes, except if a database's earlier options would ignore the current data in those volumes.
+func (s *State) returnsToData(d *Deployment) bool {
+	live := s.dataSource(d)
+	return s.returnsToVolumes(d) && (live == nil || !s.Has(feature.ReplacedData) || databaseOptionChange(live, d.asRun()) == "")
+}
+
 // asRun returns the workload with its image's volumes, which the spec of a promoted preview lacks until it is live.
 func (d *Deployment) asRun() *Deployment {
 	if d.isRedeployment() {
@@ -123,12 +129,12 @@ func (s *State) acceptedChange(w *Deployment) *Deployment {
 }
 
 // CheckVolumeChange returns an error if the deployment would start without the active deployment's data because their
-// volume paths differ, unless an operator has accepted the new paths. A rollback is always allowed, because it returns
-// to volumes that were in use before.
+// volume paths differ, unless an operator has accepted the new paths. A rollback to volumes that were in use
+// before is allowed; see returnsToData.
 func (s *State) CheckVolumeChange(d *Deployment) error {
 	p := s.Project(d.Project)
 	active, live := s.ActiveOf(p), s.dataSource(d)
-	if live == nil || s.returnsToVolumes(d) {
+	if live == nil || s.returnsToData(d) {
 		return nil
 	}
 	d = d.asRun()

@@ -82,14 +82,55 @@ func TestServicesLeaveAnExternalDatabase(t *testing.T) {
 }
 
 func TestNoAutomaticRollbackToTheFormerDatabase(t *testing.T) {
-	s := newShop(t)
-	former := service("old")
-	former.Image, former.Spec.Container.Volumes = &fsm.Image{Reference: "postgres:17"}, []fsm.Volume{{Name: "old", Path: "/var/lib/postgresql/data"}}
-	s.deploy(service("web", "DSN", "old"), former)
-	s.add(attach.Options{})
-	s.deploy(service("web"))
-	if err := s.State().CheckAutomaticRollback(s.service("web")); err == nil || !strings.Contains(err.Error(), "former database") {
+	for image, path := range map[string]string{"postgres:17": postgresData, "mysql:8": "/var/lib/mysql", "mongo:7": "/data/db"} {
+		s := newShop(t)
+		former := service("old")
+		former.Image, former.Spec.Container.Volumes = &fsm.Image{Reference: image}, []fsm.Volume{{Name: "old", Path: path}}
+		s.deploy(service("web", "DSN", "old"), former)
+		s.add(attach.Options{})
+		s.deploy(service("web"))
+		if err := s.State().CheckAutomaticRollback(s.service("web")); err == nil || !strings.Contains(err.Error(), "former database") {
+			t.Errorf("%s: got %v", image, err)
+		}
+	}
+}
+
+func TestNoAutomaticRollbackToAVolumeThatAHostPathHasReplaced(t *testing.T) {
+	s, db := newShop(t), postgresService("postgres:17")
+	s.deploy(service("web"), db)
+	s.Must(t, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/pg"})
+	db.Input, db.Spec.Container.Volumes, db.Spec.Container.Runtime.Mounts = "host", nil, []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/pg", Target: postgresData}}
+	s.deploy(service("web"), db)
+	if err := s.State().CheckAutomaticRollback(s.service("web")); err == nil || !strings.Contains(err.Error(), "without its current data") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestARollbackDoesNotReturnToAnOutdatedAppendOnlyFile(t *testing.T) {
+	s, redis := newShop(t), service("cache")
+	redis.Image, redis.Spec.Container.Volumes = &fsm.Image{Reference: "redis:7"}, []fsm.Volume{{Name: "data", Path: "/data"}}
+	for _, redis.Input = range []string{"yes", "no"} {
+		redis.Spec.Container.Command = []string{"--appendonly", redis.Input}
+		s.deploy(service("web"), redis)
+	}
+	if err := s.State().CheckAutomaticRollback(s.service("web")); err == nil || !strings.Contains(err.Error(), "--appendonly") {
+		t.Errorf("an automatic rollback: got %v", err)
+	}
+	rollBack := func() *fsm.Deployment { // as a node does
+		id := fsm.NewID()
+		s.Must(t, fsm.DeploymentRollback{ID: id, Project: "shop"})
+		return s.Run(t, id, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
+			if err := s.State().CheckVolumeChange(w); err != nil && r.Phase == fsm.PhaseCopyingFiles {
+				*r = fsm.StepReport{StepKey: r.StepKey, Failure: &fsm.Failure{Phase: r.Phase, Node: "n1", Code: errs.Conflict, Message: err.Error()}}
+			}
+		})
+	}
+	if d := rollBack(); d.Failure == nil || !strings.Contains(d.Failure.Message, "--appendonly") {
+		t.Fatalf("the rollback is %s: %+v", d.Status, d.Failure)
+	}
+	s.acceptChange()
+	if d := rollBack(); d.Status != fsm.StatusActive {
+		t.Errorf("an accepted rollback is %s: %+v", d.Status, d.Failure)
 	}
 }
 
