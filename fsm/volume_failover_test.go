@@ -228,6 +228,28 @@ func TestAFormerReplicaIsNeitherSnapshottedNorRecovered(t *testing.T) {
 	}
 }
 
+func TestAVolumeDoesNotInheritTheSnapshotsOfAFormerReplica(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	spec := l.State().ActiveOf(l.project()).Spec
+	spec.Replicas, spec.Container.Overlap = 2, true
+	l.DeployReplicas(t, "db", spec, "n1", "n2")
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	taken := map[string]uint64{}
+	for _, v := range l.State().VolumeSnapshots("db") {
+		taken[v.Node] = v.Number
+		l.Must(t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+	}
+	spec.Replicas = 1
+	l.DeployReplicas(t, "db", spec, "n1")
+	l.moveToN2()
+	for node, discarded := range map[string]bool{"n1": false, "n2": true} {
+		if v := l.State().VolumeSnapshot("db", taken[node]); slices.Contains(v.Discarded, "data") != discarded {
+			t.Errorf("the snapshot from %s is %+v", node, v)
+		}
+	}
+}
+
 func TestAFormerReplicaCannotTakeOverAfterAFailover(t *testing.T) {
 	l := newScaledDownLog(t)
 	l.Must(t, fsm.SnapshotCreate{Project: "db"})

@@ -95,7 +95,20 @@ func (t *tx) setAsideOutdated(p *Project, node string) {
 	current := t.state().withoutOutdated(p)
 	for _, r := range p.Volumes {
 		if current.volume(r.Name, r.Node) < 0 && current.volume(r.Name, node) >= 0 && !t.state().runsOrStarts(p.Name, r) {
-			t.setAside(p.Name, r.Name, r.Node, "left by a former replica")
+			t.setAsideReplica(p.Name, r.Name, r.Node)
+		}
+	}
+}
+
+// setAsideReplica sets aside the data that a former replica has left on a node. Its snapshots leave the lineage, or they would count as
+// those of the next volume on that node.
+func (t *tx) setAsideReplica(project, name, node string) {
+	t.setAside(project, name, node, "left by a former replica")
+	p := t.state().Project(project)
+	for _, v := range t.state().VolumeSnapshots(project) {
+		inherited := slices.ContainsFunc(nodesOf(p.Volumes, name), func(holder string) bool { return p.descendsFrom(v, holder, name) })
+		if t.has(feature.Lineage) && v.Node == node && slices.Contains(v.Volumes, name) && !inherited {
+			t.putLineage(v, with(v.Discarded, name), v.Forked)
 		}
 	}
 }

@@ -131,7 +131,7 @@ func (t *tx) setAside(project, name, node, reason string) {
 func (t *tx) claimVolumes(project string, volumes []string, node string) {
 	for _, name := range volumes {
 		if t.state().Project(project).volume(name, node) >= 0 {
-			t.setAside(project, name, node, "left by a former replica")
+			t.setAsideReplica(project, name, node)
 		}
 	}
 }
@@ -200,7 +200,7 @@ func (t *tx) setAsideFormerReplicas(a reassignment, name string) {
 	}
 	for _, r := range s.Project(a.Project).Volumes {
 		if r.Name == name && r.Node != a.To && r.Missing == "" && !s.runsOrStarts(a.Project, r) {
-			t.setAside(a.Project, name, r.Node, "left by a former replica")
+			t.setAsideReplica(a.Project, name, r.Node)
 		}
 	}
 }
