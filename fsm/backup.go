@@ -40,6 +40,8 @@ type Backup struct {
 	// SnapshotsTo is the setting that a restore of the backup would read snapshots from.
 	SnapshotsTo string `json:"-" cbor:"snapshots_to,omitempty" level:"9,optional"`
 	Generation  string `json:"-" cbor:"generation,omitempty" level:"9,optional"` // see Cluster.Generation
+	// SnapshotsService is the URL of the S3 service of SnapshotsTo.
+	SnapshotsService string `json:"-" cbor:"snapshots_service,omitempty" level:"9,optional"`
 	// Volumes describes the volumes of which this is the newest backup.
 	Volumes []BackupVolume `json:"-" cbor:"volumes,omitempty" level:"9,optional"`
 	// Shrunk lists the volumes that lost most of their content after this backup. Retention then keeps this one for 30 days.
@@ -144,7 +146,8 @@ func (s *State) NextBackup(now Time) Time {
 	if at.Ahead(now) {
 		return now
 	}
-	if last != nil && s.Has(feature.Recovery) && settings.SnapshotsTo != "" && (last.SnapshotsTo != settings.SnapshotsTo || last.Generation != c.Generation) {
+	if last != nil && s.Has(feature.Recovery) && settings.SnapshotsTo != "" &&
+		(last.SnapshotsTo != settings.SnapshotsTo || last.Generation != c.Generation || last.SnapshotsService != s.S3Endpoint()) {
 		return at // a restore of the last backup would not find the newer snapshots
 	}
 	if last != nil && last.Made() && BucketOf(last.To) == "" && s.Node(last.Node) == nil {

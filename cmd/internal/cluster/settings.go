@@ -59,7 +59,8 @@ does not list unset settings. A change that deletes deployments, logs or backups
 			if s.BaseDomain != old.BaseDomain {
 				printRedirectNotice(ctx, a, c, old.BaseDomain, s.BaseDomain)
 			}
-			if s.SnapshotsTo != "" && s.SnapshotsTo != old.SnapshotsTo && s.BackupEvery == 0 {
+			moved := s.SnapshotsTo != old.SnapshotsTo || s.BackupEndpoint != old.BackupEndpoint || s.BackupCredential != old.BackupCredential
+			if s.SnapshotsTo != "" && moved && s.BackupEvery == 0 {
 				a.Notice("If the cluster is lost, only a backup that is created from now on can restore these snapshots. Create one: kontiki backup cluster.age")
 			}
 			return printSettings(a, s)

@@ -362,8 +362,8 @@ func TestANewSnapshotLocationGetsOneBackup(t *testing.T) {
 	r := newRig(t, nil)
 	r.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
 	r.made(t, "n1", fsm.Now())
-	for _, to := range []string{"s3://bucket/a", "s3://bucket/b"} {
-		r.settings(t, func(s *fsm.Settings) { s.SnapshotsTo, s.BackupCredential = to, "s3" })
+	for _, to := range [][2]string{{"s3://bucket/a", "https://one"}, {"s3://bucket/b", "https://one"}, {"s3://bucket/b", "https://two"}} {
+		r.settings(t, func(s *fsm.Settings) { s.SnapshotsTo, s.BackupEndpoint, s.BackupCredential = to[0], to[1], "s3" })
 		if schedule.Plan(r.State(), fsm.Now(), never) == nil {
 			t.Errorf("no backup records %s", to)
 		}

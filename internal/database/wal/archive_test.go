@@ -492,6 +492,17 @@ func TestAnIdleDatabaseRefillsADestinationWithTheWALThatIsNeeded(t *testing.T) {
 	c.want("n1", "[{200 301}] gaps [], node n1: 3, S3: 2")
 }
 
+func TestAnotherS3ServiceGetsTheWALAtOnce(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.useS3()
+	c.write(1, 2, 3)
+	c.finishSnapshot(base(first, 1, 2))
+	c.settle("n1")
+	c.useS3()
+	c.settle("n1")
+	c.want("n1", "[{200 301}] gaps [], node n1: 3, S3: 3")
+}
+
 // The destination is set after the base was created, and a restored cluster uploads the snapshot to its own directory.
 func TestWALIsFoundInEveryDirectoryThatHadTheSnapshot(t *testing.T) {
 	for _, learned := range []string{"upload", "import"} {

@@ -24,7 +24,7 @@ func Archived(ctx context.Context, s3 *remote.Storage, snapshots []fsm.VolumeSna
 	}
 	var files []spool.File
 	for _, url := range slices.Compact(slices.Sorted(slices.Values(urls))) {
-		dir := s3Store{s3.WAL(url), url}
+		dir := s3Store{wal: s3.WAL(url), url: url}
 		l, err := dir.list(ctx, transferTimeout)
 		if err != nil && !dir.wal.Deleted(err) {
 			return nil, fmt.Errorf("cannot check the WAL in %s for commits that are newer than the backup: %w", dir.wal, err)

@@ -198,7 +198,7 @@ func (a *Archive) collect(ctx context.Context, dir string) error {
 	var unlisted error
 	if p := projectOf(s, dir); p != nil && remote.ProjectURL(s, p) != "" {
 		url = remote.ProjectURL(s, p)
-		stored, unlisted = s3Store{a.S3.WAL(url), url}.list(ctx, transferTimeout)
+		stored, unlisted = s3Store{wal: a.S3.WAL(url), url: url}.list(ctx, transferTimeout)
 	}
 	// Catch up after the listings, so that the state has every snapshot that needs a listed file. The next pass retries.
 	if a.CatchUp(ctx) != nil {

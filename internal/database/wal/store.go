@@ -53,6 +53,8 @@ func readSealed(r io.Reader) ([]byte, error) { return io.ReadAll(io.LimitReader(
 type s3Store struct {
 	wal remote.WAL
 	url string
+	// endpoint distinguishes destinations, because another service does not have the files that were sent to the same URL.
+	endpoint string
 }
 
 func (s3Store) String() string { return "S3" }
@@ -126,7 +128,7 @@ func (a *Archive) destinations(s *fsm.State, p *fsm.Project) (out []store) {
 		out = append(out, nodeStore{a, node, dirName(p)})
 	}
 	if url := remote.ProjectURL(s, p); url != "" {
-		out = append(out, s3Store{a.S3.WAL(url), url})
+		out = append(out, s3Store{a.S3.WAL(url), url, s.S3Endpoint()})
 	}
 	return out
 }

@@ -38,7 +38,7 @@ func (a *Archive) survey(ctx context.Context, s *fsm.State, p *fsm.Project) surv
 	}
 	for _, url := range slices.Compact(slices.Sorted(slices.Values(urls))) {
 		if url != "" && s.Settings().BackupCredential != "" {
-			v.stores = append(v.stores, s3Store{a.S3.WAL(url), url})
+			v.stores = append(v.stores, s3Store{wal: a.S3.WAL(url), url: url})
 		}
 	}
 	v.listings, v.failures = make([]listing, len(v.stores)), make([]error, len(v.stores))
