@@ -22,7 +22,7 @@ import (
 )
 
 // backupArgs writes a backup in which project shop has the volume data. It returns the arguments that name and decrypt the file.
-func backupArgs(t *testing.T, c backup.Content) []string {
+func backupArgs(t *testing.T, c backup.Content, jobs ...fsm.JobSpec) []string {
 	t.Helper()
 	check := func(err error) {
 		if err != nil {
@@ -30,7 +30,7 @@ func backupArgs(t *testing.T, c backup.Content) []string {
 		}
 	}
 	log, spec := fsmtest.NewReplicated(t, 1), fsm.DefaultSpec()
-	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	spec.Jobs, spec.Container.Volumes = jobs, []fsm.Volume{{Name: "data", Path: "/data"}}
 	log.DeployImage(t, "shop", "n1", spec)
 	var state, file bytes.Buffer
 	size, err := log.Snapshot().(*fsm.Snapshot).WriteTo(&state)
@@ -87,6 +87,16 @@ func TestProjectRestoreWarnsOfDataInTheTrash(t *testing.T) {
 	older := respondingNode(t, func(*http.Request) any { return errs.New(errs.NotFound, "no such route") })
 	if code, _, messages := (cmdline{args: args, env: older}).run(t); code != cli.ExitUsage {
 		t.Errorf("if the cluster has no trash, it exits with %d and prints %q", code, messages)
+	}
+}
+
+func TestAStoppedRestoreRequiresAClusterThatCanStopJobs(t *testing.T) {
+	args := append([]string{"projects", "restore", "--no-snapshots", "--stopped", "shop"}, backupArgs(t, backup.Content{}, fsm.JobSpec{Name: "mail", Command: []string{"send"}})...)
+	for level, refused := range map[fsm.Level]bool{fsm.Level8: true, fsm.Level9: false} {
+		_, _, messages := cmdline{args: args, env: respondingNode(t, func(*http.Request) any { return api.Me{Level: level} })}.run(t)
+		if strings.Contains(messages, "cannot keep these jobs stopped: mail") != refused {
+			t.Errorf("at level %d, it prints %q", level, messages)
+		}
 	}
 }
 

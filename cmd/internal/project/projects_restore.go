@@ -17,6 +17,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	projectbackup "kontiki/internal/backup/project"
+	"kontiki/internal/base/feature"
 )
 
 type projectRestoreCmd struct {
@@ -59,6 +60,16 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 		return cli.ConfigError(err)
 	}
 	defer archive.Stop()
+	if len(archive.StoppedJobs) > 0 { // a node of an earlier version would ignore the list
+		me, err := c.Me(ctx)
+		if err != nil {
+			return err
+		}
+		if !me.Level.Has(feature.StoppedJobs) {
+			return errs.New(errs.UpgradePending, "the cluster cannot keep these jobs stopped: %s", strings.Join(archive.StoppedJobs, ", ")).
+				WithHint("upgrade all nodes, and finish the upgrade first: kontiki upgrade --finish")
+		}
+	}
 	p.showPlan(archive)
 	if err := p.warnOfTrash(ctx, c, archive.Project); err != nil {
 		return err

@@ -70,6 +70,8 @@ type Archive struct {
 	LostHook bool
 	// Databases are the services that were added with kontiki db add. They are restored even if Live is nil.
 	Databases []string
+	// StoppedJobs are the jobs that are restored stopped.
+	StoppedJobs []string
 	// Data is the project's volume data.
 	Data []backup.VolumeData
 	Size int64 // bytes
@@ -148,7 +150,8 @@ func Open(ctx context.Context, o Options) (*Archive, error) {
 		return nil, err
 	}
 	definition := b.Encode()
-	a := &Archive{Manifest: m, Project: b.Project, LostAccess: lostAccess, LostHook: lostHook, Data: c.Data, Size: entrySize(int64(len(list))) + entrySize(int64(len(definition)))}
+	a := &Archive{Manifest: m, Project: b.Project, LostAccess: lostAccess, LostHook: lostHook, StoppedJobs: b.StoppedJobs, Data: c.Data,
+		Size: entrySize(int64(len(list))) + entrySize(int64(len(definition)))}
 	for _, x := range c.Blobs {
 		a.Size += entrySize(x.Size)
 	}
