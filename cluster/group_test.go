@@ -240,17 +240,19 @@ func (g *group) follow(leader *node) bool {
 }
 
 // follower returns a running follower that knows the leader.
-func (g *group) follower() *node {
+func (g *group) follower() (found *node) {
 	g.t.Helper()
-	leader := g.leader()
-	for _, n := range g.nodes {
-		if n.Cluster != nil && n != leader {
-			g.until("it knows the leader", func() bool { id, _, _ := n.Leader(); return id == leader.id })
-			return n
+	g.until("a follower knows the leader", func() bool {
+		leader := g.leader() // it may change while this waits
+		for _, n := range g.nodes {
+			if n.Cluster != nil && n != leader && n.LeaderID() == leader.id {
+				found = n
+				return true
+			}
 		}
-	}
-	g.t.Fatal("there is no follower")
-	return nil
+		return false
+	})
+	return found
 }
 
 func soon(t *testing.T) context.Context {

@@ -91,12 +91,9 @@ func TestSystemStaleLogCopyCannotVote(t *testing.T) {
 	slow = older // so that it does not take over when a busy machine delays heartbeats
 	g.open(older)
 	var want []string
-	for i := range 10 {
+	for i := 0; i < 10 || g.leader() != leader; i++ { // after an unplanned election, the leadership is transferred back
 		want = append(want, fmt.Sprintf("write %d", i))
-		g.propose(g.leader(), want[i])
-	}
-	if g.leader() != leader {
-		t.Fatalf("%s leads, not %s", g.leader().id, leader.id)
+		g.propose(g.lead(leader.id), want[i])
 	}
 	g.kill(leader.id)
 	g.kill(older)
