@@ -15,20 +15,41 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/monitor"
 	"kontiki/internal/monitor/notify"
 )
 
+// changeSettings changes the cluster's settings. It retries on a conflict, because a change of the Raft timeout tier also
+// modifies the cluster object.
+func changeSettings(t *testing.T, n *started, change func(*fsm.Settings)) {
+	t.Helper()
+	await(t, "the settings to be changed", func() error {
+		state := n.fsm.State()
+		settings := state.Settings()
+		change(&settings)
+		_, err := n.commitAsRoot(t.Context(), fsm.SettingsPut{From: state.Cluster().ModifyIndex, Settings: settings})
+		if err != nil && errs.CodeOf(err) != errs.Conflict {
+			t.Fatal(err)
+		}
+		return err
+	})
+}
+
+func setAlertHold(t *testing.T, n *started, hold fsm.Millis) {
+	t.Helper()
+	changeSettings(t, n, func(s *fsm.Settings) { s.Alerts.Hold = hold })
+}
+
 // An alert raised by one leader persists under the next, which resolves it when the condition clears.
 func TestSystemAlertsOutliveTheirLeader(t *testing.T) {
 	t.Parallel()
 	nodes := group(t, 2)
 	makeLeader(t, nodes[0], nodes...)
-	settings := nodes[0].fsm.State().Settings()
-	settings.Alerts.Hold = 1
-	nodes[0].propose(t, fsm.SettingsPut{From: nodes[0].fsm.State().Cluster().ModifyIndex, Settings: settings}, fsm.NodeDrain{ID: "n2"})
+	setAlertHold(t, nodes[0], 1)
+	nodes[0].propose(t, fsm.NodeDrain{ID: "n2"})
 	drained := func(ended bool) func() error {
 		return func() error {
 			var all []fsm.Alert
@@ -130,9 +151,7 @@ func TestFailureAndRecoveryAreNotifiedOnce(t *testing.T) {
 	var got webhookLog
 	receiver := httptest.NewServer(&got)
 	defer receiver.Close()
-	settings := n1.fsm.State().Settings()
-	settings.Alerts.Hold = 3000
-	n1.propose(t, fsm.SettingsPut{From: n1.fsm.State().Cluster().ModifyIndex, Settings: settings})
+	setAlertHold(t, n1, 3000)
 	if _, err := c.SetChannel(t.Context(), "ops", api.ChannelSet{Kind: fsm.ChannelWebhook, URL: receiver.URL, Events: []string{fsm.EventsDeployed}}); err != nil {
 		t.Fatal(err)
 	}
