@@ -45,6 +45,7 @@ func TestCAIsReplacedImmediately(t *testing.T) {
 	n1 := start(t, cfg)
 	c := dial(t, created.Token, n1)
 	n2 := join(t, c, n1, "n2")
+	awaitVoters(t, 2, n1, n2) // the quorum must not depend on the node that is stopped
 	old := n1.bundle()
 	down := join(t, c, n1, "down")
 	if err := down.stop(); err != nil {
