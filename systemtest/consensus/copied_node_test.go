@@ -1,11 +1,15 @@
 package consensus
 
 import (
+	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/systemtest/harness"
 )
@@ -27,6 +31,16 @@ func TestSystemDuplicateNodeID(t *testing.T) {
 	c := harness.StartCluster(t, 3, harness.Options{})
 	n := c.Others(c.Leader(t))[0]
 	writers := startWriter(t, c, 1, c.Others(n)...)
+	// Without this file, a starting node cannot ask its peers whether a copy of it is running.
+	harness.Await(t, "the node has saved its peers' addresses", 20*time.Second, func() error {
+		saved, err := os.ReadFile(n.Data("peers.json"))
+		for _, other := range c.Others(n) {
+			if err == nil && !strings.Contains(string(saved), other.ClusterAddr) {
+				err = fmt.Errorf("it has saved %s", saved)
+			}
+		}
+		return err
+	})
 	n.Stop(t)
 	twin := copyOf(t, n)
 	n.Start(t)
@@ -43,6 +57,15 @@ func TestSystemDuplicateNodeID(t *testing.T) {
 	n.Stop(t)
 	twin.Start(t)
 	c.AwaitReady(t, twin)
+	// Until its address is committed, the copy exits if it finds the original at the previous one.
+	throughTwin := c.Client(t, twin)
+	harness.Await(t, "the copy's address is committed", 20*time.Second, func() error {
+		s, err := throughTwin.Status(t.Context())
+		if err == nil && !slices.ContainsFunc(s.Peers, func(p api.Peer) bool { return p.ClusterAddr == twin.ClusterAddr }) {
+			err = fmt.Errorf("the peers are %+v", s.Peers)
+		}
+		return err
+	})
 	n.Start(t)
 	if s := n.AwaitEnd(t, 20*time.Second); s.ExitCode() != 1 {
 		t.Errorf("what it was copied from ended with %s", s)
