@@ -164,7 +164,7 @@ func (p *project) findLaravelData() {
 
 // findLaravelDirectories records the directories outside storage/app that uploads are moved or saved to, or that are the root of a disk in use.
 func (p *project) findLaravelDirectories() {
-	use := regexp.MustCompile(`(?:["']([\w-]{1,50})["']\s*=>\s*\[[^\[\]]*["']root["']\s*=>|->(?:move|save)\()\s*(public|storage|base)_path\(\s*["']/?(\w[\w/-]*)["']`)
+	use := regexp.MustCompile(`(?:["']([\w-]{1,50})["']\s*=>\s*\[[^\[\]]*["']root["']\s*=>|->(?:move|save)\()\s*(public|storage|base)_path\(\s*["']/?(\w[\w/-]*)["'](\s*\.)?`)
 	sources := p.readSources(p.glob("config/filesystems.php", "config/media*.php", "app/Http/Controllers/*.php", "app/Http/Controllers/*/*.php", "app/Services/*.php"))
 	selects := func(disk string) bool {
 		return slices.ContainsFunc(sources, func(s sourceFile) bool {
@@ -173,9 +173,12 @@ func (p *project) findLaravelDirectories() {
 	}
 	for _, s := range sources {
 		for _, m := range use.FindAllStringSubmatch(s.text, 10) {
+			if strings.HasPrefix(m[0], "->save") && m[4] != "" { // the literal ends with the start of a file's name
+				m[3], _ = path.Split(m[3])
+			}
 			disk, dir := m[1], path.Join(strings.TrimPrefix(m[2], "base"), m[3])
 			switch {
-			case within(dir, "storage/app"), within(dir, "public/storage"), dir == "storage", find(`(?i)(cache|\blogs?\b|te?mp|framework)`, dir) != "":
+			case m[3] == "", within(dir, "storage/app"), within(dir, "public/storage"), dir == "storage", find(`(?i)(cache|\blogs?\b|te?mp|framework)`, dir) != "":
 			case slices.ContainsFunc(p.stores, func(o store) bool { return o.what == uploadData && within(path.Join(appDir, dir), o.dir) }):
 			case disk != "" && (!selects(disk) || m[2] == "base" && p.hasContent(dir)): // a disk may only read the source, such as views
 			default:

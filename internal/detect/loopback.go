@@ -47,11 +47,11 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 	})
 	create, fix := "Create one with kontiki db add", "read its address from a variable such as DATABASE_URL"
 	for _, s := range sources {
+		// The client for PHP gets its address from a later call.
+		if fixedRedis && s.hasAny("Redis()", "createClient()") && extension(s.name) != ".php" && s.mayRunInProduction() && find(defaultRedis, s.text) != "" {
+			redis = append(redis, s.name)
+		}
 		if !s.mayUseLoopback() {
-			// The client for PHP gets its address from a later call.
-			if fixedRedis && s.hasAny("Redis()", "createClient()") && extension(s.name) != ".php" && s.mayRunInProduction() && find(defaultRedis, s.text) != "" {
-				redis = append(redis, s.name)
-			}
 			continue
 		}
 		address := find(localDatabase, regexp.MustCompile(`(?i)\b(mail|smtp)[^\n/]*\n?[^\n/]*host.*`).ReplaceAllString(s.text, ""))
@@ -79,7 +79,7 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 	}
 	if redis != nil {
 		p.warn("%s connects to Redis on localhost, and none runs in the container. Create one with kontiki db add PROJECT redis or use another server, "+
-			"and read its address from a variable such as REDIS_URL", errs.ClipTo(strings.Join(redis, ", "), 200))
+			"and read its address from a variable such as REDIS_URL", errs.ClipTo(strings.Join(slices.Compact(redis), ", "), 200))
 	}
 	if found == nil {
 		return
@@ -94,7 +94,7 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 func (p *project) reportLocalURLs(sources []sourceFile) {
 	var found []string
 	for _, s := range sources {
-		if !s.mayUseLoopback() || isToolConfig(s.name) || find(`(?i)(swagger|openapi|proxy)`, s.name) != "" {
+		if !s.mayUseLoopback() || isToolConfig(s.name) || find(`(?i)(swagger|openapi|proxy|health)`, s.name) != "" {
 			continue
 		}
 		if url := find(localURL, s.text); url != "" && find(`(?i)(env.{0,40}(?:url|host|endpoint)|NODE_ENV|\bprod(?:uction)?\b|BaseSettings|openapi|swagger)`, s.text) == "" {

@@ -104,7 +104,9 @@ func (p *project) nodeVersion(root *project) string {
 		lock, limits = "package.json", []string{"<=" + strconv.Itoa(min(max(2*major+2, 14), 20))}
 	}
 	if limit := nodeSassLimit(root.read("yarn.lock")); limit != "" && !manifest.uses("node-sass") {
-		known, lock, limits = append(slices.Clip(known), "12", "10"), "yarn.lock", []string{limit}
+		if _, _, used, _ := root.packageManager(); used == "yarn.lock" {
+			known, lock, limits = append(slices.Clip(known), "12", "10"), used, []string{limit}
+		}
 	}
 	version := p.lockedVersion("Node.js", known, lock, limits, requests...)
 	p.node = numbers(version)[0]

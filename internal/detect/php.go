@@ -93,7 +93,7 @@ func detectPHP(p *project) error {
 	for _, name := range used {
 		extensions[name] += ""
 	}
-	p.installExtensions(extensions)
+	p.installExtensions(version, extensions)
 	if _, installed := extensions["pcntl"]; !installed && len(p.workers) > 0 && p.settings.Image+p.settings.RuntimeImage == "" { // workers run without it, but cannot handle SIGTERM
 		p.runtimeSetup = append(p.runtimeSetup, "RUN php -m | grep -qx pcntl || docker-php-ext-install pcntl || true")
 	}

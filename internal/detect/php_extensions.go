@@ -82,7 +82,7 @@ func usedExtensions(source string) (names []string) {
 }
 
 // installExtensions adds the steps that compile extensions. wanted maps their names to Composer's version constraints.
-func (p *project) installExtensions(wanted map[string]string) {
+func (p *project) installExtensions(version string, wanted map[string]string) {
 	var commands, bundled, installed []string
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		e, known := phpExtensions[name]
@@ -101,7 +101,11 @@ func (p *project) installExtensions(wanted map[string]string) {
 			}
 			commands = append(commands, "{ php -m | grep -qix "+name+" || { yes '' | pecl install "+release+" && docker-php-ext-enable "+name+"; }; }")
 		case name == "gd":
-			commands = append(commands, "docker-php-ext-configure gd --with-freetype --with-jpeg --with-webp")
+			options := "--with-freetype --with-jpeg --with-webp"
+			if find(`^(5|7\.[0-3])\b`, version) != "" {
+				options = "--with-freetype-dir=/usr --with-jpeg-dir=/usr --with-webp-dir=/usr"
+			}
+			commands = append(commands, "docker-php-ext-configure gd "+options)
 			fallthrough
 		default:
 			bundled = append(bundled, name)

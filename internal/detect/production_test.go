@@ -264,6 +264,7 @@ func TestRenderersHaveWhatTheyRequire(t *testing.T) {
 	node := nodeFiles("playwright", "start", "node app.js")
 	checkCases(t, map[string]productionCase{
 		"Dompdf":             {files("composer.json", `{"require": {"dompdf/dompdf": "^3"}}`, "index.php", ""), []string{"PHP extensions: gd"}},
+		"GD before PHP 7.4":  {files("composer.json", `{"require": {"dompdf/dompdf": "^1"}}`, "index.php", "", ".php-version", "7.3"), []string{"gd --with-freetype-dir=/usr "}},
 		"Playwright":         {node, []string{warning, "executablePath"}},
 		"in Python":          {flaskWith("from playwright.sync_api import sync_playwright\np.chromium.launch()"), []string{warning, "executable_path"}},
 		"after the fix":      {node + files("kontiki.yaml", "build: {packages: [chromium]}"), []string{"!" + warning}},
@@ -285,6 +286,7 @@ func TestOldRailsGetsTheToolsOfItsTime(t *testing.T) {
 		"image has Bundler":  {ruby("2.7.1"), []string{"!" + bundler, "!" + outdated}},
 		"node-sass 4.14":     {sass("dependencies", "4.14.1"), []string{"FROM node:14 ", "a package in yarn.lock"}},
 		"node-sass 4.9":      {sass("dependencies", "4.9.4"), []string{"FROM node:10 "}},
+		"unused yarn.lock":   {sass("dependencies", "4.14.1") + files("pnpm-lock.yaml", "lockfileVersion: '9.0'"), []string{"FROM node:24 "}},
 		"optional node-sass": {sass("optionalDependencies", "4.14.1"), []string{"FROM node:24 "}},
 	})
 }

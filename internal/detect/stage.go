@@ -272,7 +272,7 @@ func (p *project) checkSettings(dockerfile string, stage Stage, env map[string]s
 	sources := p.readSources(p.nearestFiles())
 	if (bareImage.MatchString(stage.base) || stage.isApache()) && p.spec.Build.Output == "" { // another base may only serve built files
 		p.noteVariables(sources, image+strings.Join(p.spec.Container.Command, " "))
-		if !strings.Contains(image, "sed ") {
+		if find(`^[^#\n]*\b(sed) `, image) == "" {
 			p.reportLocalURLs(sources)
 		}
 	}

@@ -400,12 +400,13 @@ func TestCommandDoesNotReplaceAnEntrypoint(t *testing.T) {
 }
 
 func TestLocalURLsOfADockerfileAreReported(t *testing.T) {
-	tree := treeOf(files("src/api.js", `const baseURL = "http://localhost:4000"`))
+	tree := treeOf(files("src/api.js", `const baseURL = "http://localhost:4000"`, "healthcheck.js", `fetch("http://localhost:3000/")`))
 	for dockerfile, warns := range map[string]bool{
+		"FROM node\n# used in production\nCOPY . .\nCMD node app.js":         true,
 		"FROM node\nCOPY . .\nCMD node app.js":                               true,
 		"FROM node\nCOPY . .\nRUN sed -i s/a/b/ src/api.js\nCMD node app.js": false,
 	} {
-		if got := strings.Join(SourceWarnings(dockerfile, tree, specWithPort(), nil), "\n"); strings.Contains(got, "fixed address on localhost") != warns {
+		if got := strings.Join(SourceWarnings(dockerfile, tree, specWithPort(), nil), "\n"); strings.Contains(got, "fixed address on localhost") != warns || strings.Contains(got, "healthcheck.js") {
 			t.Errorf("%q: got %q", dockerfile, got)
 		}
 	}

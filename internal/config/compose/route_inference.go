@@ -51,7 +51,7 @@ func (c *converter) inferRoute(at origin) {
 		}
 		hint := routeHint
 		if unused := c.productionFiles(); unused != nil && len(c.Files) == 0 {
-			hint += ". To deploy the file for production instead, pass -f " + unused[0]
+			hint += ". To apply the file for production, pass -f " + c.app.Files[0] + " -f " + unused[0] + ", or only the second option if the file is complete"
 		}
 		c.routeRequired = true
 		c.fail(at, hint, "cannot determine which port serves the project's URL, because all candidates are private: %s", strings.Join(reasons, "; "))

@@ -51,7 +51,7 @@ func TestDatabaseConsoleIsNotInferred(t *testing.T) {
 	source := files{"compose.yaml": services, "compose.prod.yaml": ""}
 	_, err := Load(source.tree(), Options{})
 	contains(t, fmt.Sprint(err), "admin:80 is a database console")
-	contains(t, errs.From(err).Hint, "pass -f compose.prod.yaml")
+	contains(t, errs.From(err).Hint, "pass -f compose.yaml -f compose.prod.yaml")
 
 	_, err = Load(files{"compose.yaml": services + "  web: {image: a, ports: ['3000:3000']}"}.tree(), Options{})
 	contains(t, fmt.Sprint(err), "the candidates are: admin:80, web:3000")
