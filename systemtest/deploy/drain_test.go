@@ -41,6 +41,7 @@ func TestADrainedNodeServesNothing(t *testing.T) {
 	blog := c.AwaitStatus(t, c.DeployUpload(t, "blog", harness.Site(t, "blog"), api.Deploy{}), fsm.StatusActive)
 	var users []*harness.Prober
 	for project, says := range map[string]string{"shop": "kept", "all": "kept", "blog": "blog"} {
+		c.AwaitServing(t, harness.Host(project), "/", says) // a node that lags does not know the new project yet
 		u := harness.Probe(t, c, project, 1, 20*time.Millisecond)
 		u.Allow(says)
 		users = append(users, u)

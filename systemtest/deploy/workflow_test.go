@@ -221,10 +221,12 @@ func TestAHighErrorRateRollsBack(t *testing.T) {
 		return body, err
 	}
 	release("good", "")
+	c.AwaitServing(t, harness.Host("errors"), "/", "good")
 	if _, err := visit(); err != nil {
 		t.Fatal(err)
 	}
 	release("bad", "127.0.0.1:1")
+	c.AwaitEqual(t) // until a node has applied the switch, its successful responses would be mistaken for the rollback
 	harness.Await(t, "the rollback", 2*harness.BrowserTimeout, func() error { _, err := visit(); return err })
 	if body, err := visit(); body != "good" {
 		t.Fatalf("after the rollback: %q, %v", body, err)
