@@ -2,8 +2,10 @@ package exec
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
@@ -41,5 +43,17 @@ func TestTheSnapshotBeforeAnImportAllowsTheLongestPause(t *testing.T) {
 	}
 	if request, err := snapshotRequest(log.State(), db.Workload); err != nil || request.MaxPause != fsm.MaxSnapshotPause {
 		t.Errorf("the maximum pause is %s: %v", request.MaxPause.Std(), err)
+	}
+}
+
+func TestRunStartsNoSecondServer(t *testing.T) {
+	db := &fsm.Deployment{Project: "shop", Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "postgres:17"}}}
+	db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}}
+	for command, server := range map[string]bool{"": false, "psql -h db": false, "postgres --version": false, "postgres --single app": true, "/usr/bin/postgres": true, "-c fsync=on": true} {
+		for _, db.Stopped = range []bool{false, true} {
+			if err := checkSecondServer(db, api.ExecCommand{Args: strings.Fields(command)}); (err != nil) != (server && !db.Stopped) {
+				t.Errorf("%q, stopped: %t: %v", command, db.Stopped, err)
+			}
+		}
 	}
 }

@@ -199,6 +199,9 @@ func (x *session) startProcess(ctx context.Context, c api.ExecCommand) (engine.P
 	if x.Kind != Run {
 		return x.cfg.Engine.StartExec(ctx, x.Workload, c)
 	}
+	if err := checkSecondServer(x.Workload, c); err != nil {
+		return nil, err
+	}
 	env, err := x.cfg.PrepareRun(ctx, x.Workload)
 	if err != nil {
 		return nil, err

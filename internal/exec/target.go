@@ -7,6 +7,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 )
 
 // Select chooses the replica that matches t, and returns the request for a session with it. Every node chooses the same
@@ -159,4 +160,23 @@ func workloadsOf(s *fsm.State, kind Kind, t api.ExecTarget) ([]*fsm.Deployment, 
 		err = errs.New(errs.Invalid, "a service name is required, because project %q has several services", p.Name)
 	}
 	return nil, err.WithField("service").WithHint("specify one of: %s", strings.Join(names, ", "))
+}
+
+// checkSecondServer refuses a command for a new container that starts a server on the data of a database that is not stopped. Its lock file
+// has no effect across containers.
+func checkSecondServer(w *fsm.Deployment, c api.ExecCommand) error {
+	if w.Stopped || w.OneShot || len(w.DataVolumes()) == 0 && !w.HasUnmanagedData() || w.DatabaseEngine() == "" {
+		return nil
+	}
+	program := c.Entrypoint
+	if program == "" && len(c.Args) > 0 {
+		program = c.Args[0]
+	}
+	informs := slices.ContainsFunc(c.Args, func(arg string) bool { return slices.Contains([]string{"--version", "-V", "-v", "--help", "-?"}, arg) })
+	// The official images pass a command that begins with an option to the server.
+	if informs || !engine.IsServer(w.DatabaseEngine(), program) && !strings.HasPrefix(program, "-") {
+		return nil
+	}
+	return errs.New(errs.Conflict, "the command would start a second server on the data of %s, which corrupts it", w.DisplayName()).
+		WithHint("stop the database first: %s", w.StopCommand())
 }

@@ -2,12 +2,14 @@ package docker
 
 import (
 	"bytes"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/docker/docker/api/types/container"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
@@ -85,7 +87,19 @@ func TestForeignContainersThatMountAVolume(t *testing.T) {
 	refused("a start", server, err)
 
 	dockertest.Stop(t, "", server)
+	program, err := os.ReadFile(dockertest.App(t))
+	check(err)
+	check(os.WriteFile(filepath.Join(data.Mountpoint, "postgres"), program, 0o755))
+	session, err := e.StartRun(t.Context(), d, nil, api.ExecCommand{Entrypoint: "/data/postgres", Args: []string{"sleep"}})
+	check(err)
+	if _, err = e.EnsureContainer(t.Context(), d, nil); err == nil || !strings.Contains(err.Error(), "a kontiki run session runs another database server") {
+		t.Errorf("a start beside a session's server: %v", err)
+	}
+	check(session.Close())
+	session, err = e.StartRun(t.Context(), d, nil, api.ExecCommand{Entrypoint: "/app", Args: []string{"sleep"}})
+	check(err)
 	e.ensureApp(t, d, nil)
+	check(session.Close())
 	dockertest.Stop(t, "", sftp)
 	bound := run("bound", image, "/app", container.HostConfig{Binds: []string{data.Mountpoint + ":/data"}})
 	refused("the check", bound, e.CheckForeignWriters(t.Context(), d.Project, names))
