@@ -75,7 +75,7 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 		out = append(out, "volume "+r.Name+": no restored deployment uses its database. Once the volume is restored, start it with "+v.WrittenBy[r.Name].AddCommand(p.Name, r.Name))
 	}
 	switch {
-	case v == nil:
+	case v == nil, !p.VolumeWriters[r.Name].Declared && s.RecoverySteps(p, r) != "": // those steps cover the WAL
 	case !source.Backup && v.Number == source.Snapshot && len(s.PlanReplays(v, []string{r.Name})) > 0:
 		out = append(out, "volume "+r.Name+": its database is rolled forward to the last archived commit or the first gap, so it can be newer than the other volumes; "+
 			"if there is a gap, kontiki status "+p.Name+" shows the time up to which it was recovered, and the command that recovers later commits")

@@ -78,6 +78,9 @@ type postgresData struct {
 	restored bool // whether another image than that of live may have written it
 }
 
+// atRest reports whether the data has no running server and no standbys. Its next start may be that of a later deployment.
+func (d postgresData) atRest() bool { return d.restored || d.live.Stopped && !d.live.Replicated() }
+
 // postgresDataOf returns the live services' PostgreSQL data that the server w would open.
 func (s *State) postgresDataOf(w *Deployment) (out []postgresData) {
 	if w.OneShot {
@@ -121,7 +124,7 @@ func (s *State) MajorVersionChange(w *Deployment) string {
 }
 
 // DistributionChange is like MajorVersionChange for an image of the same major version with another C library. The nodes check
-// attached databases, and replicated ones that replace the image that wrote their data, for which that cannot be accepted.
+// attached databases, and replicated ones unless their data is atRest, for which that cannot be accepted.
 func (s *State) DistributionChange(w *Deployment) string {
 	data, found := s.resortedData(w)
 	if !found {
@@ -133,7 +136,7 @@ func (s *State) DistributionChange(w *Deployment) string {
 func (s *State) resortedData(w *Deployment) (_ postgresData, found bool) {
 	for _, data := range s.postgresDataOf(w) {
 		unchanged := !data.restored && w.SameImage(data.live) // less may be known about the live deployment's image
-		byNode := w.Attached != "" || w.Replicated() && !data.restored && (data.live.Replicated() || !data.live.Stopped)
+		byNode := w.Attached != "" || w.Replicated() && !data.atRest()
 		if next := w.postgresBuild(); !byNode && !unchanged && next.major != "" && data.sortsDifferently(next) {
 			return data, true
 		}
@@ -141,10 +144,12 @@ func (s *State) resortedData(w *Deployment) (_ postgresData, found bool) {
 	return postgresData{}, false
 }
 
-// PostgresPredecessor returns the workload with whose image a node compares that of the supervised database w, or nil. Restored data
-// has nothing to do with the live image, and checkPostgresData has compared w with the image that wrote it.
+// PostgresPredecessor returns the workload with whose image a node compares that of the supervised database w, or nil if checkPostgresData
+// has compared w with the image that wrote the data. That is not the live one after a restore.
 func (s *State) PostgresPredecessor(w *Deployment) *Deployment {
-	if w.Attached == "" && slices.ContainsFunc(s.postgresDataOf(w), func(data postgresData) bool { return data.restored && data.distribution != "" }) {
+	known := func(b postgresBuild) bool { return b.major != "" && b.distribution != "" && b.distribution != someDebian }
+	compared := func(data postgresData) bool { return data.atRest() && known(data.postgresBuild) && known(w.postgresBuild()) }
+	if w.Attached == "" && slices.ContainsFunc(s.postgresDataOf(w), compared) {
 		return nil
 	}
 	return s.Predecessor(w)
@@ -277,6 +282,10 @@ func (s *State) ConversionWarning(w *Deployment) string {
 		return ""
 	}
 	live = s.LastStarted(live)
+	if data, found := s.resortedData(w); found && !data.restored {
+		return fmt.Sprintf("PostgreSQL on %s may have written index entries that the image of deployment #%d, on %s, sorts differently. "+
+			"Run REINDEX in every database, whichever image you keep", w.postgresBuild().distribution, live.Number, data.distribution)
+	}
 	upgrades := upgradesData(w.Source.Image) && live.postgresMajor() != "" && (w.postgresMajor() == "" || live.postgresMajor() < w.postgresMajor())
 	i := slices.IndexFunc(w.Spec.Container.Volumes, func(v Volume) bool { return !v.ReadOnly && live.mounts(v.Name) })
 	if i < 0 || live.Source.Image == nil || w.SameImage(live) || !upgrades && !mayConvertFiles(w, live) && !(w.RunsDataStore() && changesFormat(w, live)) {

@@ -109,7 +109,8 @@ func (s *State) Predecessor(w *Deployment) (found *Deployment) {
 			(found == nil || old.Spec.SharesVolume(w.Spec) && !(s.Has(feature.ReplacedData) && resemblesMore(found, old, w))) {
 			found = old
 		}
-		if found == nil && s.Workload(owner, old.Service) == nil && s.Has(feature.ReplacedData) && old.HasUnmanagedData() && unmanagedChange(old, w) != "" {
+		if found == nil && s.Workload(owner, old.Service) == nil && s.Has(feature.ReplacedData) &&
+			(w.takesUnmanagedData(old) || old.HasUnmanagedData() && unmanagedChange(old, w) != "") {
 			found = old
 		}
 	}

@@ -80,10 +80,10 @@ func (s *State) DescribeVolumeChange(w *Deployment) string {
 	return cmp.Or(s.MajorVersionChange(w), s.DistributionChange(w))
 }
 
-// dataSource returns the live workload whose data w is expected to keep, or nil. That is its Predecessor. If named services replace a
+// dataSource returns the workload whose data w is expected to keep, or nil. That is its Predecessor or RemovedDatabase. If named services replace a
 // single container and none of them succeeds it, their main service is expected to.
 func (s *State) dataSource(w *Deployment) *Deployment {
-	if live := s.Predecessor(w); live != nil || !s.Has(feature.ReplacedData) {
+	if live := cmp.Or(s.Predecessor(w), s.RemovedDatabase(w)); live != nil || !s.Has(feature.ReplacedData) {
 		return live
 	}
 	owner, single := s.Owner(w), s.Workload(s.ActiveOf(s.Project(w.Project)), "")
@@ -92,6 +92,30 @@ func (s *State) dataSource(w *Deployment) *Deployment {
 		return nil
 	}
 	return single
+}
+
+// RemovedDatabase returns the database of an earlier deployment that last wrote a volume of the database w, if no live service has
+// that volume. Otherwise it returns nil.
+func (s *State) RemovedDatabase(w *Deployment) *Deployment {
+	p := s.Project(w.Project)
+	if !s.Has(feature.ReplacedData) || w.Attached != "" || w.Preview || !w.RunsDatabase() || s.ActiveOf(p) == nil {
+		return nil
+	}
+	for _, v := range w.Spec.Container.NamedVolumes() {
+		mounts := func(o *Deployment) bool { return !o.OneShot && !o.Preview && o.mounts(v.Name) }
+		if len(nodesOf(p.Volumes, v.Name)) == 0 || p.VolumeWriters[v.Name].Restored || slices.ContainsFunc(s.ActiveWorkloads(p), mounts) {
+			continue
+		}
+		for old := range s.WorkloadsOf(p.Name) {
+			if old.Status == StatusSuperseded && mounts(old) {
+				if old.RunsDatabase() && old.DatabaseEngine() == w.DatabaseEngine() && old.Attached == "" {
+					return old
+				}
+				break
+			}
+		}
+	}
+	return nil
 }
 
 // isRedeployment reports whether the workload runs the image of an earlier deployment. The unnamed child of a new deployment

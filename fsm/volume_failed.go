@@ -39,17 +39,19 @@ func (t *tx) recordUnreported(d *Deployment, node string) {
 	})
 }
 
-// failedDataNodes returns the nodes on which a failed workload has last left data in the host path or driver volume of w, unless a
-// later one went live with it.
-func (s *State) failedDataNodes(w *Deployment) (nodes []string) {
+// formerDataNodes returns the nodes on which a failed workload or a removed service has last left data in the host path or driver
+// volume of w, unless a later one is live with it.
+func (s *State) formerDataNodes(w *Deployment) (nodes []string) {
+	unused := s.Has(feature.ReplacedData) && !slices.ContainsFunc(s.ActiveWorkloads(s.Project(w.Project)), w.takesUnmanagedData)
 	for old := range s.WorkloadsOf(w.Project) {
+		removed := unused && old.Status == StatusSuperseded
 		switch {
 		case old.Preview || !w.takesUnmanagedData(old):
-		case old.Status == StatusActive || old.Status == StatusSuperseded:
+		case !removed && (old.Status == StatusActive || old.Status == StatusSuperseded):
 			return nil
-		case slices.ContainsFunc(old.Targets, old.leftData):
+		case removed || slices.ContainsFunc(old.Targets, old.leftData):
 			for _, id := range old.Targets {
-				if old.leftData(id) && s.staying(id) && w.Scheduling.Unmet(s.Node(id)) == "" {
+				if (removed || old.leftData(id)) && s.staying(id) && w.Scheduling.Unmet(s.Node(id)) == "" {
 					nodes = with(nodes, id)
 				}
 			}

@@ -72,7 +72,7 @@ func (s *State) UnmanagedDataNodes(w *Deployment) (nodes []string) {
 		}
 	}
 	if len(nodes) == 0 && !w.Preview && (w.Status == "" || !w.Status.Terminal()) {
-		return s.failedDataNodes(w)
+		return s.formerDataNodes(w)
 	}
 	return nodes
 }

@@ -301,12 +301,25 @@ func (s *State) checkRecoverable(v *VolumeSnapshot, volumes []string) error {
 			return err.WithField("image").WithHint("run `kontiki stop %s`, wait until `kontiki volume list %[1]s` shows that the restore has finished, "+
 				"and deploy the database with %s", v.Project, w.describe())
 		case db.Attached != EngineRedis:
-			steps := errs.From(s.checkRestorable(v.Project, name, w, "restore with --into <other-project>")).Hint
-			return err.WithField("image").WithHint("run `kontiki stop %s`, and %s. The restore command is: kontiki volume restore %[1]s --snapshot %[3]d --volume %s",
-				v.Project, steps, v.Number, name)
+			return err.WithField("image").WithHint("%s", s.manualRecovery(v, name, db))
 		}
 	}
 	return nil
+}
+
+// manualRecovery returns the steps that restore a snapshot's volume which the attached database db cannot open.
+func (s *State) manualRecovery(v *VolumeSnapshot, volume string, db *Deployment) string {
+	w, restore := v.WrittenBy[volume], fmt.Sprintf("kontiki volume restore %s --snapshot %d --volume %s", v.Project, v.Number, volume)
+	steps := fmt.Sprintf("run `kontiki stop %s`, `kontiki db remove %[1]s %s`, `%s --image %s`, `%s` and `kontiki start %[1]s`",
+		v.Project, db.Service, db.addCommand(v.Project, w.Engine), w.Image, restore)
+	if w.needsItsService() || s.hasOneService(v.Project) {
+		steps = errs.From(s.checkRestorable(v.Project, volume, w, "run `"+restore+" --into <other-project>`")).Hint
+	}
+	if v.HasBase(volume) {
+		steps += fmt.Sprintf(". That omits the commits that were archived after the snapshot. Before the application starts, "+
+			"find their end with `kontiki db status %s %s`, and recover them with `kontiki db restore`", v.Project, db.Service)
+	}
+	return steps
 }
 
 // checkUnusedData returns an error if w would open PostgreSQL's data with another C library, and no live service has that data, as

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -182,8 +183,12 @@ func (a *Agent) awaitOrder(ctx context.Context, d *fsm.Deployment, log *stepLog)
 // PostgreSQL's images apply only to a new database.
 func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	s := a.cfg.Replica.State()
-	live := s.Predecessor(d)
-	if d.Status != fsm.StatusRunning || live == nil || a.cfg.Apps.Postgres == nil || d.OneShot || !d.Spec.SharesVolume(live.Spec) {
+	live := cmp.Or(s.Predecessor(d), s.RemovedDatabase(d))
+	if d.Status != fsm.StatusRunning || live == nil || a.cfg.Apps.Postgres == nil || d.OneShot {
+		return nil
+	}
+	unmanaged := live.HasUnmanagedData() && d.HasUnmanagedData()
+	if !unmanaged && !d.Spec.SharesVolume(live.Spec) {
 		return nil
 	}
 	live = s.LastStarted(live) // a deployment of a stopped service does not get this check
@@ -204,6 +209,12 @@ func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, l
 	}
 	if unsupervised && env["POSTGRES_PASSWORD"] != liveEnv["POSTGRES_PASSWORD"] {
 		log.warn(fsm.MetadataDatabaseWarning, "POSTGRES_PASSWORD has changed, but an existing database keeps its password. Change it with ALTER ROLE, or set x-kontiki.postgres: archived")
+	}
+	if unmanaged && env["PGDATA"] != liveEnv["PGDATA"] { // Kontiki does not look into those
+		log.warn(fsm.MetadataVolumeWarning, "PGDATA has changed. Unless the host path or driver volume has the database there, PostgreSQL creates an empty one")
+	}
+	if !d.Spec.SharesVolume(live.Spec) {
+		return nil
 	}
 	d, live = d.Keeping(), live.Keeping()
 	unchanged := !built && env["PGDATA"] == liveEnv["PGDATA"] && slices.Equal(d.Spec.Container.Volumes, live.Spec.Container.Volumes)

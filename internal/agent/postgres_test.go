@@ -291,3 +291,28 @@ func TestTheDataDirectoryOfABuiltImageIsChecked(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestANewDataDirectoryInAHostPathIsReported(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 1)
+	services := func(dir string) []fsm.Service {
+		all := fsmtest.PostgresServices("", "1", dir)
+		db := &all[1]
+		db.Image, db.Spec.Env = &fsm.Image{Reference: "postgres:17"}, map[string]fsm.Sealed{"PGDATA": {Key: "k1", Box: []byte(dir)}}
+		db.Spec.Container.Volumes, db.Spec.Container.Runtime.Mounts = nil, []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/pg", Target: "/var/lib/postgresql/data"}}
+		return all
+	}
+	r.Deploy(fsmtest.PostgresServices("", "1", "1")[:1])
+	r.Must(t, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/pg"})
+	r.Deploy(services("/var/lib/postgresql/data"))
+	var db *fsm.Deployment
+	r.Advance(r.Create(), services("/var/lib/postgresql/data/new"), func(w *fsm.Deployment, _ fsm.StepReport) bool {
+		db = w
+		return w.Service == "db" && w.Phase == fsm.PhaseCopyingFiles
+	})
+	a := databaseAgent(r, "n1")
+	a.cfg.Apps.Secrets, a.cfg.Apps.Mask = plainSecrets{}, func([]string) func(string) string { return strings.Clone }
+	log := &stepLog{logger: a.cfg.Logger}
+	if err := a.checkPostgresVariables(t.Context(), db, log); err != nil || !strings.Contains(log.metadata[fsm.MetadataVolumeWarning], "PGDATA has changed") {
+		t.Errorf("the warnings are %q: %v", log.metadata, err)
+	}
+}

@@ -217,7 +217,7 @@ func TestARecoveryDoesNotStartAnAddedDatabaseOnAnotherImagesData(t *testing.T) {
 			s.Must(t, recovery)
 			continue
 		}
-		s.requireRefused(recovery, errs.Conflict, "kontiki db remove shop db")
+		s.requireRefused(recovery, errs.Conflict, "kontiki db remove shop db`, `kontiki db add shop postgres")
 		s.Must(t, fsm.ProjectStop{Project: "shop"})
 		s.remove("db")
 		s.add(attach.Options{Image: image})
