@@ -49,7 +49,9 @@ func dropping(t *testing.T, b *harness.Testbed, f harness.Fault) {
 	b.SetSetting(t, "max_attempts", fsm.DefaultSettings().MaxAttempts)
 	bystander := b.Others(f.Executor, b.Leader(t))[0]
 	bystander.Pause(t)
+	b.SetSetting(t, "node_away", "1s")
 	b.AwaitState(t, bystander, fsm.NodeAway)
+	b.SetSetting(t, "node_away", testbedNodeAway())
 	bystander.Resume(t)
 	f.Arm()
 	f.Inject()
@@ -61,7 +63,9 @@ func returning(t *testing.T, b *harness.Testbed, f harness.Fault) {
 	version := b.Next()
 	b.Users.AlsoAllow(version)
 	f.Executor.Kill(t)
+	b.SetSetting(t, "node_away", "1s") // the deployment waits this long for the node
 	d := b.Deploy(t, b, b.Others(f.Executor)[0], version, harness.Change{}).End(t)
+	b.SetSetting(t, "node_away", testbedNodeAway())
 	b.Expect(t, d, fsm.StatusActive)
 	b.Version = version
 	f.Arm()

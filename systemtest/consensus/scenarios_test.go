@@ -145,14 +145,20 @@ type testbedKind struct {
 
 var testbedKinds = []testbedKind{{name: "embedded", scenarios: embeddedScenarios}, {name: "engines", scenarios: engineScenarios, engines: true}}
 
+// testbedNodeAway returns the testbed's node_away setting. A stalled executor must keep its work, or it never reaches the
+// armed point. Only a full run has many cases that wait for a killed node to be away.
+func testbedNodeAway() string {
+	if harness.FullRun() {
+		return "1s"
+	}
+	return "30s"
+}
+
 // newTestbedOf makes a testbed whose nodes act at every fault point when it is armed. Where action is nil they only record
 // the points that they reach.
 func newTestbedOf(t *testing.T, k testbedKind, action func(point string) string, timeouts ...string) *harness.Testbed {
 	t.Helper()
-	o := harness.Options{Settings: map[string]any{"node_away": "1s", "keep": 2, "sources": map[string]any{"local": true}}}
-	if !harness.FullRun() { // a stalled executor must keep its work, or it never reaches the armed point
-		o.Settings["node_away"] = "3s"
-	}
+	o := harness.Options{Settings: map[string]any{"node_away": testbedNodeAway(), "keep": 2, "sources": map[string]any{"local": true}}}
 	actions := map[string]string{}
 	if action != nil {
 		for _, p := range harness.AllPoints(t) {
