@@ -148,7 +148,9 @@ func TestSystemRecoverKeepsRunningNodes(t *testing.T) {
 		t.Fatalf("the recovery is %+v: %v", done, err)
 	}
 	survivors[0] = start(t, survivors[0].cfg)
-	await(t, "the kept nodes to vote", func() error { return votes(survivors[0], 3) })
+	for _, n := range survivors { // a promotion that only the leader has stored would be lost with it
+		await(t, n.ID()+" to know that the kept nodes vote", func() error { return votes(n, 3) })
+	}
 	stop(survivors[0]) // the kept nodes have a quorum of their own
 	if d := deploy(t, dial(t, created.Token, survivors[1]), "hello", "after"); d.Status != fsm.StatusActive {
 		t.Fatalf("%+v", d)
