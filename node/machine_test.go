@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"testing/fstest"
@@ -67,25 +68,36 @@ func TestSystemACopiedClusterStartsANewGeneration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	settings := state().Settings()
-	settings.BackupCredential, settings.BackupEndpoint, settings.SnapshotsTo = "s3", "http://"+freeAddr(), "s3://bucket/snapshots"
-	if err := proposeAll(t.Context(), nodes[0].cluster.Propose, nodes[0].identity, []fsm.Body{
-		fsm.CredentialSet{Name: "s3", Type: fsm.CredentialS3, Server: "s3.example.org", Username: "access", Secret: secret},
-		fsm.SettingsPut{From: state().Cluster().ModifyIndex, Settings: settings},
-	}); err != nil {
+	if _, err := nodes[0].commitAsRoot(t.Context(), fsm.CredentialSet{Name: "s3", Type: fsm.CredentialS3, Server: "s3.example.org", Username: "access", Secret: secret}); err != nil {
 		t.Fatal(err)
 	}
-	if err := nodes[0].catchUp(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	original := state().Cluster().Generation
-	follower := 1
-	if nodes[follower].cluster.IsLeader() {
-		follower = 2
-	}
-	if got := restart(map[int]string{follower: "b"}); got.Generation != original {
-		t.Fatalf("a follower's move started generation %s", got.Generation)
-	}
+	changeSettings(t, nodes[0], func(s *fsm.Settings) {
+		s.BackupCredential, s.BackupEndpoint, s.SnapshotsTo = "s3", "http://"+freeAddr(), "s3://bucket/snapshots"
+	})
+	// A moved node that wins an election rightly starts a generation, so only a move within one term counts.
+	var original string
+	await(t, "a follower to move without an election", func() error {
+		if err := nodes[0].catchUp(t.Context()); err != nil {
+			return err
+		}
+		original = restart(nil).Generation
+		leader, _, term := nodes[0].cluster.Leader()
+		if leader == "" {
+			return errors.New("there is no leader")
+		}
+		follower := 1
+		if nodes[follower].ID() == leader {
+			follower = 2
+		}
+		got := restart(map[int]string{follower: nodes[follower].cfg.Machine + "b"})
+		if now := nodes[0].cluster.Stats().Term; now != term {
+			return fmt.Errorf("term %d followed term %d", now, term)
+		}
+		if got.Generation != original {
+			t.Fatalf("a follower's move started generation %s after %q", got.Generation, original)
+		}
+		return nil
+	})
 	cards := map[int]string{}
 	for i, n := range nodes {
 		cards[i] = n.cfg.Machine + " new" + n.ID()
