@@ -124,9 +124,17 @@ func (c *Cluster) IsLeader() bool { return c.raft.State() == raft.Leader }
 // Leader returns the leader's ID and address and the current term, as known to this node. The ID is "" if there is no
 // leader.
 func (c *Cluster) Leader() (id, addr string, term uint64) {
-	serverAddr, _ := c.raft.LeaderWithID()
-	id, addr = splitAddress(serverAddr)
+	id, addr = splitAddress(c.leaderAddress())
 	return id, addr, c.raft.CurrentTerm()
+}
+
+// leaderAddress returns Raft's leader, or "" during a campaign. If a heartbeat reaches the target of a leadership transfer, Raft
+// names its sender for as long as that node remains a candidate.
+func (c *Cluster) leaderAddress() raft.ServerAddress {
+	if leader, _ := c.raft.LeaderWithID(); c.raft.State() != raft.Candidate {
+		return leader
+	}
+	return ""
 }
 
 // Members returns the members of the latest Raft configuration, in Raft's order. That configuration may not be

@@ -72,8 +72,7 @@ func (v *view) recordHeartbeat(h heartbeat) {
 // again, so that a dropped observation cannot leave the view stale.
 func (c *Cluster) watch(observations <-chan raft.Observation) {
 	for {
-		leader, _ := c.raft.LeaderWithID()
-		c.view.update(leader, c.raft.CurrentTerm())
+		c.view.update(c.leaderAddress(), c.raft.CurrentTerm())
 		select {
 		case o := <-observations:
 			c.view.note(o.Data)
