@@ -56,7 +56,7 @@ func (n *Node) ownedResourcesOf(ctx context.Context, id string) (string, invento
 	if id == n.ID() {
 		out, err = n.ownedResources(ctx)
 	} else {
-		err = n.callPeer(ctx, id, peer.Call{Path: "/belongings", Within: peer.Timeout}, &out)
+		err = n.callPeer(ctx, id, peer.Call{Path: "/belongings"}, &out)
 	}
 	return out.Engine, out.Belongings, err
 }

@@ -21,7 +21,7 @@ const paramReport = "report"
 const paramDiscard = "discard_kept_volumes"
 
 // queryOwner is how long a node may take to list its containers and volumes.
-const queryOwner = 3 * time.Second
+const queryOwner = 10 * time.Second
 
 func (s *Handlers) RemovePeer(c *rest.Call) error {
 	id := c.Param("id")
