@@ -143,7 +143,7 @@ func workloadsOf(s *fsm.State, kind Kind, t api.ExecTarget) ([]*fsm.Deployment, 
 	}
 	names := d.ServiceNames()
 	for _, m := range d.AllServices() {
-		byDefault := t.Service == p.Name && names == nil && d.Member(p.Name) == nil || t.Service == "" && len(names) <= 1
+		byDefault := (t.Service == p.Name || t.Service == "web") && names == nil && d.Member(t.Service) == nil || t.Service == "" && len(names) <= 1
 		if t.Service == m.Name || byDefault && !m.Attached {
 			return s.ServiceWorkloads(d, m.Name), nil
 		}

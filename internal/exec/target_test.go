@@ -135,3 +135,13 @@ func TestADumpDoesNotReadAReplacementWithOtherData(t *testing.T) {
 		t.Errorf("got %+v, %v", got.Workload, err)
 	}
 }
+
+func TestASingleContainerIsAlsoNamedWeb(t *testing.T) {
+	l := newCluster(t)
+	l.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+	for name, found := range map[string]bool{"shop": true, "web": true, "other": false} {
+		if _, err := exec.Select(l.State(), exec.Exec, api.ExecTarget{Project: "shop", Service: name}); (err == nil) != found {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
