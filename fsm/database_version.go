@@ -147,8 +147,12 @@ func (s *State) resortedData(w *Deployment) (_ postgresData, found bool) {
 // PostgresPredecessor returns the workload with whose image a node compares that of the supervised database w, or nil if checkPostgresData
 // has compared w with the image that wrote the data. That is not the live one after a restore.
 func (s *State) PostgresPredecessor(w *Deployment) *Deployment {
-	known := func(b postgresBuild) bool { return b.major != "" && b.distribution != "" && b.distribution != someDebian }
-	compared := func(data postgresData) bool { return data.atRest() && known(data.postgresBuild) && known(w.postgresBuild()) }
+	known := func(b postgresBuild) bool {
+		return b.major != "" && b.distribution != "" && b.distribution != someDebian
+	}
+	compared := func(data postgresData) bool {
+		return data.atRest() && known(data.postgresBuild) && known(w.postgresBuild())
+	}
 	if w.Attached == "" && slices.ContainsFunc(s.postgresDataOf(w), compared) {
 		return nil
 	}

@@ -143,7 +143,7 @@ func (t *tx) supersede(old, next *Deployment) {
 	t.finish(c, StatusSuperseded, eventReplaced, next.ID)
 	// Save the current nodes in Targets, because the replicas may have moved since the start. Once the instances are
 	// gone, VolumeNodes uses Targets to find the volumes.
-	if c.HasVolumes() && len(c.Instances) > 0 && !c.Stopped {
+	if (c.HasVolumes() || t.has(feature.ReplacedData) && c.HasUnmanagedData()) && len(c.Instances) > 0 && !c.Stopped {
 		c.Targets = t.state().replicaNodes(c)
 	}
 	c.Stopped = false

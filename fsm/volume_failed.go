@@ -42,10 +42,14 @@ func (t *tx) recordUnreported(d *Deployment, node string) {
 // formerDataNodes returns the nodes on which a failed workload or a removed service has last left data in the host path or driver
 // volume of w, unless a later one is live with it.
 func (s *State) formerDataNodes(w *Deployment) (nodes []string) {
-	unused := s.Has(feature.ReplacedData) && !slices.ContainsFunc(s.ActiveWorkloads(s.Project(w.Project)), w.takesUnmanagedData)
+	unused := s.Has(feature.ReplacedData) && !slices.ContainsFunc(s.ActiveWorkloads(s.Project(w.Project)), func(live *Deployment) bool {
+		return live.Service == w.Service && w.sharesUnmanaged(live) || w.takesUnmanagedData(live)
+	})
 	for old := range s.WorkloadsOf(w.Project) {
 		removed := unused && old.Status == StatusSuperseded
 		switch {
+		case removed && old.Service == w.Service && w.sharesUnmanaged(old) && !old.HasUnmanagedData(): // it has run on any node since
+			return nil
 		case old.Preview || !w.takesUnmanagedData(old):
 		case !removed && (old.Status == StatusActive || old.Status == StatusSuperseded):
 			return nil

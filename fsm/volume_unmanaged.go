@@ -45,7 +45,12 @@ func (d *Deployment) UnmanagedPaths() (paths []string) {
 
 // takesUnmanagedData reports whether d mounts the host path or driver volume in which old keeps its data.
 func (d *Deployment) takesUnmanagedData(old *Deployment) bool {
-	return old.HasUnmanagedData() && slices.ContainsFunc(old.Spec.Container.Options().Mounts, func(m Mount) bool {
+	return old.HasUnmanagedData() && d.sharesUnmanaged(old)
+}
+
+// sharesUnmanaged reports whether both workloads can write to the same host path or driver volume.
+func (d *Deployment) sharesUnmanaged(old *Deployment) bool {
+	return slices.ContainsFunc(old.Spec.Container.Options().Mounts, func(m Mount) bool {
 		return m.holdsData() && slices.ContainsFunc(d.Spec.Container.Options().Mounts, func(o Mount) bool {
 			return o.holdsData() && o.Type == m.Type && o.Source == m.Source
 		})

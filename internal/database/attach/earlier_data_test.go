@@ -70,6 +70,25 @@ func TestAReturningDatabaseKeepsTheNodeOfItsHostPath(t *testing.T) {
 	}, service("web"), redis)
 }
 
+func TestAServiceThatHasRunOnAnyNodeDoesNotReturnToAnEarlierOne(t *testing.T) {
+	for _, removed := range []bool{false, true} {
+		s := newShop(t)
+		s.deploy(service("web"))
+		pinned := s.redisService("redis", true)
+		free := pinned
+		free.Input, free.Spec.Container.Overlap = "overlap", true
+		s.deploy(service("web"), pinned)
+		if s.deploy(service("web"), free); removed {
+			s.deploy(service("web"))
+		}
+		s.inspect("redis", func(w *fsm.Deployment) {
+			if nodes := s.State().UnmanagedDataNodes(w); nodes != nil {
+				t.Errorf("removed: %t: the service must run on %v", removed, nodes)
+			}
+		}, service("web"), pinned)
+	}
+}
+
 func TestAFailedChangeOfTheCLibraryRequiresAReindex(t *testing.T) {
 	s := newShop(t)
 	s.deploy(service("web"), postgresService("postgres:17-bookworm"))

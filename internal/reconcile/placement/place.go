@@ -124,7 +124,7 @@ func (a *application) candidates(g fsm.PlacementGroup) (nodes []*fsm.Node, err *
 	}
 	err = errs.New(errs.Conflict, "no node can run %s (%s)", w.DisplayName(), strings.Join(obstacles, "; "))
 	if home := a.State.UnmanagedDataNodes(w); len(home) > 0 && a.State.ActiveFor(w) == nil && len(a.State.Displaced(w)) == 0 {
-		return nil, err.WithHint("start or undrain node %s, on which a failed deployment has left the service's data. To do without that data, remove the node or deploy with a constraint that excludes it", home[0])
+		return nil, err.WithHint("start or undrain node %s, on which a removed service or a failed deployment has left the service's data. To do without that data, remove the node or deploy with a constraint that excludes it", home[0])
 	} else if len(home) > 0 {
 		return nil, err.WithHint("start or undrain node %s. To move the service instead, run `%s`, provide its data on another node, and deploy with a constraint that selects that node",
 			home[0], w.StopCommand())
