@@ -62,7 +62,7 @@ func TestSnapshotHookReplacesThePause(t *testing.T) {
 		harness.WantText(t, other.Refused(t, 1, snapshot...), want...)
 	}
 	write("hook", "")
-	if events := harness.DockerFields(t, "events", "--since", "1", "--until", "0s", "--filter", "container="+container, "--filter", "event=pause"); len(events) > 0 {
+	if events := harness.DockerFields(t, "events", "--since", "1", "--until", time.Now().Format(time.RFC3339Nano), "--filter", "container="+container, "--filter", "event=pause"); len(events) > 0 {
 		t.Errorf("the database was paused: %v", events)
 	}
 
@@ -210,7 +210,7 @@ func TestSnapshotMetadataAndPauseLimit(t *testing.T) {
 	c.CLI(t, n, "volume", "snapshot", "db", "--max-pause", "5s", "--detach")
 	n.AwaitFired(t, paused)
 	harness.Await(t, "the container resumes while its node hangs", time.Minute, func() error {
-		events := harness.DockerFields(t, "events", "--since", armed, "--until", "0s", "--filter", "container="+c.Containers(t)[0], "--filter", "event=unpause", "--format", "{{.Action}}")
+		events := harness.DockerFields(t, "events", "--since", armed, "--until", time.Now().Format(time.RFC3339Nano), "--filter", "container="+c.Containers(t)[0], "--filter", "event=unpause", "--format", "{{.Action}}")
 		if len(events) != 1 {
 			return fmt.Errorf("the events are %v", events)
 		}
