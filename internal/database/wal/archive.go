@@ -77,6 +77,7 @@ type project struct {
 	failures  map[string]failure   // by what fails, such as a destination
 	ordered   map[string]time.Time // when each archive's bases were last checked
 	requested map[string]uint64    // the last snapshot that was requested for each archive
+	unchecked map[string]bool      // whether each archive has grown since its bases were checked
 }
 
 // failure is the first of consecutive errors. Later ones may differ in details, and each change would add an entry to the log.
@@ -116,7 +117,7 @@ func (a *Archive) project(dir string) *project {
 				},
 			},
 			servers: map[string]server{}, targets: map[store]*target{}, failures: map[string]failure{}, ordered: map[string]time.Time{},
-			requested: map[string]uint64{}})
+			requested: map[string]uint64{}, unchecked: map[string]bool{}})
 	}
 	return p.(*project)
 }

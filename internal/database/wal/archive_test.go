@@ -369,6 +369,42 @@ func TestGapsAndNewDataGetASnapshot(t *testing.T) {
 	c.want("n1", "[{100 201} {600 601} {800 801}] gaps [{201 600} {601 800}], node n1: 6")
 }
 
+func TestAGapSoonAfterABaseIsReportedAndRemembered(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	c.write(2, 5)
+	if warnings := c.want("n1", "[{100 201}] gaps [], node n1: 3"); !strings.Contains(warnings, "latest commits are not recoverable") || c.project().LastSnapshot != 1 {
+		t.Errorf("%d snapshots, and the warnings %q", c.project().LastSnapshot, warnings)
+	}
+	for _, want := range []uint64{2, 2} { // the database is idle, and a failed snapshot is not repeated as soon
+		c.own("n1").ordered[first] = c.own("n1").ordered[first].Add(-gapInterval)
+		if c.settle("n1"); c.project().LastSnapshot != want {
+			t.Fatalf("the last snapshot is %d, want %d", c.project().LastSnapshot, want)
+		}
+		if v := c.State().VolumeSnapshot("shop", 2); v.Status == fsm.SnapshotPending {
+			c.Must(t, fsm.SnapshotReport{Ref: v.Ref(), Error: "the disk is full"})
+			c.write(6)
+		}
+	}
+}
+
+func TestANewArchiveWithoutAScheduleIsReported(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1)
+	c.finishSnapshot(base(first, 1, 1))
+	spec := c.database().Workload.Spec
+	spec.Snapshots = fsm.SnapshotPolicy{Off: true}
+	c.DeployImage(t, "shop", "n1", spec)
+	for _, archive := range []string{first, second} {
+		c.edit(func(s *archiver.Status) { s.Archive = archive })
+		c.write(2)
+		if problem := c.project().ArchiveProblem("n1").Failing; strings.Contains(problem, "kontiki volume snapshot shop") != (archive == second) {
+			t.Errorf("archive %s: the problem is %q", archive, problem)
+		}
+	}
+}
+
 func TestRenamedServiceKeepsItsRange(t *testing.T) {
 	c := newCluster(t, "n1")
 	c.write(1)

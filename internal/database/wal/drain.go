@@ -17,8 +17,10 @@ import (
 )
 
 const (
-	// A database that lacks a usable base gets a snapshot at most once per orderInterval.
+	// A database that lacks a usable base gets a snapshot at most once per orderInterval, or per gapInterval if a gap follows the last
+	// one's base.
 	orderInterval = 10 * time.Minute
+	gapInterval   = 2 * time.Minute
 	flushTimeout  = 20 * time.Second
 	// stopFlushTimeout is the flushTimeout of a database that is being stopped.
 	stopFlushTimeout = 5 * time.Second
@@ -172,6 +174,8 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	own.state.Lock()
 	last, seen := own.ordered[archive]
 	requested := own.requested[archive]
+	grown = grown || own.unchecked[archive]
+	own.unchecked[archive] = grown
 	own.state.Unlock()
 	if requested > 0 && s.SnapshotPolicy(p).Enabled() && a.lacksBase(s.VolumeSnapshots(p.Name), requested, archive) {
 		// Another request would only repeat the dump or the pause. The schedule retries.
@@ -179,6 +183,12 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	}
 	// A recovery or a clone can take hours, and gives the live database no base.
 	pending := slices.ContainsFunc(s.VolumeSnapshots(p.Name), func(v *fsm.VolumeSnapshot) bool { return v.Status == fsm.SnapshotPending && v.Recovered == nil })
+	ofArchive := func(b Base) bool { return b.Archive == archive }
+	if !s.SnapshotPolicy(p).Enabled() && !pending {
+		if bases := basesOf(s, p.Name, (*fsm.VolumeSnapshot).MayBeReadable); len(bases) > 0 && !slices.ContainsFunc(bases, ofArchive) {
+			return errs.New(errs.Conflict, "no snapshot can be rolled forward to the database's commits, and none is scheduled: run kontiki volume snapshot %s", p.Name)
+		}
+	}
 	if seen && !grown || !s.SnapshotPolicy(p).Enabled() || pending || s.RestoreBlocksNode(p, a.Node) || len(s.SnapshotVolumes(p, a.Node)) == 0 {
 		return nil
 	}
@@ -193,7 +203,7 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 		newest := s.LatestSnapshot(p.Name, b.Volume, a.Node)
 		return newest != nil && newest.Number >= requested && !newest.HasBase(b.Volume) // if the request fails, the schedule retries
 	})
-	if !displaced && time.Since(last) < orderInterval {
+	if !displaced && time.Since(last) < gapInterval {
 		return nil
 	}
 	files, _, err := own.list()
@@ -203,7 +213,13 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	usable := func(r reach) bool {
 		return r.Archive == archive && !r.broken && !own.overReserve(r.segments, own.copyLimit())
 	}
-	if displaced || !slices.ContainsFunc(reaches(bases, files), usable) {
+	all := reaches(bases, files)
+	intact := func(r reach) bool { return r.Archive == archive && !r.broken }
+	succeeded := slices.ContainsFunc(bases, func(b Base) bool { return ofArchive(b) && b.Snapshot >= requested })
+	if displaced || !slices.ContainsFunc(all, usable) {
+		if !displaced && time.Since(last) < orderInterval && (!succeeded || slices.ContainsFunc(all, intact)) {
+			return nil
+		}
 		if a.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: a.Node}) != nil {
 			return nil // the cluster has no leader, or a restore has just begun; the next pass retries
 		}
@@ -211,7 +227,7 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	}
 	own.state.Lock()
 	defer own.state.Unlock()
-	own.ordered[archive], own.requested[archive] = last, requested
+	own.ordered[archive], own.requested[archive], own.unchecked[archive] = last, requested, false
 	return nil
 }
 

@@ -64,6 +64,9 @@ func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 	if from, restored, volume := s.SkippedBase(db.Workload); from != nil {
 		out.Warnings = append(out.Warnings, v.skippedReplay(db, from, restored, volume))
 	}
+	if primary.Archive != "" && len(out.Ranges) > 0 && !slices.ContainsFunc(all, func(r reach) bool { return r.Archive == primary.Archive && !r.broken }) {
+		out.Warnings = append(out.Warnings, "the latest commits are not recoverable until a snapshot completes; create one with kontiki volume snapshot "+p.Name)
+	}
 	out.Warnings = append(out.Warnings, warnings(s, p, len(out.Ranges) == 0)...)
 	return out
 }
