@@ -69,15 +69,14 @@ type project struct {
 	// loadedAt is when this process first used the directory, and storedAt when it had last changed by then, or zero if it did not exist.
 	loadedAt, storedAt time.Time
 
-	state     sync.Mutex
-	resumed   bool                 // see resume
-	gap       spool.Gap            // the last damaged file that was dropped from a spool
-	servers   map[string]server    // by workload
-	targets   map[store]*target    // by destination
-	failures  map[string]failure   // by what fails, such as a destination
-	ordered   map[string]time.Time // when each archive's bases were last checked
-	requested map[string]uint64    // the last snapshot that was requested for each archive
-	unchecked map[string]bool      // whether each archive has grown since its bases were checked
+	state    sync.Mutex
+	resumed  bool                 // see resume
+	gap      spool.Gap            // the last damaged file that was dropped from a spool
+	servers  map[string]server    // by workload
+	targets  map[store]*target    // by destination
+	failures map[string]failure   // by what fails, such as a destination
+	ordered  map[string]time.Time // when each archive's bases were last checked
+	checks   map[string]baseCheck // by archive
 }
 
 // failure is the first of consecutive errors. Later ones may differ in details, and each change would add an entry to the log.
@@ -117,7 +116,7 @@ func (a *Archive) project(dir string) *project {
 				},
 			},
 			servers: map[string]server{}, targets: map[store]*target{}, failures: map[string]failure{}, ordered: map[string]time.Time{},
-			requested: map[string]uint64{}, unchecked: map[string]bool{}})
+			checks: map[string]baseCheck{}})
 	}
 	return p.(*project)
 }

@@ -377,16 +377,18 @@ func TestAGapSoonAfterABaseIsReportedAndRemembered(t *testing.T) {
 	if warnings := c.want("n1", "[{100 201}] gaps [], node n1: 3"); !strings.Contains(warnings, "latest commits are not recoverable") || c.project().LastSnapshot != 1 {
 		t.Errorf("%d snapshots, and the warnings %q", c.project().LastSnapshot, warnings)
 	}
-	for _, want := range []uint64{2, 2} { // the database is idle, and a failed snapshot is not repeated as soon
-		c.own("n1").ordered[first] = c.own("n1").ordered[first].Add(-gapInterval)
+	idle := func(d time.Duration, want uint64) {
+		t.Helper()
+		c.own("n1").ordered[first] = c.own("n1").ordered[first].Add(-d)
 		if c.settle("n1"); c.project().LastSnapshot != want {
-			t.Fatalf("the last snapshot is %d, want %d", c.project().LastSnapshot, want)
-		}
-		if v := c.State().VolumeSnapshot("shop", 2); v.Status == fsm.SnapshotPending {
-			c.Must(t, fsm.SnapshotReport{Ref: v.Ref(), Error: "the disk is full"})
-			c.write(6)
+			t.Fatalf("after %s, the last snapshot is %d, want %d", d, c.project().LastSnapshot, want)
 		}
 	}
+	idle(gapInterval, 2)
+	c.finishSnapshot(base(first, 1, 6))
+	c.write(6, 9)
+	idle(gapInterval, 2) // an overloaded node gets no series of snapshots
+	idle(orderInterval, 3)
 }
 
 func TestANewArchiveWithoutAScheduleIsReported(t *testing.T) {
@@ -399,8 +401,9 @@ func TestANewArchiveWithoutAScheduleIsReported(t *testing.T) {
 	for _, archive := range []string{first, second} {
 		c.edit(func(s *archiver.Status) { s.Archive = archive })
 		c.write(2)
-		if problem := c.project().ArchiveProblem("n1").Failing; strings.Contains(problem, "kontiki volume snapshot shop") != (archive == second) {
-			t.Errorf("archive %s: the problem is %q", archive, problem)
+		status := c.nodes["n1"].Status(t.Context(), c.State(), c.project(), c.database())
+		if strings.Contains(strings.Join(status.Warnings, "\n"), "kontiki volume snapshot shop") != (archive == second) {
+			t.Errorf("archive %s: the warnings are %q", archive, status.Warnings)
 		}
 	}
 }

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// A database that lacks a usable base gets a snapshot at most once per orderInterval, or per gapInterval if a gap follows the last
-	// one's base.
+	// A database that lacks a usable base gets a snapshot at most once per orderInterval. If a gap follows the last one's base,
+	// it gets one more after gapInterval.
 	orderInterval = 10 * time.Minute
 	gapInterval   = 2 * time.Minute
 	flushTimeout  = 20 * time.Second
@@ -166,6 +166,13 @@ func (a *Archive) collectFile(ctx context.Context, own *project, client archiver
 	return fault.Point("wal.store.after")
 }
 
+// baseCheck is what ensureBase remembers of an archive.
+type baseCheck struct {
+	requested uint64 // the last snapshot that it has requested
+	early     bool   // whether that request came before the end of orderInterval
+	grown     bool   // whether the archive has grown since its bases were checked
+}
+
 // ensureBase requests a snapshot unless one can be rolled forward to the end of an archive. That is not so for a new or restored
 // database, or after a gap. It also requests one before a size limit, here or on the other nodes, evicts WAL that the newest base needs, and once after a snapshot without a
 // base, such as that of a stopped database, because a failover of several volumes starts from the newest snapshot.
@@ -173,23 +180,18 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	s := a.Replica.State()
 	own.state.Lock()
 	last, seen := own.ordered[archive]
-	requested := own.requested[archive]
-	grown = grown || own.unchecked[archive]
-	own.unchecked[archive] = grown
+	check := own.checks[archive]
+	check.grown = check.grown || grown
+	own.checks[archive] = check
 	own.state.Unlock()
+	requested := check.requested
 	if requested > 0 && s.SnapshotPolicy(p).Enabled() && a.lacksBase(s.VolumeSnapshots(p.Name), requested, archive) {
 		// Another request would only repeat the dump or the pause. The schedule retries.
 		return errs.New(errs.Conflict, "the database's snapshots cannot be rolled forward: remove the snapshot hook from its service, or see the log of node %s", a.Node)
 	}
 	// A recovery or a clone can take hours, and gives the live database no base.
 	pending := slices.ContainsFunc(s.VolumeSnapshots(p.Name), func(v *fsm.VolumeSnapshot) bool { return v.Status == fsm.SnapshotPending && v.Recovered == nil })
-	ofArchive := func(b Base) bool { return b.Archive == archive }
-	if !s.SnapshotPolicy(p).Enabled() && !pending {
-		if bases := basesOf(s, p.Name, (*fsm.VolumeSnapshot).MayBeReadable); len(bases) > 0 && !slices.ContainsFunc(bases, ofArchive) {
-			return errs.New(errs.Conflict, "no snapshot can be rolled forward to the database's commits, and none is scheduled: run kontiki volume snapshot %s", p.Name)
-		}
-	}
-	if seen && !grown || !s.SnapshotPolicy(p).Enabled() || pending || s.RestoreBlocksNode(p, a.Node) || len(s.SnapshotVolumes(p, a.Node)) == 0 {
+	if seen && !check.grown || !s.SnapshotPolicy(p).Enabled() || pending || s.RestoreBlocksNode(p, a.Node) || len(s.SnapshotVolumes(p, a.Node)) == 0 {
 		return nil
 	}
 	if v := s.VolumeSnapshot(p.Name, p.LastSnapshot); v != nil && v.Node == a.Node && v.PauseExceeded && v.Trigger == fsm.SnapshotSchedule {
@@ -215,19 +217,21 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	}
 	all := reaches(bases, files)
 	intact := func(r reach) bool { return r.Archive == archive && !r.broken }
-	succeeded := slices.ContainsFunc(bases, func(b Base) bool { return ofArchive(b) && b.Snapshot >= requested })
+	succeeded := slices.ContainsFunc(bases, func(b Base) bool { return b.Archive == archive && b.Snapshot >= requested })
 	if displaced || !slices.ContainsFunc(all, usable) {
-		if !displaced && time.Since(last) < orderInterval && (!succeeded || slices.ContainsFunc(all, intact)) {
+		early := !displaced && time.Since(last) < orderInterval
+		if early && (check.early || !succeeded || slices.ContainsFunc(all, intact)) {
 			return nil
 		}
 		if a.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: a.Node}) != nil {
 			return nil // the cluster has no leader, or a restore has just begun; the next pass retries
 		}
-		last, requested = time.Now(), p.LastSnapshot+1
+		last, check.requested, check.early = time.Now(), p.LastSnapshot+1, early
 	}
 	own.state.Lock()
 	defer own.state.Unlock()
-	own.ordered[archive], own.requested[archive], own.unchecked[archive] = last, requested, false
+	check.grown = false
+	own.ordered[archive], own.checks[archive] = last, check
 	return nil
 }
 
