@@ -107,7 +107,7 @@ func (s *State) RemovedDatabase(w *Deployment) *Deployment {
 			continue
 		}
 		for old := range s.WorkloadsOf(p.Name) {
-			if mounts(old) && old.ID != w.ID && (old.Status == StatusSuperseded || slices.ContainsFunc(old.Targets, old.leftData)) {
+			if mounts(old) && old.ID != w.ID && (old.Status == StatusSuperseded || old.RunsDatabase() && slices.ContainsFunc(old.Targets, old.leftData)) {
 				if old.RunsDatabase() && old.DatabaseEngine() == w.DatabaseEngine() && old.Attached == "" {
 					return old
 				}
