@@ -35,6 +35,9 @@ func databaseOptionChange(live, next *Deployment) string {
 	}
 	name, _ := splitImage(live.Source.Image.Reference)
 	o, known := dataOptions[name]
+	if !known {
+		return ""
+	}
 	before, after := live.Spec.Container, next.Spec.Container
 	was, now := path.Clean(before.option(o.flag, o.standard)), path.Clean(after.option(o.flag, o.standard))
 	from, to := before.storage(), after.storage()
@@ -42,7 +45,7 @@ func databaseOptionChange(live, next *Deployment) string {
 	replaced := func(all, others []Volume, dir string) bool {
 		return slices.ContainsFunc(all, func(v Volume) bool { return strings.HasPrefix(dir+"/", v.Path+"/") && !slices.Contains(others, v) })
 	}
-	if !known || !slices.ContainsFunc(from, func(v Volume) bool { return slices.Contains(to, v) }) || replaced(from, to, was) || replaced(to, from, now) {
+	if !slices.ContainsFunc(from, func(v Volume) bool { return slices.Contains(to, v) }) || replaced(from, to, was) || replaced(to, from, now) {
 		return ""
 	}
 	if was != now {

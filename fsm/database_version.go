@@ -123,8 +123,8 @@ func (s *State) MajorVersionChange(w *Deployment) string {
 	return ""
 }
 
-// DistributionChange is like MajorVersionChange for an image of the same major version with another C library. The nodes check
-// attached databases, and replicated ones unless their data is atRest, for which that cannot be accepted.
+// DistributionChange is like MajorVersionChange for an image of the same major version with another C library. It omits attached
+// databases, and replicated ones whose data is not atRest: the nodes check those, and the change cannot be accepted.
 func (s *State) DistributionChange(w *Deployment) string {
 	data, found := s.resortedData(w)
 	if !found {

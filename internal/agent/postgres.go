@@ -210,7 +210,7 @@ func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, l
 	if unsupervised && env["POSTGRES_PASSWORD"] != liveEnv["POSTGRES_PASSWORD"] {
 		log.warn(fsm.MetadataDatabaseWarning, "POSTGRES_PASSWORD has changed, but an existing database keeps its password. Change it with ALTER ROLE, or set x-kontiki.postgres: archived")
 	}
-	if unmanaged && env["PGDATA"] != liveEnv["PGDATA"] { // Kontiki does not look into those
+	if unmanaged && env["PGDATA"] != liveEnv["PGDATA"] { // CheckDataDirectory inspects only managed volumes
 		log.warn(fsm.MetadataVolumeWarning, "PGDATA has changed. Unless the host path or driver volume has the database there, PostgreSQL creates an empty one")
 	}
 	if !d.Spec.SharesVolume(live.Spec) {

@@ -166,7 +166,7 @@ func (a *Archive) collectFile(ctx context.Context, own *project, client archiver
 	return fault.Point("wal.store.after")
 }
 
-// baseCheck is what ensureBase remembers of an archive.
+// baseCheck is the state that ensureBase stores for each archive.
 type baseCheck struct {
 	requested uint64 // the last snapshot that it has requested
 	early     bool   // whether that request came before the end of orderInterval
