@@ -11,7 +11,7 @@ import (
 )
 
 // local lists the commands that do not contact a cluster, or that authenticate as a node or with a join token.
-var local = []string{"backup key", "backup verify", "build-limits", "cluster create", "port-check", "commands", "pg-replay", "pg-supervisor", "recover", "restore", "completion", "config check", "config dockerfile", "config docs", "context", "context set", "context list", "context use", "context remove", "demo", "exec-helper", "exit-codes", "hash-password", "init", "join", "manual", "node cleanup", "roles", "serve", "server", "volume-data pack", "volume-data unpack", "volume-data scan", "volume-data pause", "volume-data claim", "volume-data mark", "volume-data install", "volume-data freeze", "volume-data write", "watchdog"}
+var local = []string{"backup key", "backup verify", "build-limits", "cluster create", "port-check", "commands", "pg-replay", "pg-supervisor", "recover", "restore", "completion", "config check", "config dockerfile", "config docs", "context", "context set", "context list", "context use", "context remove", "demo", "exec-helper", "exit-codes", "hash-password", "init", "join", "manual", "node cleanup", "roles", "serve", "server", "volume-data pack", "volume-data unpack", "volume-data scan", "volume-data pause", "volume-data claim", "volume-data kill", "volume-data mark", "volume-data install", "volume-data freeze", "volume-data write", "watchdog"}
 
 // Every command is either in the role table or local, and every command in the table exists.
 func TestEveryCommandHasItsRole(t *testing.T) {

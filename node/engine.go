@@ -15,6 +15,7 @@ import (
 	"kontiki/internal/agent"
 	"kontiki/internal/agent/sites"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/cgroup"
 	"kontiki/internal/base/loop"
 	"kontiki/internal/build"
 	"kontiki/internal/engine"
@@ -26,7 +27,6 @@ import (
 	"kontiki/internal/ingress/proxy"
 	"kontiki/internal/network"
 	"kontiki/internal/volume/hostpath"
-	"kontiki/internal/volume/lease"
 	volumetransfer "kontiki/internal/volume/transfer"
 	"kontiki/internal/volume/trash"
 )
@@ -179,7 +179,7 @@ func (n *Node) agentApps() agent.Apps {
 		apps.Postgres, apps.SealSecret, apps.ReadyMembers = n.containers, n.secrets.SealSecret, n.readyMembers
 		apps.CheckHostPaths, apps.CoveredHostPath = n.mounts().Check, n.coveredHostPath
 		apps.Snapshot, apps.BeforeStop, apps.LostMemory = n.snapshots.BeforeDeployment, n.snapshots.BeforeStop, n.losses.LostMemory
-		apps.HasProcesses = lease.HasProcesses
+		apps.HasProcesses = cgroup.HasProcesses
 	}
 	return apps
 }

@@ -55,6 +55,7 @@ var covered = map[string]string{
 	"docker.extract.":    "systemtest/access.TestExecRunForwardAndCopy",
 	"docker.signal.":     "systemtest/access.TestExecRunForwardAndCopy",
 	"docker.image.":      "internal/engine/docker.TestSystemSiteServerResumesAfterEveryFault",
+	"docker.orphans.":    "internal/engine/docker.TestSystemOrphanedProcessesAreKilled",
 	"docker.rename.":     "internal/engine/docker.TestSystemSiteServerResumesAfterEveryFault",
 	"docker.unpause.":    "internal/engine/docker.TestSystemSiteServerResumesAfterEveryFault",
 	"docker.volumes.":    "internal/engine/docker.TestSystemVolumeDataIsReadAndRestored",

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/cmd/internal/cli"
+	"kontiki/internal/base/cgroup"
 	"kontiki/internal/base/iofunc"
 	"kontiki/internal/volume"
 	"kontiki/internal/volume/snapshot"
@@ -47,6 +48,11 @@ func newVolumeData(a *cli.App) *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error { return volume.SetComplete(args[0], complete) }}
 	mark.Flags().BoolVar(&complete, "complete", false, "sync the files and create the marker, instead of removing it")
 	c := cli.Group("volume-data", "Pack and unpack volume data (runs in containers)", nil, pack, hold, freeze, claim, mark,
+		&cobra.Command{Use: "kill <container>", Short: "Kill the processes in a container's cgroup (run by a node)", Args: cobra.ExactArgs(1),
+			RunE: func(_ *cobra.Command, args []string) error {
+				_, err := cgroup.Kill(args[0])
+				return err
+			}},
 		&cobra.Command{Use: "install <folder> <state folder>", Short: "Copy this program for a PostgreSQL container (run by a node)", Args: cobra.ExactArgs(2),
 			RunE: func(_ *cobra.Command, args []string) error { return volume.Install(args[0], args[1]) }},
 		&cobra.Command{Use: "unpack <folder>", Short: "Replace a folder's content with the output of pack", Args: cobra.ExactArgs(1),

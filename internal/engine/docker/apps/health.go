@@ -108,7 +108,7 @@ func (rn *Runner) Check(ctx context.Context, d *fsm.Deployment, c container.Insp
 		return false, nil
 	case s.Restarting: // the engine is applying the restart policy
 		return false, restartingError{rn.containers.ExitError(ctx, errs.Unhealthy, p, c)}
-	case daemon.Ended(s) && (d.Status == fsm.StatusRunning && rn.ShuttingDown(ctx) || rn.containers.MissedEvent(s.FinishedAt)):
+	case daemon.Ended(s) && (d.Status == fsm.StatusRunning && rn.CheckListening(ctx) != nil || rn.containers.MissedEvent(s.FinishedAt)):
 		// Do not blame the application for an exit during an engine outage. Restarting the engine stops all containers,
 		// and the engine then restarts only those that exited with an error.
 		return false, interruptedError{errs.New(errs.DockerError, "%s was stopped while the Docker engine was unreachable", p)}

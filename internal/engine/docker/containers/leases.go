@@ -26,9 +26,9 @@ func (sv *Supervisor) wantWatchdog(dir, name string) daemon.Blueprint {
 	b := sv.NodeBlueprint(daemon.RoleWatchdog, "watchdog", "--dir", leaseMount, "--name", name)
 	b.Config.StopTimeout = new(WholeSeconds(watchdogGrace))
 	b.Host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyAlways}
-	b.Host.NetworkMode, b.Host.PidMode, b.Host.CgroupnsMode = "none", "host", container.CgroupnsModeHost
-	b.Host.CapAdd = []string{"DAC_OVERRIDE", "KILL"}                                        // DAC_OVERRIDE gives access to the shared directory, which the node's user owns
-	b.Host.SecurityOpt = append(b.Host.SecurityOpt, "label=disable", "apparmor=unconfined") // to signal containers with any profile
+	b.Host.NetworkMode = "none"
+	b.Host.CapAdd = []string{"DAC_OVERRIDE"} // gives access to the shared directory, which the node's user owns
+	allowKilling(b.Host)
 	b.Host.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: leaseMount}}
 	return b
 }

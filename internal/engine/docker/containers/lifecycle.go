@@ -1,6 +1,7 @@
 package containers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -243,8 +244,25 @@ func (sv *Supervisor) stopAndRemove(ctx context.Context, p daemon.Part, id strin
 // exitKilled is the exit code after SIGKILL.
 const exitKilled = 137
 
-// stop stops a container within grace.
+// stop stops a container within grace, and ensures that it leaves no orphaned processes.
 func (sv *Supervisor) stop(ctx context.Context, id string, grace time.Duration) error {
+	for {
+		result := sv.requestStop(ctx, id, grace)
+		if daemon.IgnoreNotFound(result) != nil {
+			return result
+		}
+		if found, err := sv.hasOrphans(ctx, id); !found {
+			return cmp.Or(err, result)
+		}
+		// Their exit can trigger the restart policy, so the container is then stopped again.
+		if err := sv.killOrphans(ctx, id); err != nil {
+			return err
+		}
+	}
+}
+
+// requestStop has the engine stop a container within grace.
+func (sv *Supervisor) requestStop(ctx context.Context, id string, grace time.Duration) error {
 	if deadline, interrupted := sv.stopping.Load(id); interrupted { // many programs exit at once on a second signal
 		waiting, cancel := context.WithDeadline(ctx, deadline.(time.Time))
 		exited, failed := sv.API.ContainerWait(waiting, id, container.WaitConditionNotRunning)
@@ -273,14 +291,19 @@ func (sv *Supervisor) stop(ctx context.Context, id string, grace time.Duration) 
 	return err
 }
 
-// finishStop waits for a container, which may be nil, whose stop was interrupted. The engine continues a stop after its request is
-// canceled, so such a container would exit soon after it was reported as running.
+// finishStop stops a container, which may be nil, if it has orphaned processes or its stop was interrupted. The engine continues a
+// stop after its request is canceled, so such a container would exit soon after it was reported as running.
 func (sv *Supervisor) finishStop(ctx context.Context, c *container.InspectResponse, grace time.Duration) (*container.InspectResponse, error) {
 	if c == nil {
 		return nil, nil
 	}
 	if _, interrupted := sv.stopping.Load(c.ID); !interrupted {
-		return c, nil
+		if isUp(c.State) {
+			return c, nil
+		}
+		if found, err := sv.hasOrphans(ctx, c.ID); !found {
+			return c, err
+		}
 	}
 	if err := sv.stop(ctx, c.ID, grace); err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"sync"
 	"time"
@@ -110,12 +111,17 @@ func (cli *Client) ListVolumes(ctx context.Context, what string, args filters.Ar
 	return listed.Volumes, err
 }
 
-// ShuttingDown reports whether the engine does not respond on a new connection. It stops listening before it stops its containers,
-// but keeps responding on the existing connections.
-func (cli *Client) ShuttingDown(ctx context.Context) bool {
-	_ = cli.API.Close() // closes only the idle connections
-	_, err := Query(ctx, cli, "ping the engine", cli.API.Ping)
-	return err != nil
+// CheckListening returns an error unless the engine responds on a new connection. An engine that shuts down stops listening before it
+// stops its containers, but older versions keep responding on the existing connections.
+func (cli *Client) CheckListening(ctx context.Context) error {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return cli.API.Dialer()(ctx) } // includes TLS
+	api, err := client.NewClientWithOpts(client.WithHost(cli.Host()), client.WithDialContext(dial))
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	_, err = Query(ctx, cli, "reach the Docker engine", api.Ping)
+	return err
 }
 
 // EngineTime returns the time of the engine's clock, in RFC 3339 format.

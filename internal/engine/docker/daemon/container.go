@@ -109,8 +109,12 @@ func (cli *Client) InspectExec(ctx context.Context, id string) (container.ExecIn
 	return Query(ctx, cli, "inspect command "+id, func(ctx context.Context) (container.ExecInspect, error) { return cli.API.ContainerExecInspect(ctx, id) })
 }
 
-// StartContainer starts a container, unless it needs a lease that the node does not have.
+// StartContainer starts a container, unless it needs a lease that the node does not have, or the engine is shutting down.
+// Such an engine would not stop the container again, or would leave it half started.
 func (cli *Client) StartContainer(ctx context.Context, id string) error {
+	if err := cli.CheckListening(ctx); err != nil {
+		return err
+	}
 	if err := cli.admit(ctx, id); err != nil {
 		return err
 	}
