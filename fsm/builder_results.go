@@ -151,7 +151,7 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 		t.keepImageData(d)
 	}
 	if t.has(feature.Databases) {
-		if err := t.state().checkPostgresData(d); err != nil {
+		if err := cmp.Or(t.state().checkPostgresData(d), t.state().checkRetainedData(d)); err != nil {
 			return err
 		}
 	}

@@ -240,6 +240,13 @@ func seriesOfTag(tag string) (series []int) {
 	return series
 }
 
+// earlierSeries reports whether tag names an earlier release series than other.
+func earlierSeries(tag, other string) bool {
+	a, b := seriesOfTag(tag), seriesOfTag(other)
+	known := min(len(a), len(b))
+	return slices.Compare(a[:known], b[:known]) < 0
+}
+
 // imageConflict describes why the image next cannot open the files that the image current has written, or returns "". It judges by
 // the tags. MariaDB must keep its release series, and Redis reads the files of earlier versions.
 func imageConflict(engine DatabaseEngine, current, next *Image) string {
@@ -297,8 +304,7 @@ func (s *State) ConversionWarning(w *Deployment) string {
 	}
 	name, tag := splitImage(w.Source.Image.Reference)
 	liveName, liveTag := splitImage(live.Source.Image.Reference)
-	series, liveSeries := seriesOfTag(tag), seriesOfTag(liveTag)
-	if known := min(len(series), len(liveSeries)); name == liveName && slices.Compare(series[:known], liveSeries[:known]) < 0 { // an older version
+	if name == liveName && earlierSeries(tag, liveTag) {
 		return ""
 	}
 	short := func(d *Deployment) string {

@@ -64,7 +64,8 @@ func (s *State) revert(p *Project, target *Deployment, b DeploymentRollback) (*D
 }
 
 // StatefulChanges returns the live services with exclusive volumes whose data the rollback d would open with a different
-// image. Of single containers, that includes only a database that may have converted its files.
+// image. Of single containers, that includes only a database that may have converted its files. For retained data that
+// no live service writes, it returns the service of the rollback's target instead.
 func (s *State) StatefulChanges(d *Deployment) (out []*Deployment) {
 	p, target := s.Project(d.Project), s.Deployment(cmp.Or(d.RollbackOf, d.Reverts))
 	active := s.ActiveOf(p)
@@ -78,22 +79,36 @@ func (s *State) StatefulChanges(d *Deployment) (out []*Deployment) {
 				return false
 			}
 			heir := w.Service == live.Service || s.Workload(target, live.Service) == nil
-			return heir && !w.OneShot && w.Spec.SharesVolume(live.Spec) && !w.SameImage(live) && s.Unchanged(w) == nil
+			shares := w.Spec.SharesVolume(live.Spec) || s.Has(feature.ReplacedData) && live.RunsDatabase() && w.takesUnmanagedData(live)
+			return heir && !w.OneShot && shares && !w.SameImage(live) && s.Unchanged(w) == nil
 		}
 		if live.Attached == "" && live.Spec.Exclusive() && slices.ContainsFunc(s.Workloads(target), takesOver) {
 			out = append(out, live)
+		}
+	}
+	if !s.Has(feature.ReplacedData) || target.Preview { // a promotion is checked like a new deployment
+		return out
+	}
+	for _, w := range s.Workloads(target) {
+		differs := func(old *Deployment) bool {
+			return old.Spec.Exclusive() && !w.SameImage(old) && (w.Service != "" || mayConvertFiles(old, w))
+		}
+		listed := slices.ContainsFunc(out, func(o *Deployment) bool { return o.Service == w.Service })
+		if !listed && slices.ContainsFunc(s.retainedWriters(w), differs) {
+			out = append(out, w)
 		}
 	}
 	return out
 }
 
 // CheckStateful returns an error if the rollback d would change the image of a stateful service without confirmation.
-// An automatic rollback instead leaves such services running, provided that the rollback target also has them.
+// An automatic rollback instead leaves such services running, provided that they are live and the rollback target also has them.
 func (s *State) CheckStateful(d *Deployment) error {
 	var names []string
-	for _, live := range s.StatefulChanges(d) {
-		if m := d.Member(live.Service); !d.ConfirmStateful && (!d.Automatic || m == nil || m.OneShot) {
-			names = append(names, live.DisplayName())
+	for _, w := range s.StatefulChanges(d) {
+		live := slices.Contains(s.ActiveWorkloads(s.Project(d.Project)), w)
+		if m := d.Member(w.Service); !d.ConfirmStateful && (!d.Automatic || !live || m == nil || m.OneShot) {
+			names = append(names, w.DisplayName())
 		}
 	}
 	if len(names) == 0 {

@@ -96,6 +96,11 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment, replaced []string)
 			out.add(api.PlanUpdate, false, old.Service, "replace service %s with its version from deployment #%d", old.Service, w.Number)
 		}
 	}
+	for _, w := range stateful {
+		if !slices.Contains(s.ActiveWorkloads(s.Project(next.Project)), w) {
+			out.add(api.PlanUpdate, true, w.Service, "start %s with the image of deployment #%d, which may not be able to read the data that another image has written since", w.DisplayName(), w.Number)
+		}
+	}
 	if known {
 		out = append(out, removedJobs(s, live, func(name string) bool { return next.Member(name) != nil })...)
 	}

@@ -1,0 +1,130 @@
+package attach_test
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/deploy"
+)
+
+func databaseService(name, image string) fsm.Service {
+	db := service(name)
+	db.Image, db.Input = &fsm.Image{Reference: "docker.io/library/" + image}, image
+	db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	return db
+}
+
+// deployTags deploys the service web and others. Each reference has its own image.
+func (s shop) deployTags(others ...fsm.Service) *fsm.Deployment {
+	s.t.Helper()
+	b := s.createCommand(fsm.DefaultSpec())
+	s.Must(s.t, b)
+	return s.Run(s.t, b.ID, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
+		switch {
+		case r.Artifact == nil:
+		case w.Parent == "":
+			r.Artifact, r.Services = nil, append(others, service("web"))
+		case w.Source.Image != nil:
+			digest := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(w.Source.Image.Reference)))
+			r.Artifact.Image = &fsm.ImageRef{ID: digest, Reference: "docker.io/library/db@" + digest, Declares: r.Artifact.Image.Declares}
+		}
+	})
+}
+
+func TestRollbackToRetainedDataRequiresConfirmation(t *testing.T) {
+	backup := service("backup")
+	backup.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data", ReadOnly: true}}
+	for name, tt := range map[string]struct {
+		from, to, renamed                   string
+		remaining                           []fsm.Service
+		hostPath, live, keepVariables, safe bool
+	}{
+		"MariaDB":           {from: "mariadb:10.6", to: "mariadb:11.4"},
+		"any other service": {from: "gitea:1.20", to: "gitea:1.22"},
+		"renamed":           {from: "mongo:6", to: "mongo:7", renamed: "2"},
+		"still mounted":     {from: "mysql:8.0", to: "mysql:8.4", remaining: []fsm.Service{backup}},
+		"current variables": {from: "redis:6", to: "redis:7", keepVariables: true},
+		"host path":         {from: "mariadb:10.6", to: "mariadb:11.4", hostPath: true},
+		"live in host path": {from: "mariadb:10.6", to: "mariadb:11.4", hostPath: true, live: true},
+		"same image":        {from: "mariadb:11.4", to: "mariadb:11.4", renamed: "2", safe: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newShop(t)
+			s.Must(t, fsm.ProjectCreate{Name: "shop"}, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/db"})
+			database := func(name, image string) fsm.Service {
+				db := databaseService(name, image)
+				if tt.hostPath {
+					db.Spec.Container.Volumes, db.Spec.Container.Runtime.Mounts = nil, []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/db", Target: "/data"}}
+				}
+				return db
+			}
+			old := database("db", tt.from)
+			b := fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", Target: s.deployTags(old).ID, KeepVariables: tt.keepVariables}
+			if s.deployTags(database("db"+tt.renamed, tt.to)); !tt.live {
+				s.deployTags(tt.remaining...)
+			}
+			if !tt.safe {
+				s.requireRefused(b, errs.Conflict, "--confirm-stateful")
+			}
+			if !tt.safe && !tt.live {
+				s.requireRefused(fsm.DeploymentRollback{ID: b.ID, Project: "shop", Target: b.Target, Automatic: true}, errs.Conflict, "--confirm-stateful")
+			}
+			b.ConfirmStateful = !tt.safe
+			s.Must(t, b)
+			warnings := strings.Join(deploy.Warnings(deploy.Changes(s.State(), s.State().Deployment(b.ID))), "\n")
+			if strings.Contains(warnings, "may not be able to read") == tt.safe {
+				t.Errorf("the plan warns of %q", warnings)
+			}
+			if d := s.run(b.ID, old, service("web")); d.Status != fsm.StatusActive {
+				t.Errorf("the rollback is %s: %+v", d.Status, d.Failure)
+			}
+		})
+	}
+}
+
+func TestDeploymentDoesNotDowngradeRetainedData(t *testing.T) {
+	for _, tt := range []struct {
+		from, to string
+		refused  bool
+	}{
+		{"mariadb:11.4", "mariadb:10.11", true}, {"mysql:8.4", "mysql:8.0", true}, {"mongo:7", "mongo:6.0", true}, {"redis:7.4", "redis:7.2", true},
+		{"mariadb:10.6", "mariadb:11.4", false}, {"mariadb:11.4.5", "mariadb:11.4.2", false}, {"redis:7.4", "redis:7", false},
+		{"postgres:16.4", "postgres:16.2", false}, {"app:2", "app:1", false},
+	} {
+		t.Run(tt.from+" to "+tt.to, func(t *testing.T) {
+			s := newShop(t)
+			s.deployTags(databaseService("db", tt.from))
+			s.deployTags()
+			if tt.refused {
+				for range 2 { // a refused deployment has not written the data
+					s.requireFailed(s.deployTags(databaseService("db", tt.to)), "written by "+tt.from)
+				}
+				s.deployTags(databaseService("db", tt.from)) // as the hint says
+			}
+			if d := s.deployTags(databaseService("db", tt.to)); d.Status != fsm.StatusActive {
+				t.Errorf("the deployment is %s: %+v", d.Status, d.Failure)
+			}
+		})
+	}
+}
+
+func TestRetainedDataIsCheckedUntilItIsDeleted(t *testing.T) {
+	s := newShop(t)
+	first := s.deployTags(databaseService("db", "mysql:8.0"))
+	s.deployTags(databaseService("db", "mysql:8.4"))
+	s.deployTags()
+	s.Must(t, fsm.VolumeDelete{Project: "shop", Name: "data"})
+	s.rollback(fsm.DeploymentRollback{Target: first.ID})
+}
+
+func TestRetainedDataFromTheTrashIsNotDowngraded(t *testing.T) {
+	s := newShop(t)
+	s.deployImage("mariadb:11.4", "/var/lib/mysql", nil)
+	s.Must(t, fsm.ProjectDelete{Name: "shop"})
+	s.Must(t, s.restoreOldest())
+	s.requireFailed(s.deployImage("mariadb:10.6", "/var/lib/mysql", nil), "written by mariadb:11.4")
+}
