@@ -196,13 +196,17 @@ func onThread(f func() error) error {
 }
 
 // StartEngine starts an engine in the namespace, with its default bridge and firewall rules as on a real host. release is
-// Trixie, Forky, or "" for the installed engine. settings are additional members of daemon.json, such as "icc":false.
+// Trixie, Forky, or "" for KONTIKI_TEST_ENGINE or else the installed engine. settings are additional members of daemon.json, such as "icc":false.
 func (n *Namespace) StartEngine(t testing.TB, release string, settings ...string) *Daemon {
 	t.Helper()
 	requireNamespace(t)
 	system := ""
 	if release != "" {
 		system = engineOf(t, release)
+	} else if release = os.Getenv("KONTIKI_TEST_ENGINE"); release != "" {
+		if system = engineOf(t, release); system == "" {
+			t.Fatalf("KONTIKI_TEST_ENGINE must be %s or %s, and requires scripts/setup newer", Trixie, Forky)
+		}
 	}
 	return start(t, n, "", system, "{"+strings.Join(append(settings, fmt.Sprintf(`"dns":[%q]`, LANGateway)), ",")+"}")
 }
