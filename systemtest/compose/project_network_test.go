@@ -328,6 +328,26 @@ func TestSystemDevNodeRunsTheProjectNetworkAndRemovesIt(t *testing.T) {
 	awaitClean(t, c, 0)
 }
 
+func TestSystemCleanupRemovesTheRulesOfAStoppedGuard(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	h := dockertest.NewHost(t)
+	engine := h.StartEngine(t, "").Host
+	c := &harness.LinkedCluster{Hosts: []*dockertest.Namespace{h}, Engines: []string{engine}, App: harness.AppImage(t, "v1", engine)}
+	c.Cluster = harness.StartCluster(t, 1, harness.Options{Hosts: c.Hosts, Engines: c.Engines})
+	c.DeployDB(t)
+	n := c.Nodes[0]
+	n.Kill(t)
+	dockertest.Stop(t, engine, c.Container(t, 0, "kontiki.role=guard").ID)
+	if tables := h.Run(t, "", "nft", "list", "tables"); !strings.Contains(tables, "kontiki") {
+		t.Fatalf("the stopped guard left no rules: %s", tables)
+	}
+	n.Run(t, "node", "cleanup", "--data", n.Data(), "--yes")
+	awaitClean(t, c, 0)
+}
+
 // otherBuild returns a copy of the binary under test that has a different digest.
 func otherBuild(t *testing.T) string {
 	path, err := harness.Binary()

@@ -59,15 +59,19 @@ func TestSystemOrphanedProcessesAreKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := open(t, func(c *engine.Config) { c.Binary = bin })
-	d := e.deploy(t, serving)
+	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	for name, operation := range map[string]func() error{
 		"start":  func() error { _, err := e.EnsureContainer(t.Context(), d, nil); return err },
 		"halt":   func() error { return e.HaltContainer(t.Context(), d.Project, d.ID, time.Second) },
+		"revoke": func() error { return e.KillContainer(t.Context(), e.onlyApp(t).ID) },
 		"remove": func() error { return e.StopContainer(t.Context(), d.Project, d.ID, time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			stopped, orphan := e.orphan(t, d)
+			if busy, err := e.VolumesBusy(t.Context(), d.Project, []string{"data"}); err != nil || !busy {
+				t.Errorf("the volume is not busy: %v", err)
+			}
 			for _, point := range []string{"docker.orphans.before", "docker.orphans.after"} {
 				if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 					t.Fatal(err)
@@ -113,20 +117,35 @@ func TestNoContainerStartsWhileTheEngineShutsDown(t *testing.T) {
 	}
 }
 
-// The engine is killed while it starts containers, until it has lost track of one before each kind of operation.
+// The engine is killed while it starts containers, until it has lost track of three: one to remove, one to repair, and one without a
+// restart policy, which it then reports as running without a network.
 func TestSystemAnEngineCrashLeavesNoSecondWriter(t *testing.T) {
 	private := dockertest.StartRelease(t, dockertest.Forky, false)
 	e := open(t, func(c *engine.Config) { c.Host = private.Host })
-	var all [10]*fsm.Deployment
+	var all [12]*fsm.Deployment
 	for i := range all {
-		all[i] = e.deploy(t, serving)
+		all[i] = e.deploy(t, dockertest.Image{}) // a published port would reveal a missing network
 	}
-	orphaned := 0
-	for round := 0; round < 20 && orphaned < 2; round++ {
+	inspect := func(id string) container.InspectResponse {
+		c, err := e.InspectContainer(t.Context(), id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	connected := func(c container.InspectResponse) bool { return c.NetworkSettings.Networks["bridge"].IPAddress != "" }
+	cases, seen := []string{"remove", "repair", "no restart policy"}, map[string]bool{}
+	for round := 0; len(seen) < len(cases); round++ {
+		if round == 30 {
+			t.Fatalf("only %v occurred; this test requires an engine with the bug, such as Docker 28.5", seen)
+		}
+		current := cases[len(seen)]
 		var ids [len(all)]string
 		for i, d := range all {
 			ids[i] = e.ensureApp(t, d, nil).Container
-			dockertest.Stop(t, private.Host, ids[i])
+			if err := errors.Join(e.KillContainer(t.Context(), ids[i]), e.SetAutoRestart(t.Context(), ids[i], current != "no restart policy")); err != nil {
+				t.Fatal(err)
+			}
 		}
 		var starts sync.WaitGroup
 		kill := sync.OnceFunc(private.Kill)
@@ -138,29 +157,23 @@ func TestSystemAnEngineCrashLeavesNoSecondWriter(t *testing.T) {
 		}
 		starts.Wait()
 		private.Restart(t)
-		for _, id := range ids {
-			_ = e.API.ContainerStart(t.Context(), id, container.StartOptions{}) // like the restart policy, which may also fail
-		}
 		for i, d := range all {
-			c, err := e.InspectContainer(t.Context(), ids[i])
-			if err != nil {
-				t.Fatal(err)
-			}
-			if c.State.Pid == 0 && hasProcesses(t, c.ID) {
-				t.Logf("round %d: %.12s is %s, but has processes", round, c.ID, c.State.Status)
-				if orphaned++; orphaned%2 == 0 {
+			_ = e.API.ContainerStart(t.Context(), ids[i], container.StartOptions{}) // like the restart policy, which may also fail
+			if c := inspect(ids[i]); !connected(c) && hasProcesses(t, c.ID) {
+				t.Logf("round %d, %s: %.12s is %s, and has processes but no network", round, current, c.ID, c.State.Status)
+				if seen[current] = true; current == "no restart policy" {
+					eventually(t, "the engine reports the container as running", func() bool { return inspect(c.ID).State.Running })
+				}
+				if current != "remove" {
 					eventually(t, "the container is repaired", func() bool {
 						inst, err := e.EnsureContainer(t.Context(), d, nil)
-						return err == nil && inst.Endpoint != "" && responds(inst.Endpoint)
+						return err == nil && connected(inspect(inst.Container))
 					})
 				}
 			}
-			if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil || hasProcesses(t, c.ID) {
-				t.Fatalf("%.12s still runs after its removal: %v", c.ID, err)
+			if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil || hasProcesses(t, ids[i]) {
+				t.Fatalf("%.12s still runs after its removal: %v", ids[i], err)
 			}
 		}
-	}
-	if orphaned < 2 {
-		t.Error("the engine did not lose track of two containers; if Docker has fixed that, run this test on an older version")
 	}
 }

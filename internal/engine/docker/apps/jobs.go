@@ -79,6 +79,9 @@ func (rn *Runner) StartJob(ctx context.Context, id string) error {
 	if err != nil || c.State.Status != container.StateCreated || c.State.Error != "" {
 		return err
 	}
+	if orphaned, err := rn.containers.StopIfOrphaned(ctx, c); orphaned || err != nil {
+		return err // the command may have begun, so the run fails instead of repeating it
+	}
 	failed := rn.StartOneOff(ctx, c.Config.Labels[daemon.LabelProject], c.Config.Labels[daemon.LabelDeployment], daemon.MountsVolume(c.Mounts), func() error { return rn.StartContainer(ctx, id) })
 	if failed != nil {
 		if c, err := rn.inspectJob(ctx, id); err == nil && c.State.Error != "" {

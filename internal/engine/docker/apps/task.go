@@ -57,6 +57,9 @@ func (rn *Runner) StartTask(ctx context.Context, d *fsm.Deployment, n int, env m
 		case c.State.Status != container.StateCreated:
 			return nil
 		default:
+			if _, err := rn.containers.StopIfOrphaned(ctx, c); err != nil {
+				return err
+			}
 			id = c.ID
 		}
 	}

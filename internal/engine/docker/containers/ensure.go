@@ -240,7 +240,11 @@ func (sv *Supervisor) RunOwn(ctx context.Context, b daemon.Blueprint, exclusive 
 			if daemon.Ended(c.State) {
 				return sv.ExitError(ctx, errs.DockerError, b.Part, c)
 			}
-			return check(ctx, c)
+			err := check(ctx, c)
+			if err == nil && c.State.Restarting { // an orphaned process has responded
+				err = errors.New("the container is restarting")
+			}
+			return err
 		}}
 	for range 3 { // another node may remove the shared image just before it is used here
 		if c, err = sv.Run(ctx, want); !cerrdefs.IsNotFound(err) {

@@ -97,8 +97,9 @@ func (sv *Supervisor) SetAutoRestart(ctx context.Context, id string, enabled boo
 // KillContainer implements engine.Leases.
 func (sv *Supervisor) KillContainer(ctx context.Context, id string) error {
 	// Unlike a kill request, a stop request also ends a paused container, and succeeds for a stopped one.
-	err := sv.Call(ctx, "kill container "+id, func(ctx context.Context) error {
-		return sv.API.ContainerStop(ctx, id, container.StopOptions{Timeout: new(0)})
-	})
-	return daemon.IgnoreNotFound(err)
+	return daemon.IgnoreNotFound(sv.ensureStopped(ctx, id, func() error {
+		return sv.Call(ctx, "kill container "+id, func(ctx context.Context) error {
+			return sv.API.ContainerStop(ctx, id, container.StopOptions{Timeout: new(0)})
+		})
+	}))
 }

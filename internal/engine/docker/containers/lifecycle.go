@@ -1,7 +1,6 @@
 package containers
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -246,19 +245,7 @@ const exitKilled = 137
 
 // stop stops a container within grace, and ensures that it leaves no orphaned processes.
 func (sv *Supervisor) stop(ctx context.Context, id string, grace time.Duration) error {
-	for {
-		result := sv.requestStop(ctx, id, grace)
-		if daemon.IgnoreNotFound(result) != nil {
-			return result
-		}
-		if found, err := sv.hasOrphans(ctx, id); !found {
-			return cmp.Or(err, result)
-		}
-		// Their exit can trigger the restart policy, so the container is then stopped again.
-		if err := sv.killOrphans(ctx, id); err != nil {
-			return err
-		}
-	}
+	return sv.ensureStopped(ctx, id, func() error { return sv.requestStop(ctx, id, grace) })
 }
 
 // requestStop has the engine stop a container within grace.
@@ -297,16 +284,12 @@ func (sv *Supervisor) finishStop(ctx context.Context, c *container.InspectRespon
 	if c == nil {
 		return nil, nil
 	}
-	if _, interrupted := sv.stopping.Load(c.ID); !interrupted {
-		if isUp(c.State) {
-			return c, nil
+	if _, interrupted := sv.stopping.Load(c.ID); interrupted {
+		if err := sv.stop(ctx, c.ID, grace); err != nil {
+			return nil, err
 		}
-		if found, err := sv.hasOrphans(ctx, c.ID); !found {
-			return c, err
-		}
-	}
-	if err := sv.stop(ctx, c.ID, grace); err != nil {
-		return nil, err
+	} else if orphaned, err := sv.StopIfOrphaned(ctx, *c); err != nil || !orphaned {
+		return c, err
 	}
 	stopped, err := sv.InspectContainer(ctx, c.ID)
 	return &stopped, err

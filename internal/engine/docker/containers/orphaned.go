@@ -1,6 +1,7 @@
 package containers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/cgroup"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/toolbox"
 )
@@ -21,8 +23,11 @@ import (
 // mistake its exit for that of the new one. It then reports the container as exited or restarting, and lets it be removed, although
 // its processes still write to its volumes. Each further start can repeat the mistake. Such processes are called orphaned here.
 
-// exitDelay is the time that the engine gets to handle the exit of orphaned processes, before the container is used again.
-const exitDelay = time.Second
+const (
+	// exitDelay is the time that the engine gets to handle the exit of orphaned processes, before the container is used again.
+	exitDelay = time.Second
+	maxKills  = 10
+)
 
 // hasOrphans reports whether a container has processes although the engine reports that it has none.
 func (sv *Supervisor) hasOrphans(ctx context.Context, id string) (bool, error) {
@@ -31,16 +36,42 @@ func (sv *Supervisor) hasOrphans(ctx context.Context, id string) (bool, error) {
 		if found, err := cgroup.HasProcesses(id); err != nil || !found {
 			return false, err
 		}
-		if c, err := sv.InspectContainer(ctx, id); daemon.IgnoreNotFound(err) != nil || err == nil && isUp(c.State) {
+		if c, err := sv.InspectContainer(ctx, id); daemon.IgnoreNotFound(err) != nil || err == nil && daemon.Up(c.State) {
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-func isUp(s *container.State) bool { return s.Running && !s.Restarting }
+// StopIfOrphaned stops a container if it has orphaned processes, and reports whether it had.
+func (sv *Supervisor) StopIfOrphaned(ctx context.Context, c container.InspectResponse) (bool, error) {
+	if daemon.Up(c.State) {
+		return false, nil
+	}
+	if found, err := sv.hasOrphans(ctx, c.ID); !found {
+		return false, err
+	}
+	return true, sv.stop(ctx, c.ID, sv.StopTimeout(c))
+}
 
-// killOrphans kills a container's orphaned processes, and waits until they have exited.
+// ensureStopped calls request, which asks the engine to stop a container, and then kills the container's orphaned processes. Their exit
+// can trigger the restart policy, so it repeats both until there are none.
+func (sv *Supervisor) ensureStopped(ctx context.Context, id string, request func() error) error {
+	for range maxKills {
+		result := request()
+		if daemon.IgnoreNotFound(result) != nil {
+			return result
+		}
+		if found, err := sv.hasOrphans(ctx, id); !found {
+			return cmp.Or(err, result)
+		}
+		if err := sv.killOrphans(ctx, id); err != nil {
+			return err
+		}
+	}
+	return errs.New(errs.DockerError, "Docker reports container %.12s as stopped, but its processes do not exit; reboot node %s", id, sv.Config.NodeID)
+}
+
 func (sv *Supervisor) killOrphans(ctx context.Context, id string) error {
 	sv.Config.Logger.Warn("killing the processes of a container that Docker reports as stopped", "container", id)
 	if err := fault.Point("docker.orphans.before"); err != nil {
@@ -50,22 +81,12 @@ func (sv *Supervisor) killOrphans(ctx context.Context, id string) error {
 	if err != nil { // the node is not root
 		err = sv.KillWithHelper(ctx, id)
 	}
-	for deadline := time.Now().Add(sv.Limits.Call); err == nil; {
-		if err := backoff.For(ctx, exitDelay); err != nil {
-			return err
-		}
-		switch left, failed := sv.hasOrphans(ctx, id); {
-		case failed != nil:
-			return failed
-		case !left:
-			return fault.Point("docker.orphans.after")
-		case time.Now().After(deadline):
-			err = errors.New("they do not exit")
-		}
+	if err != nil { // not wrapped, because callers take "not found" for the absence of the container
+		return errs.New(errs.DockerError, "failed to kill the processes of container %.12s, which Docker reports as stopped: %v", id, err).
+			WithHint("on node %s, run: sudo kontiki volume-data kill %.12s", sv.Config.NodeID, id)
 	}
-	// The cause is not wrapped, because callers take "not found" for the absence of the container.
-	return errs.New(errs.DockerError, "failed to kill the processes of container %.12s, which Docker reports as stopped: %v", id, err).
-		WithHint("reboot node %s", sv.Config.NodeID)
+	engine.Killed(ctx)
+	return cmp.Or(backoff.For(ctx, exitDelay), fault.Point("docker.orphans.after"))
 }
 
 // KillWithHelper kills a container's processes from a helper container, whatever state the engine reports for it.

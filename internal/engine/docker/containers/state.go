@@ -99,7 +99,7 @@ func stateOf(c container.InspectResponse) inventory.ContainerState {
 	if s.Health != nil {
 		out.Unhealthy, out.Starting = s.Health.Status == container.Unhealthy, s.Health.Status == container.Starting
 	}
-	out.CutOff = out.Running && (out.Endpoint == "" && c.HostConfig != nil && len(c.HostConfig.PortBindings) > 0 || daemon.LostMAC(c))
+	out.CutOff = out.Running && (out.Endpoint == "" && c.HostConfig != nil && len(c.HostConfig.PortBindings) > 0 || daemon.LostMAC(c) || daemon.LostAddress(c))
 	out.Started, _ = time.Parse(time.RFC3339Nano, s.StartedAt) // zero if it was never started
 	switch {
 	case s.Restarting || daemon.Ended(s):

@@ -65,10 +65,10 @@ func (b Blueprint) Fit(c container.InspectResponse) bool {
 			return false
 		}
 	}
-	if !s.Running || s.Restarting {
+	if !Up(s) {
 		return true
 	}
-	if len(b.Host.PortBindings) > 0 && Published(c) == "" || LostMAC(c) {
+	if len(b.Host.PortBindings) > 0 && Published(c) == "" || LostMAC(c) || LostAddress(c) {
 		return false
 	}
 	return b.Recovering || s.Health == nil || s.Health.Status != container.Unhealthy
@@ -86,6 +86,18 @@ func LostMAC(c container.InspectResponse) bool {
 	}
 	mac, err := net.ParseMAC(endpoint.MacAddress)
 	return err == nil && !slices.Contains([][2]byte{projectnet.ContainerMAC, projectnet.RouterMAC}, [2]byte(mac))
+}
+
+// LostAddress reports whether a running container has no address on its bridge network. The engine releases the address if it wrongly
+// concludes that the container has exited, and does not restore it when it notices the mistake.
+func LostAddress(c container.InspectResponse) bool {
+	if !Up(c.State) || c.NetworkSettings == nil || c.Config.NetworkDisabled {
+		return false
+	}
+	return slices.ContainsFunc([]string{network.NetworkBridge, projectnet.BridgeName(c.Config.Labels[LabelCluster])}, func(name string) bool {
+		endpoint := c.NetworkSettings.Networks[name]
+		return endpoint != nil && endpoint.EndpointID == "" && endpoint.IPAddress == "" && endpoint.MacAddress == ""
+	})
 }
 
 // FilesMount is where a container has the volume with its copy of source files.

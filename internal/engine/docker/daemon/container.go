@@ -175,6 +175,9 @@ func (cli *Client) WaitRemoved(ctx context.Context, id string, conflict error) e
 	}
 }
 
+// Up reports whether the engine knows of a process of the container, which may be paused.
+func Up(s *container.State) bool { return s.Running && !s.Restarting }
+
 // Ended reports whether a container has stopped and will not be restarted by the engine.
 func Ended(s *container.State) bool {
 	return !s.Running && !s.Restarting && s.Status != container.StateCreated

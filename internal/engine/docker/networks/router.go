@@ -17,6 +17,7 @@ import (
 	"github.com/docker/go-connections/nat"
 
 	"kontiki/errs"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/toolbox"
 	"kontiki/internal/network"
@@ -167,7 +168,7 @@ func (br *Bridge) RemoveNetwork(ctx context.Context) error {
 	}
 	for _, c := range all {
 		p := daemon.Part{Role: c.Labels[daemon.LabelRole]}
-		if p.Role == daemon.RoleGuard && c.State == container.StateRunning {
+		if p.Role == daemon.RoleGuard {
 			err = br.uninstallGuard(ctx, c.ID)
 		}
 		if err == nil || cerrdefs.IsNotFound(err) {
@@ -188,6 +189,16 @@ func (br *Bridge) uninstallGuard(ctx context.Context, id string) error {
 	if err := br.containers.SetAutoRestart(ctx, id, false); err != nil {
 		return err
 	}
+	c, err := br.InspectContainer(ctx, id)
+	if err != nil {
+		return err
+	}
+	if !daemon.Up(c.State) {
+		if err := br.restartGuard(ctx, c); err != nil {
+			br.Config.Logger.Warn("cannot start the firewall container to remove its rules; they remain until the next reboot", "error", err)
+			return nil
+		}
+	}
 	return daemon.CallWithin(ctx, br.Limits.Call+br.Limits.Grace, "signal the firewall container (kontiki_guard)", func(ctx context.Context) error {
 		if err := br.API.ContainerKill(ctx, id, "HUP"); err != nil {
 			return err
@@ -201,4 +212,26 @@ func (br *Bridge) uninstallGuard(ctx context.Context, id string) error {
 		}
 		return nil
 	})
+}
+
+// restartGuard starts a guard of any version, and waits until it has taken over its rules.
+func (br *Bridge) restartGuard(ctx context.Context, c container.InspectResponse) error {
+	shared := slices.IndexFunc(c.Mounts, func(m container.MountPoint) bool { return m.Destination == sharedMount })
+	if shared < 0 || len(c.Args) == 0 {
+		return errors.New("it has no status socket")
+	}
+	if err := br.containers.KillContainer(ctx, c.ID); err != nil {
+		return err
+	}
+	if err := br.StartContainer(ctx, c.ID); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, br.Limits.Grace)
+	defer cancel()
+	for {
+		_, err := network.Sync(ctx, c.Mounts[shared].Source, c.Args[len(c.Args)-1]) // see daemonBlueprint
+		if err == nil || backoff.For(ctx, 50*time.Millisecond) != nil {
+			return err
+		}
+	}
 }

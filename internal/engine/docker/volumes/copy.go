@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/errs"
+	"kontiki/internal/base/cgroup"
 	"kontiki/internal/base/iofunc"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
@@ -248,8 +249,14 @@ func (vm *Manager) unmountedSince(ctx context.Context, since string, of []mount.
 }
 
 // volumeUsers returns the project's running containers, including tasks, that mount one of the volumes.
-func (vm *Manager) volumeUsers(ctx context.Context, project string, of []mount.Mount) (ids []string, err error) {
-	found, err := vm.ListContainers(ctx, "the containers of project "+project, container.ListOptions{Filters: daemon.Labelled(vm.volumeLabels(project))})
+func (vm *Manager) volumeUsers(ctx context.Context, project string, of []mount.Mount) ([]string, error) {
+	return vm.mountedBy(ctx, project, of, container.ListOptions{})
+}
+
+// mountedBy returns the project's containers that opts selects and that mount one of the volumes.
+func (vm *Manager) mountedBy(ctx context.Context, project string, of []mount.Mount, opts container.ListOptions) (ids []string, err error) {
+	opts.Filters = daemon.Labelled(vm.volumeLabels(project))
+	found, err := vm.ListContainers(ctx, "the containers of project "+project, opts)
 	for _, c := range found {
 		uses := func(m container.MountPoint) bool {
 			return slices.ContainsFunc(of, func(o mount.Mount) bool {
@@ -274,6 +281,13 @@ func (vm *Manager) VolumesBusy(ctx context.Context, project string, names []stri
 	if err != nil {
 		return false, err
 	}
-	users, err := vm.volumeUsers(ctx, project, mounts)
-	return len(users) > 0, err
+	if users, err := vm.volumeUsers(ctx, project, mounts); err != nil || len(users) > 0 {
+		return len(users) > 0, err
+	}
+	stopped, err := vm.mountedBy(ctx, project, mounts, container.ListOptions{All: true})
+	if err != nil {
+		return false, err
+	}
+	orphaned, err := cgroup.Processes(stopped...) // the engine can be wrong after an interrupted start
+	return len(orphaned) > 0, err
 }
