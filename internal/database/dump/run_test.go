@@ -5,8 +5,10 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 
@@ -56,6 +58,10 @@ case $request in
 *) echo OK ;;
 esac
 `
+	// A shell cannot trap a signal that it inherits as ignored, as under nohup. A handler here gives it the default action.
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer signal.Stop(hangups)
 	dir := t.TempDir()
 	for _, name := range []string{"redis-cli", "redis-server", "mariadb"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(client), 0o700); err != nil {
