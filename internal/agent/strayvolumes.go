@@ -40,6 +40,11 @@ func (a *Agent) isUntracked(s *fsm.State, v engine.Volume) (stray, untracked boo
 	case v.Generation > p.VolumeGeneration(v.Name, a.cfg.Node), strings.HasPrefix(v.Deployment, engine.StageOwner):
 		untracked = true
 	case v.Deployment != "" && s.Deployment(v.Deployment) == nil: // an operator's copy for kontiki volume restore --manual has none
+		for w := range s.WorkloadsOf(p.Name) {
+			if w.UsesFiles(v.Deployment) { // a source folder that trashFolder has saved, and is about to add to the trash
+				return false, false
+			}
+		}
 		for d := range s.DeploymentsOf(p.Name, 0) { // a pruned deployment is older than all of these
 			untracked = untracked || d.CreateIndex <= v.Index || d.Number == 1
 		}

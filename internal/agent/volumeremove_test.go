@@ -9,6 +9,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/engine"
 )
 
@@ -169,6 +170,30 @@ func TestVolumesThatAreNewerThanTheStateAreRecorded(t *testing.T) {
 		p := s.f.State().Project("shop")
 		if len(p.Volumes) != 3 || len(p.StaleVolumes) != 1 || p.StaleVolumes[0].Generation != 1 || !p.StaleVolumes[0].Untracked() {
 			t.Errorf("the project has the volumes %+v and the stale volumes %+v", p.Volumes, p.StaleVolumes)
+		}
+	})
+}
+
+// The search can fall between the saving of a shared source folder and its trash entry, which a record of the volume would prevent.
+func TestASavedSourceFolderIsNotAnUntrackedVolume(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+		s.must(fsm.NodeDrain{ID: "n1"})
+		s.stop()
+		web := fsmtest.Service("web", "1")
+		web.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+		web.Spec.Container.Compose = &fsm.Compose{Files: digestOf([]byte("files")), Mounts: []fsm.Mount{{Type: fsm.MountTree, Source: "site", Target: "/www", Shared: id(9)}}}
+		s.f.DeployServices(t, "shop", "n2", fsm.DefaultSpec(), web)
+		index := s.f.State().Index
+		s.disk.set(func() {
+			s.disk.volumes = []engine.Volume{{Project: "shop", Deployment: id(9), Index: index, Name: "source-site"},
+				{Project: "shop", Deployment: id(8), Index: index, Name: "unknown"}}
+		})
+		s.start()
+		pass(2 * time.Minute)
+		if now := s.f.State(); now.HasVolumeData("shop", "source-site", "n1", 0) || !now.HasVolumeData("shop", "unknown", "n1", 0) {
+			t.Errorf("the project has the volumes %+v", now.Project("shop").Volumes)
 		}
 	})
 }
