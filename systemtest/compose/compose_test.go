@@ -85,9 +85,10 @@ func TestSystemComposeRedeployAndRollback(t *testing.T) {
 	sql(runs, "v1 v2 v3")
 	leader := c.Leader(t)
 	leader.Kill(t)
-	if _, err := harness.Get(c.Leader(t), harness.Host("shop"), "/sql?q="+url.QueryEscape("INSERT INTO gate VALUES (true)")); err != nil {
-		t.Fatal(err)
-	}
+	harness.Await(t, "the migration can continue", time.Minute, func() error {
+		_, err := harness.Get(c.Leader(t), harness.Host("shop"), "/sql?q="+url.QueryEscape("INSERT INTO gate VALUES (true)"))
+		return err
+	})
 	leader.Start(t)
 	c.AwaitStatus(t, second, fsm.StatusActive)
 	c.AwaitServing(t, harness.Host("shop"), "/", "v3")

@@ -243,8 +243,11 @@ func TestSystemProjectNetworkAcrossEngines(t *testing.T) {
 		checkTraffic(t, c, 1)
 	})
 	step("after a reboot no container starts before the guard", func(t *testing.T) {
-		n := c.Nodes[0]
+		n, stale := c.Nodes[0], []*dockertest.Namespace{c.Inside(t, 0, "db"), c.Inside(t, 0, "web"), c.Inside(t, 0, "stranger")}
 		n.Kill(t)
+		for _, ns := range stale { // the test's sockets keep these namespaces on the bridge, with the addresses of the next containers
+			ns.IP(t, "link set eth0 down")
+		}
 		dockertest.Stop(t, c.Engines[0], c.Container(t, 0, "kontiki.role=guard").ID) // the engine would start it
 		daemons[0].Kill()
 		markers, err := filepath.Glob("/run/kontiki-network/*-n1")
@@ -262,6 +265,8 @@ func TestSystemProjectNetworkAcrossEngines(t *testing.T) {
 		harness.Connect(t, c.Inside(t, 0, "web"), "tcp", db, "n2#1")
 	})
 	step("an upgrade of the engine keeps the projects connected and isolated", func(t *testing.T) {
+		c.Inside(t, 0, "db") // waits for the repairs that follow the reboot
+		c.Inside(t, 0, "stranger")
 		before := len(c.Owned(t, 0, "kontiki.role=app")) + 1
 		daemons[0].Upgrade(t, dockertest.Forky)
 		harness.Await(t, "all containers have their MAC addresses", 3*time.Minute, func() error {
@@ -278,6 +283,7 @@ func TestSystemProjectNetworkAcrossEngines(t *testing.T) {
 			}
 			return nil
 		})
+		c.Inside(t, 0, "db").Serve(t, harness.DatabasePort, "n1#1")
 		checkTraffic(t, c, 1)
 	})
 	step("a removed node removes its network", func(t *testing.T) {

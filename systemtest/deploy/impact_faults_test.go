@@ -55,7 +55,7 @@ func TestNodeImpactMatchesARealFailure(t *testing.T) {
 	if !harness.InNamespace(t) {
 		return
 	}
-	c, daemons := harness.StartHosts(t, harness.Options{Settings: map[string]any{"node_away": "3s", "node_lost": "6s"}})
+	c, daemons := harness.StartHosts(t, harness.Options{Settings: map[string]any{"node_away": "3s", "node_lost": "6s"}, Env: func(*harness.Node) []string { return harness.StableLeader }})
 	dead := c.Leader(t)
 	survivor := c.Others(dead)[0]
 	deploy := func(project, compose, where, settings string) {

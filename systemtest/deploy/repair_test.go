@@ -187,8 +187,10 @@ func TestSystemEngineRestarts(t *testing.T) {
 			t.Errorf("it is %s now", got)
 		}
 	}
+	n.Pause(t) // an image cannot be removed once its container runs again
 	dockertest.Remove(t, e.Host, name)
 	dockertest.RemoveImage(t, e.Host, strings.TrimPrefix(d.Artifact.Image.ID, "sha256:"))
+	n.Resume(t)
 	t.Logf("without image it serves after %s", harness.AwaitPage(t, n, "shop", "kept", time.Now()))
 	if n := countRepairs(t, c, fsm.RepairRemove); n != 0 {
 		t.Errorf("%d things were removed", n)

@@ -15,7 +15,7 @@ import (
 
 func TestSystemBackupFailsWhileVolumeNodeIsDown(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine, Settings: harness.SlowNodeAway})
+	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine, Settings: harness.SlowNodeAway, Env: func(*harness.Node) []string { return harness.StableLeader }})
 	spec := api.Spec{Health: harness.QuickHealthCheck(), StopGrace: new(fsm.Millis(1000)), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
 	d := c.AwaitStatus(t, c.DeployImage(t, "db", harness.AppImage(t, "v1"), spec), fsm.StatusActive)
 	holder := c.Nodes[slices.IndexFunc(c.Nodes, func(n *harness.Node) bool { return d.Serves(n.Name) })]

@@ -114,15 +114,18 @@ func TestSystemMissingVolumeStopsService(t *testing.T) {
 	c.CLI(t, n, restore...)
 	awaitFile(t, n, "db", "/data/file", "kept")
 	awaitFile(t, n, "db", "/other/file", "new")
-	harness.Await(t, "the restore's snapshot and clean-up to finish", time.Minute, func() error {
-		snapshots, err := c.Client(t).Snapshots(t.Context(), "db")
-		containers, volumes := c.OwnedBy(t, "db", "ps -a"), c.OwnedBy(t, "db", "volume ls")
-		if err == nil && (len(containers) != 1 || len(volumes) != 2 ||
-			slices.ContainsFunc(snapshots.Items, func(v fsm.VolumeSnapshot) bool { return v.Status == fsm.SnapshotPending })) {
-			err = fmt.Errorf("containers %v, volumes %v, snapshots %+v", containers, volumes, snapshots.Items)
-		}
-		return err
-	})
+	settle := func() {
+		harness.Await(t, "the restore's snapshot and clean-up to finish", time.Minute, func() error {
+			snapshots, err := c.Client(t).Snapshots(t.Context(), "db")
+			containers, volumes := c.OwnedBy(t, "db", "ps -a"), c.OwnedBy(t, "db", "volume ls")
+			if err == nil && (len(containers) != 1 || len(volumes) != 2 ||
+				slices.ContainsFunc(snapshots.Items, func(v fsm.VolumeSnapshot) bool { return v.Status == fsm.SnapshotPending })) {
+				err = fmt.Errorf("containers %v, volumes %v, snapshots %+v", containers, volumes, snapshots.Items)
+			}
+			return err
+		})
+	}
+	settle()
 
 	name := loseVolume(t, c, n, "db")
 	harness.DockerFields(t, "volume", "create", name) // as the engine does when any container mounts the name
@@ -145,6 +148,7 @@ func TestSystemMissingVolumeStopsService(t *testing.T) {
 		}
 		return err
 	})
+	settle()
 
 	loseVolume(t, c, n, "db")
 	restart()

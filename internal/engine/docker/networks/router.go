@@ -226,7 +226,7 @@ func (br *Bridge) restartGuard(ctx context.Context, c container.InspectResponse)
 	if err := br.StartContainer(ctx, c.ID); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, br.Limits.Grace)
+	ctx, cancel := context.WithTimeout(ctx, br.Limits.Ready)
 	defer cancel()
 	for {
 		_, err := network.Sync(ctx, c.Mounts[shared].Source, c.Args[len(c.Args)-1]) // see daemonBlueprint
