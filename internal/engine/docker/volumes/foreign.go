@@ -30,7 +30,11 @@ func (vm *Manager) foreignWriters(ctx context.Context, project string, names []s
 	found, err := vm.ListContainers(ctx, "the containers that use the volumes of project "+project, container.ListOptions{})
 	for _, c := range found {
 		i := slices.IndexFunc(mounts, func(m mount.Mount) bool { return canWrite(c, m.Source) })
-		if i >= 0 && (!vm.HasNodeLabels(c.Labels) || daemon.Copied(c.Labels, c.ImageID) || slices.Contains(roles, c.Labels[daemon.LabelRole])) {
+		if i < 0 || vm.HasNodeLabels(c.Labels) && !daemon.Copied(c.Labels, c.ImageID) && !slices.Contains(roles, c.Labels[daemon.LabelRole]) {
+			continue
+		}
+		// Docker 26 still lists a container as running just after docker stop has returned.
+		if now, err := vm.InspectContainer(ctx, c.ID); daemon.IgnoreNotFound(err) != nil || err == nil && now.State.Running {
 			writers = append(writers, foreignWriter{c, path.Base(mounts[i].Target)})
 		}
 	}
