@@ -58,8 +58,8 @@ func (a application) sealSource(ctx context.Context, app *compose.App, tree *sou
 	return nil
 }
 
-// checkGenerated returns an error if new services would get generated passwords and keys for restored or imported data,
-// which requires the values that it was created with.
+// checkGenerated returns an error if services would get generated passwords and keys for data that requires the values that it was created
+// with. That is restored or imported data, or any data if the live deployment has those values from elsewhere, such as an env file.
 func (a application) checkGenerated(state *fsm.State, app *compose.App) error {
 	p := state.Project(a.d.Project)
 	if len(app.Generated) == 0 || p == nil || a.d.Preview {
@@ -69,8 +69,13 @@ func (a application) checkGenerated(state *fsm.State, app *compose.App) error {
 	foreign := func(r fsm.VolumeRecord) bool {
 		return live == nil || live.OnlyDatabases() || !state.VolumeInUse(p.Name, r.Name) && (r.Base != 0 || r.Missing != "")
 	}
+	replaced := replacedVariables(state, p, app)
 	for _, s := range app.Services {
 		for _, v := range s.Spec.Container.Volumes {
+			if len(replaced) > 0 && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == v.Name }) {
+				return errs.New(errs.Conflict, "new values for %s may not work with the data in volume %s: deployment #%d has others, which are not stored in the project", strings.Join(replaced, ", "), v.Name, live.Number).
+					WithHint("deploy with the .env file or the --env options that have those values, or store them with kontiki env set")
+			}
 			if slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == v.Name && foreign(r) }) {
 				return errs.New(errs.Conflict, "volume %s already has data, which would not work with new values for %s", v.Name, strings.Join(slices.Sorted(maps.Keys(app.Generated)), ", ")).
 					WithHint("set the values that the data was created with, using kontiki env set. If they are lost, set any values, and reset the passwords in the database")
@@ -78,6 +83,20 @@ func (a application) checkGenerated(state *fsm.State, app *compose.App) error {
 		}
 	}
 	return nil
+}
+
+// replacedVariables returns the variables that app generates although the live deployment has a value, unless a user has unset it since.
+func replacedVariables(state *fsm.State, p *fsm.Project, app *compose.App) []string {
+	live := state.ActiveOf(p)
+	if live == nil {
+		return nil
+	}
+	unset := state.PendingEnv(p, live)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(app.Generated)), func(name string) bool {
+		_, has := live.Spec.Env[name]
+		_, stored := p.Env[name] // after this deployment was queued, which Apply reports
+		return stored || !has && (live.VariableUse == nil || !live.Uses(name)) || slices.Contains(unset, name)
+	})
 }
 
 // replaceForeignFiles replaces the env files and secrets of a promoted source with the project's own, or removes them, so that

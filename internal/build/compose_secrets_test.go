@@ -154,3 +154,32 @@ func TestNoPasswordIsGeneratedForExistingData(t *testing.T) {
 		t.Errorf("with the password: %v", err)
 	}
 }
+
+func TestNoPasswordIsGeneratedInPlaceOfALiveOne(t *testing.T) {
+	const name = "SERVICE_PASSWORD_DB"
+	template := "services: {db: {image: db, environment: ['PASSWORD=$" + name + "'], volumes: ['data:/data']}}\nvolumes: {data: {}}"
+	for _, stored := range []bool{false, true} {
+		log := composeCluster(t)
+		first := declareIn(t, log, uploadOf(t, "", nil), map[string]string{"compose.yaml": template, ".env": name + "=original"}, nil)
+		create := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "p", Create: true, Spec: fsm.DefaultSpec(),
+			Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("a", 64), Size: 5, Format: "tar"}, Nodes: []string{"n1"}}
+		log.Must(t, create)
+		log.Run(t, create.ID, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
+			if r.Artifact != nil && w.Parent == "" {
+				if r.Artifact, r.Services, r.VariableUse = nil, first.Services, first.VariableUse; stored {
+					r.Generated, _ = plainSecrets{key: "k"}.SealEnv(t.Context(), map[string]string{name: "generated"})
+				}
+			}
+		})
+		if stored {
+			log.Must(t, fsm.ProjectEnv{Project: "p", Unset: []string{name}}) // a request for a new value
+		}
+		found, err := NewSources(t.TempDir(), log.State).Inspect(t.Context(), treeOf(t, map[string]string{"compose.yaml": template}), uploadOf(t, "", nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := found.Declare(t.Context(), nil, plainSecrets{key: "k"}, hashBlob); (err == nil) != stored || err != nil && !strings.Contains(err.Error(), name) {
+			t.Errorf("stored in the project: %t, got %v", stored, err)
+		}
+	}
+}
