@@ -42,6 +42,8 @@ type Backup struct {
 	Generation  string `json:"-" cbor:"generation,omitempty" level:"9,optional"` // see Cluster.Generation
 	// SnapshotsService is the URL of the S3 service of SnapshotsTo.
 	SnapshotsService string `json:"-" cbor:"snapshots_service,omitempty" level:"9,optional"`
+	// Recipients are the public keys for which the backup is encrypted. They are unknown below Level9.
+	Recipients []string `json:"-" cbor:"recipients,omitempty" level:"9,optional"`
 	// Volumes describes the volumes of which this is the newest backup.
 	Volumes []BackupVolume `json:"-" cbor:"volumes,omitempty" level:"9,optional"`
 	// Shrunk lists the volumes that lost most of their content after this backup. Retention then keeps this one for 30 days.
@@ -149,6 +151,9 @@ func (s *State) NextBackup(now Time) Time {
 	if last != nil && s.Has(feature.Recovery) && settings.SnapshotsTo != "" &&
 		(last.SnapshotsTo != settings.SnapshotsTo || last.Generation != c.Generation || last.SnapshotsService != s.S3Endpoint()) {
 		return at // a restore of the last backup would not find the newer snapshots
+	}
+	if last != nil && len(last.Recipients) > 0 && !slices.ContainsFunc(settings.BackupRecipients, func(key string) bool { return slices.Contains(last.Recipients, key) }) {
+		return at // the key may have been replaced because it was lost
 	}
 	if last != nil && last.Made() && BucketOf(last.To) == "" && s.Node(last.Node) == nil {
 		return at // unless the directory is a share, the backup has left with its node

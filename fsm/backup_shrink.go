@@ -98,6 +98,26 @@ func (t *tx) noteBackupShrinks(next *Backup, volumes []BackupVolume) {
 	}
 }
 
+// holdBackupOf marks the last backup that contains a missing volume that has just been given up. That may be the only copy, and no later
+// backup is compared with it unless a service creates the volume again.
+func (t *tx) holdBackupOf(project string, r VolumeRecord) {
+	s := t.state()
+	if r.Missing == "" || s.VolumeInUse(project, r.Name) || len(nodesOf(s.Project(project).Volumes, r.Name)) > 0 {
+		return
+	}
+	for _, b := range collect(s.Backups()) {
+		i := slices.IndexFunc(b.Volumes, func(v BackupVolume) bool { return v.Project == project && v.Name == r.Name })
+		if i < 0 || b.State != BackupWhole || !s.BackupHere(b) {
+			continue
+		}
+		x := BackupShrink{Project: project, Volume: r.Name, Before: b.Volumes[i].Size, Uptime: s.Uptime()}
+		t.limitBackupHolds(x)
+		c := *s.Backup(b.ID)
+		c.Volumes, c.Shrunk = slices.Concat(c.Volumes[:i], c.Volumes[i+1:]), append(slices.Clip(c.Shrunk), x)
+		put(t, tableBackups, &c, &c.Indexes)
+	}
+}
+
 // limitBackupHolds makes room for another mark for the volume of x.
 func (t *tx) limitBackupHolds(x BackupShrink) {
 	s := t.state()

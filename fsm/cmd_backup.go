@@ -170,6 +170,7 @@ func applyBackupOrder(t *tx, _ Command, b BackupOrder) (any, error) {
 		}
 		if next.State, next.Size = BackupRunning, 0; t.has(feature.Recovery) {
 			next.SnapshotsTo, next.Generation = t.state().Settings().SnapshotsTo, t.state().Cluster().Generation
+			next.Recipients = t.state().Settings().BackupRecipients
 			if next.SnapshotsService = ""; next.SnapshotsTo != "" {
 				next.SnapshotsService = t.state().S3Endpoint()
 			}

@@ -125,6 +125,22 @@ func TestOtherS3ServiceIsAnotherDestination(t *testing.T) {
 	here("with another address", false)
 }
 
+func TestABackupIsDueOnceNoRecipientCanDecryptTheLastOne(t *testing.T) {
+	m := scheduled(t)
+	m.ok(ClusterLevel{Level: Level9})
+	m.ok(BackupOrder{ID: nth(1), At: 1, Node: "n1", Attempt: 1})
+	m.ok(BackupReport{ID: nth(1), Attempt: 1, At: 2, Size: 7, Digest: digest("a")})
+	other := strings.ReplaceAll(recipient, "q", "p")
+	for _, keys := range [][]string{{recipient}, {other, recipient}, {other}} {
+		s := m.state().Settings()
+		s.BackupRecipients = keys
+		m.ok(m.settings(s))
+		if due := m.state().NextBackup(3) <= 3; due == slices.Contains(keys, recipient) {
+			t.Errorf("with the recipients %q, a backup is due: %t", keys, due)
+		}
+	}
+}
+
 func TestBackupRequestReturnsTheOneInProgress(t *testing.T) {
 	m := three(t)
 	m.ok(ClusterLevel{Level: Level7})

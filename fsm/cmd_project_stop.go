@@ -172,20 +172,22 @@ func (t *tx) skipStart(c *Deployment) {
 // LastStarted returns the workload that last ran the service of live, which differs from live if that was deployed while the service
 // was stopped. It returns live if there is no record of one.
 func (s *State) LastStarted(live *Deployment) *Deployment {
-	skipped := func(w *Deployment) bool {
-		return slices.ContainsFunc(w.Events, func(e Event) bool {
-			return e.Coded == eventNotStarted.with() || e.Message == frozenEventFormats[eventNotStarted]
-		})
-	}
-	if !skipped(live) {
+	if !live.skippedStart() {
 		return live
 	}
 	for w := range s.WorkloadsOf(live.Project) {
-		if w.Service == live.Service && w.Status == StatusSuperseded && !w.Preview && w.IsImage() && !skipped(w) {
+		if w.Service == live.Service && w.Status == StatusSuperseded && !w.Preview && w.IsImage() && !w.skippedStart() {
 			return w
 		}
 	}
 	return live
+}
+
+// skippedStart reports whether the workload was deployed while its service was stopped.
+func (d *Deployment) skippedStart() bool {
+	return slices.ContainsFunc(d.Events, func(e Event) bool {
+		return e.Coded == eventNotStarted.with() || e.Message == frozenEventFormats[eventNotStarted]
+	})
 }
 
 // checkStoppedDependencies returns an error if a child of d has tasks to run, and depends on a service that stays stopped.

@@ -37,7 +37,8 @@ func (s *State) RestoredSince(v *VolumeSnapshot, volume string) bool {
 	// The snapshot after a restore also has the node's other volumes.
 	replaced := slices.Contains(v.Discarded, volume) ||
 		slices.ContainsFunc(s.Project(v.Project).Volumes, func(r VolumeRecord) bool { return r.Name == volume && r.Base >= v.Number })
-	return replaced && slices.ContainsFunc(s.VolumeSnapshots(v.Project), func(later *VolumeSnapshot) bool {
+	restored := slices.ContainsFunc(s.Project(v.Project).Volumes, func(r VolumeRecord) bool { return r.Name == volume && r.RestoredAt >= v.CreatedAt })
+	return replaced && (restored || slices.ContainsFunc(s.VolumeSnapshots(v.Project), func(later *VolumeSnapshot) bool {
 		return later.Number > v.Number && later.Trigger == SnapshotPostRestore && slices.Contains(later.Volumes, volume)
-	})
+	}))
 }

@@ -402,6 +402,7 @@ func (t *tx) awaitsOtherVolume(p *Project, w *Deployment, r *Restore) bool {
 func (t *tx) endRestore(cmd Command, project string, r Restore) {
 	t.putRestore(project, r)
 	if r.Phase == RestoreComplete && r.Move == nil && r.Preview == 0 {
+		t.noteRestored(project, r)
 		t.noteBackupRestores(project, r.Volumes)
 	}
 	if r.Preview != 0 {

@@ -147,6 +147,7 @@ func applyVolumeDelete(t *tx, cmd Command, b VolumeDelete) (any, error) {
 	}
 	for _, r := range records {
 		t.discardVolume(b.Project, r, "deleted by "+cmd.Actor)
+		t.holdBackupOf(b.Project, r)
 	}
 	t.forgetMoves(b.Project, b.Name)
 	return nil, nil

@@ -30,6 +30,8 @@ type Move struct {
 	FailedAt Time `json:"-" cbor:"failed_at,omitempty" level:"9,optional"`
 	// Adopted is set if one of the volumes was adopted after the move. It may have other data than the move's snapshots.
 	Adopted bool `json:"-" cbor:"adopted,omitempty" level:"9,optional"`
+	// Scheduled is set if the project had a snapshot schedule when the move completed. Retention then decides about the final snapshot.
+	Scheduled bool `json:"-" cbor:"scheduled,omitempty" level:"9,optional"`
 }
 
 // The phases that only a move has.

@@ -125,6 +125,7 @@ func applyVolumeAcceptEmpty(t *tx, _ Command, b VolumeAcceptEmpty) (any, error) 
 		t.editVolumes(b.Project, func(p *Project) {
 			p.Volumes = slices.DeleteFunc(p.Volumes, func(o VolumeRecord) bool { return o.Name == r.Name && o.Node == r.Node })
 		})
+		t.holdBackupOf(b.Project, r)
 	}
 	t.retryPlacement(b.Project, lost, "a user chose to start with an empty volume")
 	return nil, nil

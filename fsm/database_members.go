@@ -442,7 +442,8 @@ func (t *tx) followPrimary(g *DatabaseGroup, from, to string) {
 		if i := p.volume(g.Volume, from); i >= 0 {
 			old := p.Volumes[i]
 			p.Volumes = slices.Delete(p.Volumes, i, i+1)
-			*p.record(g.Volume, to) = VolumeRecord{Name: g.Volume, Node: to, Path: old.Path, Epoch: old.Epoch + 1, Base: old.Base, Shared: old.Shared, IncompleteReplay: old.IncompleteReplay}
+			*p.record(g.Volume, to) = VolumeRecord{Name: g.Volume, Node: to, Path: old.Path, Epoch: old.Epoch + 1, Base: old.Base, Shared: old.Shared,
+				RestoredAt: old.RestoredAt, IncompleteReplay: old.IncompleteReplay}
 		}
 	})
 	t.reassignSnapshots(reassignment{Project: g.Project, Volumes: []string{g.Volume}, From: from, To: to, Snapshot: math.MaxUint64})

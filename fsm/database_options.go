@@ -25,7 +25,19 @@ func (d *Deployment) RunsDatabase() bool {
 	}
 	name, _ := splitImage(d.Source.Image.Reference)
 	_, known := dataOptions[name]
-	return known && engineOfImage[name] == "" && !d.OneShot && d.HasVolumes()
+	return known && engineOfImage[name] == "" && !d.OneShot && (d.HasVolumes() || d.HasUnmanagedData())
+}
+
+// holdsDatabase reports whether a volume of the database d may have its files, as opposed to only dumps or logs.
+func (d *Deployment) holdsDatabase(v Volume) bool {
+	name, _ := splitImage(d.Source.Image.Reference)
+	o, known := dataOptions[name]
+	overlaps := func(v Volume) bool {
+		dir := path.Clean(d.Spec.Container.option(o.flag, o.standard))
+		return strings.HasPrefix(dir+"/", v.Path+"/") || strings.HasPrefix(v.Path+"/", dir+"/")
+	}
+	// If no mount has the data directory, a configuration file may have changed it.
+	return !known || overlaps(v) || !slices.ContainsFunc(d.Spec.Container.storage(), overlaps)
 }
 
 // databaseOptionChange is like VolumeChange for a command line that makes a database ignore the data in the volumes and host paths that it keeps.

@@ -122,3 +122,30 @@ func TestRetentionKeepsTheFirstAndTheNewestBaseOfAnArchive(t *testing.T) {
 	log.Must(t, fsm.ClusterUptime{Uptime: fsm.Millis(week.Milliseconds())})
 	snapshots("-", week, 6)
 }
+
+func TestVolumesAreNotRestoredElsewhereDuringARecovery(t *testing.T) {
+	l := fsmtest.NewArchived(t, "db")
+	base := l.AddBases(t, "shop", "", fsm.DatabaseBase{Service: "db", Volume: "db", Archive: "a", Timeline: 1, Time: 1})
+	l.Must(t, fsm.DatabaseRecover{Project: "shop", Volume: "db", Target: fsm.PointInTime{Service: "db", Base: base.Number, Time: 2}})
+	restore := fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: base.Number, To: "n2"}
+	if err := l.Try(restore); errs.CodeOf(err) != errs.Conflict || errs.From(err).Field != "to" {
+		t.Errorf("the services would be stopped until the recovery ends: %v", err)
+	}
+	l.Must(t, fsm.SnapshotDelete{Project: "shop", Number: l.State().Project("shop").LastSnapshot}, restore)
+}
+
+func TestARestoreDoesNotStopAServiceThatCouldNotStartAgain(t *testing.T) {
+	r, services := fsmtest.NewReplicated(t, 3), fsmtest.PostgresServices("", "1", "1")
+	label := func(disk string) fsm.Body {
+		return fsm.NodeDescribe{ID: "n1", Info: fsm.NodeInfo{Memory: 1 << 32, MilliCPU: 2000, Labels: map[string]string{"disk": disk}}}
+	}
+	services[1].Scheduling.Constraints = []string{"node.labels.disk == ssd"}
+	r.Must(t, label("ssd"))
+	r.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), services...)
+	restore := fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: r.AddBases(t, "shop", "").Number}
+	r.Must(t, label("hdd"))
+	if err := r.Try(restore); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("got %v", err)
+	}
+	r.Must(t, label("ssd"), restore)
+}

@@ -1,5 +1,12 @@
 package fsm
 
+import (
+	"maps"
+	"slices"
+
+	"kontiki/internal/base/feature"
+)
+
 // KeepDeployments is the number of deployments kept per project, in addition to those in progress or still serving.
 const KeepDeployments = 100
 
@@ -23,6 +30,7 @@ func (t *tx) pruneDeployments(project string) {
 	var gone []*Deployment
 	looked, most := 0, pruneScanLimit+s.Settings().Keep
 	kept := s.lastToMount(p)
+	maps.Copy(kept, s.lastToWrite(p))
 	for d := range s.oldestOf(project) {
 		if kept[d.ID] {
 			continue
@@ -45,6 +53,28 @@ func (t *tx) pruneDeployments(project string) {
 			drop(t, tableDeployments, d.ID, d)
 		}
 	}
+}
+
+// lastToWrite returns the IDs of the last workloads that ran with each volume of a database, and with each host path or driver volume
+// that has data. They are not pruned, because a service that returns to that data is compared with them.
+func (s *State) lastToWrite(p *Project) map[string]bool {
+	ids, seen := map[string]bool{}, map[string]bool{}
+	if !s.Has(feature.ReplacedData) || len(p.Volumes)+len(p.HostRights) == 0 {
+		return nil
+	}
+	for w := range s.WorkloadsOf(p.Name) {
+		ran := (w.Status == StatusActive || w.Status == StatusSuperseded) && !w.Preview
+		if len(ids) == MaxServices || !ran || !w.HasUnmanagedData() && !(w.HasVolumes() && w.RunsDatabase()) || w.skippedStart() {
+			continue
+		}
+		for _, v := range w.Spec.Container.storage() {
+			exists := !w.mounts(v.Name) || slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == v.Name })
+			if exists && !seen[v.Name] {
+				ids[w.ID], seen[v.Name] = true, true
+			}
+		}
+	}
+	return ids
 }
 
 // prunableChildren returns the oldest child deployments that remain only as history and are older than the project's

@@ -147,9 +147,31 @@ func (r *Restore) uses(snapshot uint64) bool {
 	return r.Active() && (r.Source == "" && r.Snapshot == snapshot || r.Previous == snapshot)
 }
 
-// ReplacedAfter reports whether the restore has replaced the data of a volume of w since w was created. r may be nil.
-func (r *Restore) ReplacedAfter(w *Deployment) bool {
-	return r != nil && r.Phase == RestoreComplete && r.Move == nil && r.Preview == 0 && r.CreatedAt >= w.CreatedAt && w.mountsAny(r.Volumes)
+// RestoredAfter reports whether a restore has replaced the data of the database w since w was created.
+func (p *Project) RestoredAfter(w *Deployment) bool {
+	return slices.ContainsFunc(w.Spec.Container.Volumes, func(v Volume) bool {
+		restored := func(r VolumeRecord) bool { return r.Name == v.Name && r.RestoredAt != 0 && r.RestoredAt >= w.CreatedAt }
+		return slices.ContainsFunc(p.Volumes, restored) && (w.Source.Image == nil || w.holdsDatabase(v))
+	})
+}
+
+// noteRestored records when the data of a completed restore was requested.
+func (t *tx) noteRestored(project string, r Restore) {
+	if !t.has(feature.ReplacedData) {
+		return
+	}
+	t.editVolumes(project, func(p *Project) {
+		for _, name := range r.Volumes {
+			if i := p.volume(name, r.Node); i >= 0 {
+				p.Volumes[i].RestoredAt = r.CreatedAt
+			}
+		}
+	})
+}
+
+// Replaces reports whether the restore, which may be nil, is in progress and will replace the data of a volume of w.
+func (r *Restore) Replaces(w *Deployment) bool {
+	return r.Active() && r.Move == nil && w.mountsAny(r.Targets())
 }
 
 // restoredElsewhere reports whether another project is being restored from a snapshot.

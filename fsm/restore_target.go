@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // restoreOwner returns the node that has the volumes that a restore replaces, or "" if the project has none of them. That
@@ -116,6 +117,18 @@ func (s *State) placeRestore(p *Project, r *Restore, v *VolumeSnapshot, to strin
 	}
 	if owner, _ := s.replicaOwner(p, v, r.Volumes, to); owner != r.Node && s.Node(owner) != nil { // restoreTarget has checked the error
 		r.Owner = owner
+	}
+	for _, w := range s.volumeUsers(p, r.Volumes) {
+		if constraint := w.Scheduling.Unmet(s.Node(r.Node)); constraint != "" && w.Live() && !w.OneShot && !w.Replicated() && len(lost) == 0 && s.Has(feature.ReplacedData) {
+			return errs.New(errs.Conflict, "%s could not start again after the restore, because node %s does not satisfy %s", w.DisplayName(), r.Node, constraint).
+				WithHint("change the node's labels or the service's constraints, or restore to another node with --to")
+		}
+	}
+	for _, o := range s.VolumeSnapshots(p.Name) {
+		if o.Node == r.Owner && o.Status == SnapshotPending && o.Recovered != nil && len(lost) == 0 { // the services would be stopped until it ends
+			return errs.New(errs.Conflict, "a point-in-time recovery is running on node %s, which the volumes would leave", o.Node).WithField("to").
+				WithHint("wait for it to finish, or cancel it: kontiki volume delete-snapshot %s %d", p.Name, o.Number)
+		}
 	}
 	for w := range s.WorkloadsOf(p.Name) {
 		if w.Status == StatusPreview && w.Live() && w.Serves(cmp.Or(r.Owner, r.Node)) && w.mountsAny(r.Volumes) {

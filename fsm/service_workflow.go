@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // Values of WaitingFor that do not name a dependency.
@@ -321,7 +322,9 @@ func (t *tx) activateChild(c *Deployment) {
 	if c.Preview {
 		c.Status = StatusPreview
 	} else if old := t.state().ActiveFor(c); old != nil {
-		c.Replaced = old.ID
+		if c.Replaced = old.ID; c.Stopped && old.Stopped && t.has(feature.SafetySnapshots) {
+			c.Health.Since = old.Health.Since // see stoppedSince
+		}
 	}
 	if !c.Stopped {
 		t.replacePreviews(c)

@@ -186,7 +186,7 @@ func (d *Deployment) awaitsSwitch() bool {
 
 // Displaced returns the active workloads that must stop before w starts, because w needs exclusive use of its volumes. These
 // are the workloads of the same service, and the workloads of other services that mount one of w's volumes now but not in
-// the new deployment. An unchanged service that keeps running is never returned. Displaced returns nil if w is a one-shot
+// the new deployment. So are removed services with which w shares a host path, a driver volume or the host's network. An unchanged service that keeps running is never returned. Displaced returns nil if w is a one-shot
 // service or a child of a preview.
 func (s *State) Displaced(w *Deployment) (out []*Deployment) {
 	if !w.IsImage() || !w.Spec.Exclusive() || w.OneShot || w.IsChild() && w.Preview {
@@ -196,7 +196,8 @@ func (s *State) Displaced(w *Deployment) (out []*Deployment) {
 	for _, old := range s.ActiveWorkloads(s.Project(w.Project)) {
 		next := s.Workload(owner, old.Service)
 		handsOver := old.Spec.SharesVolume(w.Spec) && (next == nil || !next.Spec.SharesVolume(w.Spec))
-		renamed := next == nil && s.Has(feature.ReplacedData) && w.takesUnmanagedData(old)
+		samePorts := w.Spec.Container.Options().HostNetwork && old.Spec.Container.Options().HostNetwork
+		renamed := next == nil && s.Has(feature.ReplacedData) && (w.takesUnmanagedData(old) || !old.OneShot && (w.sharesUnmanaged(old) || samePorts))
 		if old.ID != w.ID && old.IsImage() && (old.Service == w.Service || handsOver || renamed) {
 			out = append(out, old)
 		}

@@ -128,6 +128,11 @@ func (m SetBy) WithProtection(from SetBy) SetBy {
 	return m
 }
 
+// AppliesVariables reports whether d has replaced a deployment with the same artifact and settings, but the current variables.
+func (d *Deployment) AppliesVariables() bool {
+	return d.Operation == "" && d.RollbackOf != "" && d.RollbackOf == d.Replaced
+}
+
 // RollsBack reports whether d returns to an earlier deployment, as opposed to promoting a preview or redeploying the live one.
 func (s *State) RollsBack(d *Deployment) bool {
 	p := s.Project(d.Project)

@@ -67,7 +67,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 	inS3, usesS3 := map[string]bool{}, t.state().Settings().SnapshotsTo != ""
 	// Snapshots of a database that is not running have no base, and its WAL is kept only as long as a base needs it.
 	based, unreadable := map[string]bool{}, map[string]bool{}
-	firstBases := t.state().firstBases(p.Name)
+	firstBases, stopped := t.state().firstBases(p.Name), t.state().stoppedSince(p)
 	for _, v := range slices.Backward(t.state().VolumeSnapshots(p.Name)) {
 		if v.Node != node || v.Status == SnapshotPending {
 			continue
@@ -86,7 +86,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 		keep = keep || usable && (t.has(feature.SafetySnapshots) && v.held(now) ||
 			slices.Contains(firstBases, v.Number) && now < v.FinishedAt+Time(min(policy.KeepDaily, recoveryDays))*Time(24*hour))
 		// A project is often stopped to investigate damage. Snapshots of its unchanged volumes must not displace those from before.
-		keep = keep || usable && t.has(feature.SafetySnapshots) && p.Stopped() && v.CreatedAt < p.Health.Since
+		keep = keep || usable && t.has(feature.SafetySnapshots) && v.CreatedAt < stopped
 		keep = all.admit(v, now, usable, counts) || keep
 		for _, name := range v.Volumes {
 			if byVolume[name] == nil && slices.Contains(inUse, name) {
@@ -124,6 +124,23 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 			erase(t, tableVolumeSnapshots, v)
 		}
 	}
+}
+
+// stoppedSince returns when the project's application was stopped, or 0 if it runs. Its databases may run, so that they can be examined.
+func (s *State) stoppedSince(p *Project) (since Time) {
+	if p.Stopped() {
+		return p.Health.Since
+	}
+	for _, w := range s.ActiveWorkloads(p) {
+		switch m := s.ActiveOf(p).Member(w.Service); {
+		case w.OneShot || w.RunsDatabase():
+		case !w.Stopped:
+			return 0
+		case m == nil || !m.ZeroReplicas:
+			since = max(since, w.Health.Since)
+		}
+	}
+	return since
 }
 
 // firstBases returns the number of the oldest snapshot with a base in each WAL archive. A move or a restore starts a new archive, which

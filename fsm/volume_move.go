@@ -85,7 +85,9 @@ func (t *tx) noteMoveHealth(project string, r Restore, reason string) {
 
 // completeMove switches to the target. The final snapshot is the way back if the target fails; see releaseMoveSnapshots.
 func (t *tx) completeMove(p *Project, r Restore) {
-	reason := "moved to node " + r.Node
+	reason, move := "moved to node "+r.Node, *r.Move
+	move.Scheduled = t.has(feature.SafetySnapshots) && t.state().SnapshotPolicy(p).Enabled()
+	r.Move = &move
 	t.enterMovePhase(p.Name, r, RestoreComplete)
 	t.resumeServices(p.Name, r.From, reason)
 	t.reassignVolumes(reassignment{Project: p.Name, Volumes: r.Volumes, From: r.From, To: r.Node, Snapshot: r.Snapshot, Reason: reason})
@@ -103,7 +105,7 @@ func (t *tx) releaseMoveSnapshots(project string) {
 	if !t.has(feature.SafetySnapshots) || r == nil || r.Move == nil || r.Move.Adopted {
 		return
 	}
-	if r.Phase == RestoreComplete && !s.SnapshotPolicy(p).Enabled() && s.healthyOn(p, r.Volumes, r.Node, 0) ||
+	if r.Phase == RestoreComplete && !r.Move.Scheduled && !s.SnapshotPolicy(p).Enabled() && s.healthyOn(p, r.Volumes, r.Node, 0) ||
 		r.Move.FailedAt != 0 && s.healthyOn(p, r.Volumes, r.From, r.Move.FailedAt) { // an earlier status may be outdated
 		t.eraseMoveSnapshots(project, *r, func(v *VolumeSnapshot) bool { return len(v.Discarded) > 0 || p.Failover.uses(v.Number) })
 	}
@@ -209,10 +211,10 @@ func (t *tx) abandonRepairs(node, reason string, match func(*Repair) bool) (foun
 	return found
 }
 
-// eraseMoveSnapshots deletes the snapshots that a move has created, except those to keep.
+// eraseMoveSnapshots deletes the snapshots that a move has created, except those to keep and those that have data which was lost since.
 func (t *tx) eraseMoveSnapshots(project string, r Restore, keep func(*VolumeSnapshot) bool) {
 	for _, v := range t.state().VolumeSnapshots(project) {
-		if v.Trigger == SnapshotMove && v.Number >= r.Move.First && !keep(v) && !t.state().restoredElsewhere(v) {
+		if v.Trigger == SnapshotMove && v.Number >= r.Move.First && !keep(v) && len(v.Shrunk) == 0 && !t.state().restoredElsewhere(v) {
 			erase(t, tableVolumeSnapshots, v)
 		}
 	}

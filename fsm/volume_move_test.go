@@ -316,6 +316,38 @@ func TestAFailedMoveKeepsItsSnapshotsUntilTheSourceWorks(t *testing.T) {
 	}
 }
 
+func TestAMoveKeepsItsSnapshotOfDataThatWasDeletedMeanwhile(t *testing.T) {
+	m, _ := movingBlog(t, RestoreCopying)
+	m.ok(ClusterLevel{Level: Level9})
+	report := func(size int64) uint64 {
+		v := m.state().VolumeSnapshot("blog", m.state().Project("blog").Restore.Snapshot)
+		m.ok(SnapshotReport{Ref: v.Ref(), Root: digest("root"), Sizes: map[string]int64{"data": size}})
+		return v.Number
+	}
+	first := report(1 << 20)
+	m.moveUntil("blog", RestoreStopping)
+	report(0)
+	m.moveUntil("blog", RestoreComplete)
+	m.placeAll("n2")
+	if m.noteBlogHealth("n2", HealthUnhealthy, HealthHealthy); m.state().VolumeSnapshot("blog", first) == nil {
+		t.Error("the only copy of the data is deleted")
+	}
+}
+
+func TestTurningSnapshotsOffKeepsTheSnapshotOfAnEarlierMove(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n1")
+	m.ok(MoveStart{ID: nth(50), Project: "blog", To: "n2"})
+	m.moveUntil("blog", RestoreComplete)
+	m.placeAll("n2")
+	final, off := m.state().Project("blog").Restore.Snapshot, exclusive(2)
+	off.Spec.Snapshots.Off = true
+	m.serve(off, "n2")
+	if m.noteBlogHealth("n2", HealthUnhealthy, HealthHealthy); m.state().SnapshotPolicy(m.state().Project("blog")).Enabled() || m.state().VolumeSnapshot("blog", final) == nil {
+		t.Error("the snapshot is deleted, or the schedule is still on")
+	}
+}
+
 func TestAMoveKeepsTheSnapshotOfAVolumeThatWasLost(t *testing.T) {
 	for _, owner := range []string{"n1", "n2"} { // after a failed and a completed move
 		for _, replace := range []Body{nil, VolumeAcceptEmpty{Project: "blog"}, VolumeAdopt{Project: "blog"}} {

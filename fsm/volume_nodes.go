@@ -93,7 +93,7 @@ func (s *State) historyNodes(d *Deployment) (nodes []string) {
 			return slices.DeleteFunc(slices.Clone(live.Targets), func(n string) bool { return s.Node(n) == nil })
 		}
 		if live.IsChild() && len(live.Instances) > 0 && live.Spec.SharesVolume(d.Spec) {
-			return live.nodes()
+			return s.replicaNodes(live)
 		}
 	}
 	for last := range s.WorkloadsOf(d.Project) {
@@ -123,7 +123,7 @@ func (s *State) historyNodes(d *Deployment) (nodes []string) {
 // again, such as after a move.
 func (s *State) replicaNodes(w *Deployment) []string {
 	nodes := w.nodes()
-	if !s.Has(feature.ResumingReplicas) || w.IsChild() || w.Replicated() || // each replica of a service is a child of its own
+	if !s.Has(feature.ResumingReplicas) || w.IsChild() && w.Spec.Replicas == 1 || w.Replicated() || // each replica of a Compose service is a child of its own
 		w.Spec.Replicas > 0 && len(nodes) >= int(w.Spec.Replicas) {
 		return nodes
 	}

@@ -154,7 +154,7 @@ func (t *tx) reassignVolumes(a reassignment) {
 		if p := t.state().Project(a.Project); p.volume(name, a.From) >= 0 {
 			old := p.Volumes[p.volume(name, a.From)]
 			next.Path, next.Epoch, next.Added, next.IncompleteReplay = old.Path, old.Epoch+1, old.Added, old.IncompleteReplay
-			next.Base, next.Shared = old.Base, old.Shared
+			next.Base, next.Shared, next.RestoredAt = old.Base, old.Shared, old.RestoredAt
 		}
 		t.setAside(a.Project, name, a.From, a.Reason)
 		t.setAsideFormerReplicas(a, name)

@@ -29,6 +29,8 @@ type VolumeRecord struct {
 	// Base is the number of the snapshot that the data was last restored from, or 0. That snapshot is in the volume's lineage even if it
 	// belongs to another node.
 	Base uint64 `json:"base,omitempty" level:"9,optional"`
+	// RestoredAt is when the last restore or import of the data was requested, or 0.
+	RestoredAt Time `json:"-" cbor:"restored_at,omitempty" level:"9,optional"`
 	// Shared is the number of the volume's newest snapshot that belongs to another node, or 0. That is one that also has other volumes,
 	// or one from after a move that the state does not know of.
 	Shared uint64 `json:"-" cbor:"shared,omitempty" level:"9,optional"`

@@ -10,7 +10,10 @@ import (
 // retainedWriters returns the earlier workloads of w's service, or the earlier databases, that last wrote data that w would open. It
 // omits data that a live one has, and deleted volumes.
 func (s *State) retainedWriters(w *Deployment) []*Deployment {
-	all := []*Deployment{s.formerWriter(w, func(o *Deployment) bool { return o.RunsDatabase() && w.takesUnmanagedData(o) })}
+	var all []*Deployment
+	if old := s.formerWriter(w, w.sharesUnmanaged); old != nil && old.RunsDatabase() && old.HasUnmanagedData() {
+		all = append(all, old)
+	}
 	for _, v := range w.Keeping().Spec.Container.Volumes {
 		all = append(all, s.retainedVolumeWriter(w, v))
 	}
@@ -52,11 +55,11 @@ func (s *State) checkRetainedData(w *Deployment) *errs.Error {
 	name, tag := splitImage(w.Source.Image.Reference)
 	for _, v := range w.Spec.Container.Volumes {
 		live := slices.ContainsFunc(s.ActiveWorkloads(p), func(o *Deployment) bool { return o.RunsDatabase() && o.mounts(v.Name) })
-		if live || v.ReadOnly {
+		if live || v.ReadOnly || !w.holdsDatabase(v) {
 			continue
 		}
 		image := p.VolumeWriters[v.Name].Image // not recorded for MySQL and MongoDB
-		if old := s.retainedVolumeWriter(w, v); image == "" && old != nil && old.Source.Image != nil && !p.Restore.ReplacedAfter(old) {
+		if old := s.retainedVolumeWriter(w, v); image == "" && old != nil && old.Source.Image != nil && !p.RestoredAfter(old) {
 			image = old.Source.Image.Reference
 		}
 		oldName, oldTag := splitImage(image)

@@ -459,6 +459,38 @@ func TestAStoppedProjectKeepsItsEarlierSnapshots(t *testing.T) {
 	}
 }
 
+func TestADatabaseCanRunWhileAStoppedProjectKeepsItsSnapshots(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 1)
+	services := fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1")
+	r.Deploy(services)
+	l := snapshotLog{Log: r.Log, t: t}
+	snapshots := func(count int) int {
+		for range count {
+			l.tryLater(1, fsm.SnapshotOrder{Project: "shop", Node: "n1"})
+			l.tryLater(1, fsm.SnapshotReport{Ref: l.State().VolumeSnapshot("shop", l.State().Project("shop").LastSnapshot).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+		}
+		return len(l.State().VolumeSnapshots("shop"))
+	}
+	start := func(service string) {
+		r.Repair()
+		id := fsm.NewID()
+		r.Must(t, fsm.ProjectStart{ID: id, Project: "shop", Services: []string{service}})
+		r.Advance(id, services, nil)
+	}
+	l.upgradeOnTheHour()
+	before := snapshots(2)
+	l.tryLater(1, fsm.ProjectStop{Project: "shop"})
+	start("db")
+	snapshots(3)
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "2", "1")) // web stays stopped
+	if got := snapshots(8); got != before+5 {
+		t.Errorf("%d snapshots are left, want the %d from before the stop and the newest five", got, before)
+	}
+	if start("web"); snapshots(1) >= before+5 {
+		t.Error("the snapshots from before the stop do not expire")
+	}
+}
+
 func TestRetentionAppliesIfEverySnapshotFallsInAStop(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: 60_000}, false)
 	l.upgradeOnTheHour()

@@ -65,7 +65,7 @@ func (s *State) UnmanagedDataNodes(w *Deployment) (nodes []string) {
 		return nil
 	}
 	for _, live := range append(s.Displaced(w), s.ActiveFor(w)) {
-		if live == nil || !live.HasUnmanagedData() {
+		if live == nil || !live.HasUnmanagedData() || live.Service != w.Service && !w.sharesUnmanaged(live) && !live.Spec.SharesVolume(w.Spec) {
 			continue
 		}
 		for n := range s.Nodes() {

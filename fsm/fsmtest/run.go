@@ -10,7 +10,13 @@ import (
 // nil, may change each report. The report for a build has an image, unless edit replaces it with services.
 func (l *Log) Run(t testing.TB, id, node string, edit func(*fsm.Deployment, *fsm.StepReport)) *fsm.Deployment {
 	t.Helper()
-	l.Must(t, fsm.DeploymentStart{ID: id, Builder: node, Targets: []string{node}, PlaceLater: true})
+	return l.RunOn(t, id, node, func(*fsm.Deployment) []string { return []string{node} }, edit)
+}
+
+// RunOn is like Run, but places each workload on the nodes that targets returns.
+func (l *Log) RunOn(t testing.TB, id, builder string, targets func(*fsm.Deployment) []string, edit func(*fsm.Deployment, *fsm.StepReport)) *fsm.Deployment {
+	t.Helper()
+	l.Must(t, fsm.DeploymentStart{ID: id, Builder: builder, Targets: []string{builder}, PlaceLater: true})
 	for {
 		s := l.State()
 		d := s.Deployment(id)
@@ -20,7 +26,7 @@ func (l *Log) Run(t testing.TB, id, node string, edit func(*fsm.Deployment, *fsm
 		case d.AwaitsPlacement():
 			place := fsm.DeploymentPlace{ID: id, Workloads: map[string]fsm.Assignment{}}
 			for _, w := range s.Workloads(d) {
-				place.Workloads[w.ID] = fsm.Assignment{Nodes: []string{node}, Reason: "chosen by the test"}
+				place.Workloads[w.ID] = fsm.Assignment{Nodes: targets(w), Reason: "chosen by the test"}
 			}
 			l.Must(t, place)
 		default:

@@ -100,7 +100,7 @@ func unfinishedDatabases(s *fsm.State, p *fsm.Project) (changes []api.PlanChange
 				failed = w
 			}
 		}
-		restored := r.Base > 0 || r.Epoch > 0 || p.Restore != nil && slices.Contains(p.Restore.Volumes, r.Name)
+		restored := r.Base > 0 || r.Epoch > 0 || r.RestoredAt != 0 || p.Restore != nil && slices.Contains(p.Restore.Volumes, r.Name)
 		if failed != nil && r.Missing == "" && !restored {
 			changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVolume, Name: r.Name, Warning: true,
 				Message: fmt.Sprintf("volume %s may hold a partly initialized database from deployment #%d, whose init scripts do not run again; to start over, first run kontiki volume delete %s %[1]s",

@@ -12,7 +12,7 @@ import (
 
 func TestAFailedConversionIsReportedUntilItIsResolved(t *testing.T) {
 	for resolution, name := range map[string]string{"deploy": "mariadb", "restore": "mariadb", "wait": "elasticsearch"} {
-		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n2", ClusterAddr: "n2:1", Engine: fsm.EngineDocker})
 		log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
 		deploy := func(image string, fails bool) {
 			create := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Create: true, Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "docker.io/library/" + image}}}
@@ -48,6 +48,7 @@ func TestAFailedConversionIsReportedUntilItIsResolved(t *testing.T) {
 		switch resolution {
 		case "deploy":
 			deploy(name+":11.4", false)
+			deploy(name+":lts", false)
 		case "restore":
 			log.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1})
 			for r := log.State().Project("shop").Restore; r.Active(); r = log.State().Project("shop").Restore {
@@ -56,6 +57,9 @@ func TestAFailedConversionIsReportedUntilItIsResolved(t *testing.T) {
 				}
 				log.Must(t, fsm.RestoreReport{Project: "shop", ID: r.ID, Phase: r.Phase})
 			}
+			log.Must(t, fsm.DeploymentCancel{ID: log.State().Project("shop").Restore.ID})
+			log.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+			log.MoveVolumes(t, "shop", "n2") // replaces the record of the restore
 		case "wait":
 			after = fsm.ConversionWindow + 1
 		}

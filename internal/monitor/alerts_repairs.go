@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"kontiki/api"
@@ -22,8 +23,8 @@ func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
 	for r := range o.State.Repairs() {
 		if r.State == fsm.StepPending && r.Attempt > rules.RepairAttempts {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "repair_failing", Object: r.ID, Project: r.Project,
-				Message: fmt.Sprintf("node %s cannot %s: %s (attempted %s)", r.Node, plantext.Repair(o.State.WithDeployment(r)), cmp.Or(withoutCode(r.Message), r.Reason), times(r.Attempt-1)), Hint: "the repair is retried automatically; for details, check the log of node " + r.Node +
-					". If the node is at fault, move its replicas with kontiki node drain " + r.Node})
+				Message: fmt.Sprintf("node %s cannot %s: %s (attempted %s)", r.Node, plantext.Repair(o.State.WithDeployment(r)), cmp.Or(withoutCode(r.Message), r.Reason), times(r.Attempt-1)),
+				Hint:    repairHint(o.State, r)})
 		}
 		restarts := r.Kind == fsm.RepairRestart || r.Kind == fsm.RepairPlace
 		if restarts && r.State != fsm.StepAbandoned && o.now()-r.OrderedAt <= fsm.Time(rules.RestartsWithin) && o.State.RevertedBy(r) == nil {
@@ -45,6 +46,24 @@ func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
 		}
 	}
 	return out
+}
+
+// repairHint says what to do about a repair that keeps failing.
+func repairHint(s *fsm.State, r *fsm.Repair) string {
+	drain := "kontiki node drain " + r.Node
+	if p, w := s.Project(r.Project), s.Deployment(r.Deployment); p != nil && w != nil && w.HasVolumes() && !w.Replicated() {
+		missing := func(x fsm.VolumeRecord) bool {
+			return x.Node == r.Node && x.Missing != "" && slices.ContainsFunc(w.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == x.Name })
+		}
+		switch {
+		case p.Restore.Replaces(w):
+			return "wait for the restore of its volumes to finish; see kontiki volume snapshots " + p.Name
+		case slices.ContainsFunc(p.Volumes, missing):
+			return "a volume is missing; see kontiki volume list " + p.Name
+		}
+		drain += " --move-volumes"
+	}
+	return "the repair is retried automatically; for details, check the log of node " + r.Node + ". If the node is at fault, move its replicas with " + drain
 }
 
 // restartLoop returns the crash loop alert for a replica. count describes how often it was restarted.

@@ -54,7 +54,8 @@ func (o View) backupShrinkAlerts() (out []api.Alert) {
 			}
 			omits := func(v *fsm.VolumeSnapshot) bool { return slices.Contains(v.Omitted, x.Volume) }
 			snapshotted := o.State.SnapshotPolicy(p).Enabled() && !slices.ContainsFunc(o.State.VolumeSnapshots(p.Name), omits)
-			if snapshotted || x.Restored || slices.ContainsFunc(out, func(a api.Alert) bool { return a.Object == object }) {
+			givenUp := !slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == x.Volume })
+			if snapshotted || givenUp || x.Restored || slices.ContainsFunc(out, func(a api.Alert) bool { return a.Object == object }) {
 				continue
 			}
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_shrunk", Object: object, Project: p.Name,

@@ -67,6 +67,10 @@ func TestRolledBackAlertLastsUntilARestore(t *testing.T) {
 	if got := alerts(); len(got) > 0 {
 		t.Errorf("after the restore, got %+v", got)
 	}
+	log.Must(t, fsm.SnapshotDelete{Project: "db", Number: log.State().Project("db").LastSnapshot})
+	if got := alerts(); len(got) > 0 {
+		t.Errorf("without the snapshot that followed the restore, got %+v", got)
+	}
 }
 
 // Version 0.3.0 counted PostgreSQL's WAL in the sizes.
@@ -189,5 +193,26 @@ func TestDataThatTheStateDidNotListRaisesAlerts(t *testing.T) {
 	want("") // only those with rights on the cluster can read the entry
 	if got := (View{State: log.State()}).savedDataAlerts(); len(got) != 1 || !strings.Contains(got[0].Hint, "current data of volume data") {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestTheLastBackupOfAVolumeThatIsGivenUpIsKept(t *testing.T) {
+	for _, giveUp := range []fsm.Body{fsm.VolumeAcceptEmpty{Project: "db"}, fsm.VolumeDelete{Project: "db", Name: "data"}} {
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+		log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+		log.DeployImage(t, "db", "n1", api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}.WithDefaults())
+		log.DeployImage(t, "db", "n1", fsm.DefaultSpec())
+		settings, id := log.State().Settings(), fsm.NewID()
+		settings.BackupTo, settings.BackupRecipients = "/backups", []string{"age1qqqqqqqqqqqqqqqqqqqqqqqqq"}
+		log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+		log.Must(t, fsm.SettingsPut{From: log.State().Cluster().ModifyIndex, Settings: settings}, fsm.BackupOrder{ID: id, At: fsm.Now(), Node: "n1", Attempt: 1},
+			fsm.BackupReport{ID: id, Attempt: 1, At: fsm.Now(), Size: 10, Digest: aDigest, Content: &fsm.BackupContent{Volumes: []fsm.BackupVolume{{Project: "db", Name: "data", Size: 9}}}},
+			fsm.VolumesReport{Project: "db", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data"}}}, giveUp)
+		if !log.State().BackupHeld(log.State().Backup(id)) {
+			t.Errorf("after %T, the only copy can expire", giveUp)
+		}
+		if got := (View{State: log.State(), Now: fsm.Now()}).backupShrinkAlerts(); len(got) > 0 {
+			t.Errorf("after %T, got %+v", giveUp, got)
+		}
 	}
 }

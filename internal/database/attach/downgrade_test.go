@@ -31,6 +31,9 @@ func (s shop) deployTags(others ...fsm.Service) *fsm.Deployment {
 		case w.Source.Image != nil:
 			digest := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(w.Source.Image.Reference)))
 			r.Artifact.Image = &fsm.ImageRef{ID: digest, Reference: "docker.io/library/db@" + digest, Declares: r.Artifact.Image.Declares}
+			if len(w.Spec.Container.Runtime.Mounts) > 0 {
+				r.Artifact.Image.Declares = fsm.Declared([]string{"/data"})
+			}
 		}
 	})
 }
@@ -43,14 +46,15 @@ func TestRollbackToRetainedDataRequiresConfirmation(t *testing.T) {
 		remaining                           []fsm.Service
 		hostPath, live, keepVariables, safe bool
 	}{
-		"MariaDB":           {from: "mariadb:10.6", to: "mariadb:11.4"},
-		"any other service": {from: "gitea:1.20", to: "gitea:1.22"},
-		"renamed":           {from: "mongo:6", to: "mongo:7", renamed: "2"},
-		"still mounted":     {from: "mysql:8.0", to: "mysql:8.4", remaining: []fsm.Service{backup}},
-		"current variables": {from: "redis:6", to: "redis:7", keepVariables: true},
-		"host path":         {from: "mariadb:10.6", to: "mariadb:11.4", hostPath: true},
-		"live in host path": {from: "mariadb:10.6", to: "mariadb:11.4", hostPath: true, live: true},
-		"same image":        {from: "mariadb:11.4", to: "mariadb:11.4", renamed: "2", safe: true},
+		"MariaDB":            {from: "mariadb:10.6", to: "mariadb:11.4"},
+		"any other service":  {from: "gitea:1.20", to: "gitea:1.22"},
+		"renamed":            {from: "mongo:6", to: "mongo:7", renamed: "2"},
+		"still mounted":      {from: "mysql:8.0", to: "mysql:8.4", remaining: []fsm.Service{backup}},
+		"current variables":  {from: "redis:6", to: "redis:7", keepVariables: true},
+		"host path":          {from: "mariadb:10.6", to: "mariadb:11.4", hostPath: true},
+		"live in host path":  {from: "mariadb:10.6", to: "mariadb:11.4", hostPath: true, live: true},
+		"MySQL in host path": {from: "mysql:8.0", to: "mysql:8.4", hostPath: true, live: true},
+		"same image":         {from: "mariadb:11.4", to: "mariadb:11.4", renamed: "2", safe: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newShop(t)
@@ -127,4 +131,83 @@ func TestRetainedDataFromTheTrashIsNotDowngraded(t *testing.T) {
 	s.Must(t, fsm.ProjectDelete{Name: "shop"})
 	s.Must(t, s.restoreOldest())
 	s.requireFailed(s.deployImage("mariadb:10.6", "/var/lib/mysql", nil), "written by mariadb:11.4")
+}
+
+func TestADowngradeCanKeepTheVolumeWithItsDumps(t *testing.T) {
+	s := newShop(t)
+	database := func(image, volume string) fsm.Service {
+		db := databaseService("db", image)
+		db.Spec.Container.Volumes = []fsm.Volume{{Name: "dumps", Path: "/dumps"}, {Name: volume, Path: "/var/lib/mysql"}}
+		return db
+	}
+	s.deployTags(database("mariadb:11.4", "new"))
+	s.deployTags()
+	s.requireFailed(s.deployTags(database("mariadb:10.11", "new")), `"new" was written by`)
+	if d := s.deployTags(database("mariadb:10.11", "old")); d.Status != fsm.StatusActive {
+		t.Errorf("the deployment is %s: %+v", d.Status, d.Failure)
+	}
+}
+
+func TestAServiceRestartsInTheHostPathOfAFormerDatabase(t *testing.T) {
+	s := newShop(t)
+	s.Must(t, fsm.ProjectCreate{Name: "shop"}, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/db"})
+	for _, image := range []string{"mariadb:11.4", "custom:1"} {
+		db := databaseService("db", image)
+		db.Spec.Container.Volumes, db.Spec.Container.Runtime.Mounts = nil, []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/db", Target: "/data"}}
+		s.deployTags(db)
+	}
+	restart := fsm.ProjectRestart{ID: fsm.NewID(), Project: "shop"}
+	s.Must(t, restart)
+	if d := s.run(restart.ID); d.Status != fsm.StatusActive {
+		t.Errorf("the restart is %s: %+v", d.Status, d.Failure)
+	}
+}
+
+func TestTheLastWriterOfADatabaseIsNotPruned(t *testing.T) {
+	s := newShop(t)
+	s.deployTags(databaseService("db", "mysql:8.4"))
+	for range fsm.KeepDeployments + 5 {
+		s.deployTags()
+		for r := range s.State().PendingRepairs("n1") {
+			s.Must(t, fsm.RepairReport{ID: r.ID, Node: r.Node, Attempt: r.Attempt})
+		}
+		s.Must(t, fsm.DeploymentCollect{ID: s.live().Replaced})
+	}
+	if s.State().DeploymentNamed("shop", "2") != nil {
+		t.Fatal("nothing was pruned")
+	}
+	s.requireFailed(s.deployTags(databaseService("db", "mysql:8.0")), "written by mysql:8.4")
+}
+
+func TestARenamedServiceStopsBeforeItsHostPathIsMountedAgain(t *testing.T) {
+	s := newShop(t)
+	s.Must(t, fsm.ProjectCreate{Name: "shop"}, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/app"})
+	old := service("old")
+	old.Spec.Container.Runtime.Mounts = []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/app", Target: "/sqlite"}}
+	s.deploy(old)
+	renamed := old
+	renamed.Name = "new"
+	s.inspect("new", func(w *fsm.Deployment) {
+		if displaced := s.State().Displaced(w); len(displaced) != 1 {
+			t.Errorf("%d containers stop first, want 1", len(displaced))
+		}
+	}, renamed)
+}
+
+func TestSharingOnlyTheHostNetworkDoesNotShareData(t *testing.T) {
+	s := newShop(t)
+	s.Must(t, fsm.ProjectCreate{Name: "shop"}, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/a"},
+		fsm.HostRightGrant{Project: "shop", Right: "path:/srv/b"}, fsm.HostRightGrant{Project: "shop", Right: "host-network"})
+	database := func(name string) fsm.Service {
+		db := databaseService(name, "mariadb:11.4")
+		db.Spec.Network, db.Spec.Container.Volumes, db.Spec.Container.Compose = fsm.Network{}, nil, &fsm.Compose{HostNetwork: true}
+		db.Spec.Container.Compose.Mounts = []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/" + name, Target: "/var/lib/mysql"}}
+		return db
+	}
+	s.deploy(database("a"))
+	s.inspect("b", func(w *fsm.Deployment) {
+		if displaced, nodes := s.State().Displaced(w), s.State().UnmanagedDataNodes(w); len(displaced) != 1 || len(nodes) > 0 {
+			t.Errorf("%d containers stop first, and the data is on %v", len(displaced), nodes)
+		}
+	}, database("b"))
 }

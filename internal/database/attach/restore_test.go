@@ -1,6 +1,7 @@
 package attach_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/database/attach"
 )
 
@@ -222,5 +224,41 @@ func TestARecoveryDoesNotStartAnAddedDatabaseOnAnotherImagesData(t *testing.T) {
 		s.remove("db")
 		s.add(attach.Options{Image: image})
 		s.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1, Volume: "db-data"})
+	}
+}
+
+func TestReplicasBesideADatabaseKeepTheirVolumesDuringAMove(t *testing.T) {
+	var nodes []fsm.Node
+	for _, id := range []string{"n1", "n2", "n3"} {
+		nodes = append(nodes, fsm.Node{ID: id, ClusterAddr: id + ":1", Engine: fsm.EngineDocker})
+	}
+	s, spec := shop{fsmtest.New(t, fsm.DefaultSettings(), nodes...), t}, fsm.DefaultSpec()
+	s.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady}, fsm.NodeStatus{ID: "n3", State: fsm.NodeReady})
+	spec.Replicas, spec.Container.Overlap, spec.Container.Volumes = 2, true, []fsm.Volume{{Name: "files", Path: "/files"}}
+	s.DeployReplicas(t, "shop", spec, "n1", "n2")
+	add := s.addCommand(attach.Options{})
+	s.Must(t, add)
+	s.RunOn(t, add.ID, "n1", func(w *fsm.Deployment) []string { return []string{"n1", "n2"}[:max(w.Spec.Replicas, 1)] }, nil)
+	s.Must(t, fsm.MoveStart{ID: fsm.NewID(), Project: "shop", Volume: "files", From: "n1", To: "n3"})
+	repair := func(nodes ...string) {
+		for _, node := range nodes {
+			for _, r := range slices.Collect(s.State().PendingRepairs(node)) {
+				s.Must(t, fsm.RepairReport{ID: r.ID, Node: node, Attempt: r.Attempt, Instance: fsm.Instance{Node: node}})
+			}
+		}
+	}
+	for p := s.State().Project("shop"); p.Restore.Active(); p = s.State().Project("shop") {
+		repair("n1", "n2", "n3")
+		if v := s.State().VolumeSnapshot("shop", p.Restore.Snapshot); p.Restore.Phase == fsm.RestoreCopying || p.Restore.Phase == fsm.RestoreStopping {
+			s.Must(t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+			continue
+		}
+		report := p.MoveReport()
+		report.Finished = true
+		s.Must(t, report)
+	}
+	repair("n3") // the replica on n2 has yet to start again
+	if got := s.State().VolumeNodes(s.service("")); !slices.Equal(got, []string{"n2", "n3"}) {
+		t.Errorf("the current volumes are on %v after %+v", got, s.State().Project("shop").Restore)
 	}
 }
