@@ -77,6 +77,9 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 		return errs.New(errs.Conflict, "another import into this database is running").WithHint("wait until it has finished")
 	}
 	defer x.imports.Delete(w.ID)
+	if err := checkNoRestore(x.cfg.State(), w); err != nil {
+		return err
+	}
 	var snapshot uint64
 	protect := func(context.Context) error { return nil }
 	if !o.NoSnapshot && !w.Preview && !fsm.IsPreviewName(w.Project) {
@@ -95,7 +98,12 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 			return snapshotError(err)
 		}
 	}
-	server.LockSwitch = func(ctx context.Context) (func(), error) { return x.cfg.Switches.Exclusive(ctx, w.Project, nil) }
+	server.LockSwitch = func(ctx context.Context) (func(), error) {
+		if err := checkNoRestore(x.cfg.State(), w); err != nil {
+			return nil, err
+		}
+		return x.cfg.Switches.Exclusive(ctx, w.Project, nil)
+	}
 	migrated := migrations(x.cfg.State(), w.Project)
 	result, err := server.Import(ctx, o.Replace, func() (io.Reader, error) { return &input{session: x, ctx: ctx}, x.started() }, protect)
 	if err != nil {
@@ -120,6 +128,15 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 		result.Volumes = writableVolumes(w)
 	}
 	return json.NewEncoder(x.conn.Writer(api.ExecStdout)).Encode(result)
+}
+
+// checkNoRestore refuses an import that a restore in progress would replace.
+func checkNoRestore(s *fsm.State, w *fsm.Deployment) error {
+	if p := s.Project(w.Project); p != nil && p.Restore.Replaces(w) {
+		return errs.New(errs.Conflict, "the database is being restored from %s, which would replace the imported data", p.Restore.Origin()).
+			WithHint("import again after the restore; see its progress with: kontiki volume snapshots %s", p.Name)
+	}
+	return nil
 }
 
 // migrations counts the release commands and one-shot services that each of a project's deployments has run, by its number.

@@ -47,13 +47,51 @@ func TestTheSnapshotBeforeAnImportAllowsTheLongestPause(t *testing.T) {
 }
 
 func TestRunStartsNoSecondServer(t *testing.T) {
-	db := &fsm.Deployment{Project: "shop", Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "postgres:17"}}}
-	db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}}
-	for command, server := range map[string]bool{"": false, "psql -h db": false, "postgres --version": false, "postgres --single app": true, "/usr/bin/postgres": true, "-c fsync=on": true} {
-		for _, db.Stopped = range []bool{false, true} {
-			if err := checkSecondServer(db, api.ExecCommand{Args: strings.Fields(command)}); (err != nil) != (server && !db.Stopped) {
-				t.Errorf("%q, stopped: %t: %v", command, db.Stopped, err)
+	r := fsmtest.NewReplicated(t, 1)
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1"))
+	check := func(state string, runs bool) {
+		t.Helper()
+		for command, server := range map[string]bool{"": false, "psql -h db": false, "postgres --version": false, "postgres --single app": true, "/usr/bin/postgres": true, "-c fsync=on": true} {
+			if err := checkSecondServer(r.State(), r.Workload("db"), "n1", api.ExecCommand{Args: strings.Fields(command)}); (err != nil) != (server && runs) {
+				t.Errorf("%q while the database is %s: %v", command, state, err)
 			}
 		}
 	}
+	check("running", true)
+	r.Must(t, fsm.ProjectStop{Project: "shop"})
+	check("stopping", true)
+	r.Repair()
+	check("stopped", false)
+	start := fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"}
+	r.Must(t, start)
+	check("about to start", true)
+	r.Advance(start.ID, nil, func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Service == "db" && w.Phase == fsm.PhaseCopyingFiles })
+	check("starting", true)
+}
+
+func TestASessionSaysWhyItsDatabaseIsUnavailable(t *testing.T) {
+	l := fsmtest.NewArchived(t, "db")
+	db := l.State().Workload(l.State().ActiveOf(l.State().Project("shop")), "db")
+	want := func(message string) {
+		t.Helper()
+		for r := range l.State().PendingRepairs("n1") {
+			l.Must(t, fsm.RepairReport{ID: r.ID, Node: r.Node, Attempt: r.Attempt})
+		}
+		if _, err := SelectDatabase(l.State(), DatabaseShell, api.ExecTarget{Project: "shop"}); err == nil || !strings.HasSuffix(errs.From(err).Message, message) {
+			t.Errorf("got %v, want %q", err, message)
+		}
+	}
+	restore := fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: l.AddBases(t, "shop", "").Number}
+	if err := checkNoRestore(l.State(), db); err != nil {
+		t.Error(err)
+	}
+	if l.Must(t, restore); checkNoRestore(l.State(), db) == nil {
+		t.Error("an import is accepted during a restore")
+	}
+	l.Must(t, fsm.RestoreReport{Project: "shop", ID: restore.ID, Phase: fsm.RestoreVerifying})
+	want("restored or moved")
+	l.Must(t, fsm.RestoreCancel{Project: "shop"})
+	want("is starting")
+	l.Must(t, fsm.DeploymentCancel{ID: restore.ID})
+	want("is stopped")
 }

@@ -199,7 +199,7 @@ func (x *session) startProcess(ctx context.Context, c api.ExecCommand) (engine.P
 	if x.Kind != Run {
 		return x.cfg.Engine.StartExec(ctx, x.Workload, c)
 	}
-	if err := checkSecondServer(x.Workload, c); err != nil {
+	if err := checkSecondServer(x.cfg.State(), x.Workload, x.Node, c); err != nil {
 		return nil, err
 	}
 	env, err := x.cfg.PrepareRun(ctx, x.Workload)

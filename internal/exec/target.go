@@ -63,7 +63,37 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 	case kind == Run:
 		return best, errs.New(errs.Conflict, "no node can run the service").WithHint("check the project: kontiki status %s", t.Project)
 	}
-	return best, errs.New(errs.Conflict, "the service has no running replica").WithHint("start a new container: kontiki run %s", strings.TrimSpace(t.Project+" "+t.Service))
+	return best, notRunning(s, kind, t, workloads)
+}
+
+// notRunning explains why a service has no replica.
+func notRunning(s *fsm.State, kind Kind, t api.ExecTarget, workloads []*fsm.Deployment) error {
+	p, name := s.Project(t.Project), strings.TrimSpace(t.Project+" "+t.Service)
+	stopped := len(workloads) > 0 && workloads[0].Stopped && !workloads[0].OneShot
+	switch {
+	case stopped && p.Restore.Active() && slices.Contains(s.RestoreWorkloads(p, p.Restore), workloads[0]):
+		return errs.New(errs.Conflict, "the service is stopped while its volumes are being restored or moved").WithHint("follow the progress: kontiki status %s", p.Name)
+	case stopped && starting(s, p.Name, func(w *fsm.Deployment) bool { return w.Service == workloads[0].Service }):
+		return errs.New(errs.Conflict, "the service is starting").WithHint("follow the progress: kontiki status %s", p.Name)
+	case stopped:
+		return errs.New(errs.Conflict, "the service is stopped").WithHint("start it: kontiki start %s", name)
+	case kind.OfDatabase():
+		return errs.New(errs.Conflict, "the service has no running replica").WithHint("check the project: kontiki status %s", p.Name)
+	}
+	return errs.New(errs.Conflict, "the service has no running replica").WithHint("start a new container: kontiki run %s", name)
+}
+
+// starting reports whether a deployment in progress will start, or has started, a workload that matches. The live workload of a stopped
+// service remains stopped until then.
+func starting(s *fsm.State, project string, match func(*fsm.Deployment) bool) bool {
+	starts := func(w *fsm.Deployment) bool { return w.Status != fsm.StatusActive && !w.Stopped && match(w) }
+	for d := range s.DeploymentsOf(project, 0) {
+		queued := d.Status == fsm.StatusQueued && d.Operation == fsm.OperationStart // it has no workloads for its services yet
+		if queued || d.Status == fsm.StatusRunning && !d.Preview && slices.ContainsFunc(s.Workloads(d), starts) {
+			return true
+		}
+	}
+	return false
 }
 
 // currentWorkload returns the workload whose container runs a live replica on a node. A deployment in progress may have replaced it,
@@ -134,6 +164,8 @@ func workloadsOf(s *fsm.State, kind Kind, t api.ExecTarget) ([]*fsm.Deployment, 
 		return nil, errs.New(errs.Conflict, "project %q has no live deployment", p.Name).WithHint("check the project: kontiki status %s", p.Name)
 	case d.ID == p.Active && p.Stopped() && kind != Run && p.Restore.Active():
 		return nil, errs.New(errs.Conflict, "project %q is stopped while its volumes are being restored or moved", p.Name).WithHint("follow the progress: kontiki status %s", p.Name)
+	case d.ID == p.Active && p.Stopped() && kind != Run && starting(s, p.Name, func(*fsm.Deployment) bool { return true }):
+		return nil, errs.New(errs.Conflict, "project %q is starting", p.Name).WithHint("follow the progress: kontiki status %s", p.Name)
 	case d.ID == p.Active && p.Stopped() && kind != Run:
 		return nil, errs.New(errs.Conflict, "project %q is stopped", p.Name).WithHint("start the project: kontiki start %s", p.Name)
 	case !d.Live() && d.ID != p.Active:
@@ -164,8 +196,8 @@ func workloadsOf(s *fsm.State, kind Kind, t api.ExecTarget) ([]*fsm.Deployment, 
 
 // checkSecondServer refuses a command for a new container that starts a server on the data of a database that is not stopped. Its lock file
 // has no effect across containers.
-func checkSecondServer(w *fsm.Deployment, c api.ExecCommand) error {
-	if w.Stopped || w.OneShot || len(w.DataVolumes()) == 0 && !w.HasUnmanagedData() || w.DatabaseEngine() == "" {
+func checkSecondServer(s *fsm.State, w *fsm.Deployment, node string, c api.ExecCommand) error {
+	if w.OneShot || len(w.DataVolumes()) == 0 && !w.HasUnmanagedData() || w.DatabaseEngine() == "" {
 		return nil
 	}
 	program := c.Entrypoint
@@ -177,6 +209,15 @@ func checkSecondServer(w *fsm.Deployment, c api.ExecCommand) error {
 	if informs || !engine.IsServer(w.DatabaseEngine(), program) && !strings.HasPrefix(program, "-") {
 		return nil
 	}
-	return errs.New(errs.Conflict, "the command would start a second server on the data of %s, which corrupts it", w.DisplayName()).
-		WithHint("stop the database first: %s", w.StopCommand())
+	err := errs.New(errs.Conflict, "the command would start a second server on the data of %s, which corrupts it", w.DisplayName())
+	sameData := func(o *fsm.Deployment) bool {
+		return o.Service == w.Service || o.DatabaseEngine() != "" && o.Spec.SharesVolume(w.Spec)
+	}
+	switch live := s.Deployment(w.ID); { // w is from before the session began
+	case live == nil || !live.Stopped || live.Status == fsm.StatusSuperseded:
+		return err.WithHint("stop the database first: %s", w.StopCommand())
+	case s.StoppingOn(live, node) || starting(s, w.Project, sameData):
+		return err.WithHint("the database is starting or stopping; try again once `kontiki status %s` shows it as stopped", w.Project)
+	}
+	return nil
 }
