@@ -56,7 +56,7 @@ func (w *Watcher) pass(ctx context.Context, term uint64, now fsm.Time) {
 			continue
 		}
 		release := s.Deployment(releaseOf(d))
-		if release == nil || release.Reverts != "" || release.RollbackOf != "" && !s.Promotes(release) {
+		if release == nil || release.Reverts != "" || release.RollbackOf != "" && !s.Promotes(release) && !release.AppliesVariables() {
 			continue // a rollback is not rolled back
 		}
 		before, open := s.Deployment(release.Replaced), now <= release.EndedAt()+fsm.Time(d.Spec.RollbackWindow)

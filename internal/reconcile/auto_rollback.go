@@ -191,10 +191,10 @@ func (p *planner) rollbackTarget(d *fsm.Deployment) *fsm.Deployment {
 	return p.s.RollbackTarget(p.s.Project(d.Project))
 }
 
-// isRollback reports whether the deployment restores a deployment that was active before. Promoting a preview is not a
-// rollback.
+// isRollback reports whether the deployment restores a deployment that was active before. Promoting a preview or
+// applying variables is not a rollback.
 func (p *planner) isRollback(d *fsm.Deployment) bool {
-	if d.RollbackOf == "" {
+	if d.RollbackOf == "" || d.AppliesVariables() {
 		return d.Reverts != ""
 	}
 	of := p.s.Deployment(d.RollbackOf)

@@ -96,6 +96,24 @@ func TestUnhealthyInItsWindowRollsBack(t *testing.T) {
 	})
 }
 
+func TestAppliedVariablesAreRolledBack(t *testing.T) {
+	testtier.Slow(t)
+	inWindow(t, func(s *stage) {
+		s.set(func() {
+			s.must(fsm.ClusterLevel{Level: fsm.Level8})
+			s.must(fsm.ProjectEnv{Project: "blog", Set: map[string]fsm.Sealed{"MODE": {Key: "k1", Box: []byte("box")}}})
+			s.must(fsm.DeploymentRollback{ID: s.id("d3"), Project: "blog", Variables: true})
+		})
+		synctest.Wait()
+		s.set(func() { s.until("d3", fsm.PhaseActive) })
+		s.unhealthy("d3", true)
+		pass(5 * time.Second)
+		if back := s.automatic(); len(back) != 1 || back[0].RollbackOf != s.id("d2") {
+			t.Errorf("the rollbacks are %+v", back)
+		}
+	})
+}
+
 // A deployment that was stopped for a newer one has not failed, even if the newer one does.
 func TestStopForACanceledDeploymentDoesNotRollBack(t *testing.T) {
 	inWindow(t, func(s *stage) {

@@ -8,6 +8,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/reconcile/placement"
 )
 
 func TestAReplicaWhoseNodeDiesDuringAMoveGetsNoEmptyReplacement(t *testing.T) {
@@ -39,6 +40,50 @@ func TestAReplicaWhoseNodeDiesDuringAMoveGetsNoEmptyReplacement(t *testing.T) {
 	for _, b := range Plan(log.State(), Observation{Now: log.State().LogTime, Silent: map[string]time.Duration{"n1": time.Hour, "n2": 0, "n3": 0}}) {
 		if o, ok := b.(fsm.RepairOrder); ok && o.Repair == fsm.RepairPlace {
 			t.Errorf("the leader orders %+v", o)
+		}
+	}
+}
+
+// deployWithVolume deploys a single container with a volume, and with a replica on each of the nodes.
+func (s *shop) deployWithVolume(nodes ...string) string {
+	b := fsm.DeploymentCreate{ID: s.nextID(), Project: "shop", Create: true, Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "app:1"}}}
+	b.Spec.Replicas, b.Spec.Container.Overlap, b.Spec.Container.Volumes = fsm.Replicas(len(nodes)), len(nodes) > 1, []fsm.Volume{{Name: "data", Path: "/data"}}
+	s.must(b)
+	s.must(fsm.DeploymentStart{ID: b.ID, Builder: nodes[0], Targets: nodes})
+	image := s.digest(b.ID)
+	s.must(fsm.StepReport{StepKey: fsm.StepKey{Deployment: b.ID, Phase: fsm.PhasePullingSource, Attempt: 1, Node: nodes[0]}, Resolved: &fsm.Resolved{ImageDigest: image},
+		Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: image, Reference: "app@" + image}}})
+	s.settle()
+	return b.ID
+}
+
+func TestAContainerReturnsToItsVolumesDespiteADrainOrAFullDisk(t *testing.T) {
+	for _, nodes := range [][]string{{"n1"}, {"n1", "n2"}} {
+		for _, drained := range []bool{true, false} {
+			s := newShop(t, fsm.DefaultSettings())
+			first := s.deployWithVolume(nodes...)
+			s.deployWithVolume(nodes...)
+			var full placement.Host
+			if full.Disk.Total = 1 << 40; drained {
+				s.must(fsm.NodeDrain{ID: "n1"})
+			} else {
+				s.hosts = map[string]placement.Host{"n1": full}
+			}
+			restart := fsm.ProjectRestart{ID: fsm.NewID(), Project: "shop"}
+			s.must(restart)
+			if s.settle(); !drained && len(nodes) == 1 { // the old container keeps serving
+				s.must(fsm.DeploymentCancel{ID: restart.ID})
+			}
+			s.must(fsm.ProjectStop{Project: "shop"})
+			s.settle()
+			start, rollback := fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"}, fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", Target: first}
+			for i, b := range []fsm.Body{start, rollback} {
+				s.must(b)
+				s.settle()
+				if d := s.f.State().Deployment([]string{start.ID, rollback.ID}[i]); !d.Live() || !slices.Equal(d.Targets, nodes) {
+					t.Errorf("with data on %v, drained: %t, %T is %s on %v: %+v", nodes, drained, b, d.Status, d.Targets, d.Failure)
+				}
+			}
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/base/testtier"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
@@ -33,6 +34,7 @@ type shop struct {
 	*world
 	declares map[string][]fsm.Service // by source digest
 	silent   map[string]time.Duration
+	hosts    map[string]placement.Host // if set, used in every pass
 	count    int
 }
 
@@ -63,7 +65,9 @@ func (s *shop) queue(services []fsm.Service, preview bool) string {
 
 // pass plans and applies the commands. Some may be rejected, because a command about one service can end the others.
 func (s *shop) pass(o Observation) []fsm.Body {
-	o.Silent = s.silent
+	if o.Silent = s.silent; s.hosts != nil {
+		o.Hosts = s.hosts
+	}
 	bodies := Plan(s.f.State(), o)
 	for _, b := range bodies {
 		if r, ok := b.(fsm.DeploymentRollback); ok {

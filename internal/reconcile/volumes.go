@@ -45,7 +45,7 @@ func (p *planner) volumesUnavailable(d *fsm.Deployment) *fsm.Failure {
 	for _, id := range nodes {
 		n, hint := p.node(id), p.recoveryHint(d, id)
 		words, _ := p.engineProblem(n)
-		if words == "" && n.Drain != "" {
+		if words == "" && n.Drain != "" && !p.scheduler().ReturnsTo(d, id) {
 			words, hint = "is drained", "resume scheduling on the node: kontiki node undrain "+id
 		}
 		if words == "" {

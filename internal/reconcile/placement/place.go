@@ -104,6 +104,8 @@ func (a *application) candidates(g fsm.PlacementGroup) (nodes []*fsm.Node, err *
 			obstacles = append(obstacles, n.ID+": "+unfit)
 		case unavailable == "":
 			nodes = append(nodes, n)
+		case stores && w.Spec.Replicas > 1 && !w.Replicated() && a.responds(n) && (n.Drain == "" || a.ReturnsTo(w, n.ID)):
+			nodes = append(nodes, n) // or an empty replica would take the place of one with data
 		case stores:
 			stranded = append(stranded, n)
 		default:

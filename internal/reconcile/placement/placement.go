@@ -70,7 +70,30 @@ func (s *Scheduler) Obstacle(w *fsm.Deployment, n *fsm.Node) string {
 
 // Eligible reports whether a new replica of the deployment may start on the node.
 func (s *Scheduler) Eligible(d *fsm.Deployment, n *fsm.Node) bool {
-	return s.Schedulable(n) && Fits(d, n) && !s.lacksData(d, n)
+	returns := func() bool { return s.ReturnsTo(d, n.ID) && s.responds(n) && (!s.Hosts[n.ID].Full() || s.endsOutage(d)) }
+	return (s.Schedulable(n) || returns()) && Fits(d, n) && !s.lacksData(d, n)
+}
+
+// endsOutage reports whether w is part of a rollback, or replaces a container that does not serve. Other workloads wait while their disk
+// is full, because the engine may be unable to create a container once the old one has been removed.
+func (s *Scheduler) endsOutage(w *fsm.Deployment) bool {
+	live := s.State.ActiveFor(w)
+	return s.State.RollsBack(s.State.Owner(w)) || live == nil || live.Stopped || !slices.ContainsFunc(live.Instances, func(i fsm.Instance) bool { return i.Status.Serving() })
+}
+
+// responds reports whether the node is schedulable apart from a drain or a full disk.
+func (s *Scheduler) responds(n *fsm.Node) bool {
+	return n.State == fsm.NodeReady && s.Hosts[n.ID].Engine == ""
+}
+
+// ReturnsTo reports whether w is part of a start, restart or rollback in progress, and the node stores its volumes. Neither a drain nor a
+// full disk stops a container with volumes, so they must not keep it down after a restore, or keep a broken deployment live.
+func (s *Scheduler) ReturnsTo(w *fsm.Deployment, node string) bool {
+	if w.Status != fsm.StatusQueued && w.Status != fsm.StatusRunning || w.Replicated() {
+		return false
+	}
+	d := s.State.Owner(w)
+	return d != nil && d.RollbackOf != "" && d.Operation != fsm.OperationScale && slices.Contains(s.State.VolumeNodes(w), node)
 }
 
 // lacksData reports whether the workload has to stay on another node, which has its host path or driver volume.
