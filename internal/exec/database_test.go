@@ -65,7 +65,9 @@ func TestRunStartsNoSecondServer(t *testing.T) {
 	start := fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"}
 	r.Must(t, start)
 	check("about to start", true)
-	r.Advance(start.ID, nil, func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Service == "db" && w.Phase == fsm.PhaseCopyingFiles })
+	r.Advance(start.ID, nil, func(w *fsm.Deployment, _ fsm.StepReport) bool {
+		return w.Service == "db" && w.Phase == fsm.PhaseCopyingFiles
+	})
 	check("starting", true)
 }
 

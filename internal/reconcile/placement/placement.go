@@ -70,7 +70,9 @@ func (s *Scheduler) Obstacle(w *fsm.Deployment, n *fsm.Node) string {
 
 // Eligible reports whether a new replica of the deployment may start on the node.
 func (s *Scheduler) Eligible(d *fsm.Deployment, n *fsm.Node) bool {
-	returns := func() bool { return s.ReturnsTo(d, n.ID) && s.responds(n) && (!s.Hosts[n.ID].Full() || s.endsOutage(d)) }
+	returns := func() bool {
+		return s.ReturnsTo(d, n.ID) && s.responds(n) && (!s.Hosts[n.ID].Full() || s.endsOutage(d))
+	}
 	return (s.Schedulable(n) || returns()) && Fits(d, n) && !s.lacksData(d, n)
 }
 
