@@ -18,6 +18,7 @@ type Declare func(ctx context.Context, variables map[string]string, secrets Secr
 
 // Declaration is the result of Declare.
 type Declaration struct {
+	Files        []string // the compose files, in merge order
 	Services     []fsm.Service
 	Generated    map[string]fsm.Sealed // new variables of the project
 	SealedSource *fsm.SealedSource     // nil if the source has no secret file to encrypt
@@ -27,6 +28,9 @@ type Declaration struct {
 	Notes        []string              // messages about Compose settings that were adapted
 	Warnings     []string
 }
+
+// MetadataComposeFiles is the key of the phase metadata that lists an application's compose files, if it has several.
+const MetadataComposeFiles = "compose_files"
 
 // generatedPrefix is the name prefix of the variables that Declare may generate.
 const generatedPrefix = "SERVICE_"
@@ -59,6 +63,9 @@ func (st *step) declareServices(ctx context.Context, declare Declare, report *fs
 	report.Services, report.Generated, report.SealedSource, report.Held = app.Services, app.Generated, app.SealedSource, app.Held
 	report.VariableUse = app.VariableUse
 	report.Metadata = map[string]string{"kind": "compose", "services": fmt.Sprint(len(app.Services))}
+	if files := strings.Join(app.Files, ", "); len(app.Files) > 1 && len(files) <= 200 && fsm.Printable(files) {
+		report.Metadata[MetadataComposeFiles] = files
+	}
 	return fault.Point("agent.declare.after")
 }
 

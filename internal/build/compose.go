@@ -113,7 +113,10 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	if err := a.checkGenerated(state, app); err != nil {
 		return out, err
 	}
-	out = agent.Declaration{Hosts: app.Hosts(), Notes: app.Notes, Warnings: append(compose.UnusedSettings(a.spec), app.Warnings...)}
+	if err := a.checkLostInputs(ctx, state, app, variables, secrets); err != nil {
+		return out, err
+	}
+	out = agent.Declaration{Files: app.Files, Hosts: app.Hosts(), Notes: app.Notes, Warnings: append(compose.UnusedSettings(a.spec), app.Warnings...)}
 	if out.VariableUse = variableUse(app); out.VariableUse != nil {
 		out.Warnings = append(out.Warnings, unusedVariables(state.Project(a.d.Project), app)...)
 	}

@@ -66,6 +66,9 @@ func (l *loader) load() *types.Project {
 	if err != nil {
 		return nil
 	}
+	if name := path.Join(dir, ".env"); !l.hasSecret(name) {
+		l.app.NoEnvFile = name
+	}
 	l.variables = func(name string) (string, bool) {
 		value, ok := variables(name)
 		if !ok && name == "COMPOSE_PROJECT_NAME" {

@@ -1,0 +1,67 @@
+package build
+
+import (
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+)
+
+func TestADeploymentFromAnotherCheckoutNoticesItsMissingFiles(t *testing.T) {
+	const db = "db: {image: 'mariadb:${TAG:-11.4}', environment: {MARIADB_DATABASE: '${NAME:-app}', TZ: UTC}, volumes: ['data:/var/lib/mysql']}"
+	const file = "services: {web: {image: web, environment: {THEME: '${THEME:-light}'}}, " + db + "}\nvolumes: {data: {}}"
+	for name, c := range map[string]struct {
+		before, after, variables map[string]string
+		refused                  bool
+		message                  string
+	}{
+		"database name":    {before: map[string]string{".env": "NAME=shop\nUNUSED=1"}, refused: true, message: "took NAME, and"},
+		"image":            {before: map[string]string{".env": "TAG=10.11"}, refused: true, message: "took TAG, and"},
+		"another service":  {before: map[string]string{".env": "THEME=dark"}, message: "took THEME; to keep"},
+		"same as default":  {before: map[string]string{".env": "NAME=app"}, message: "took NAME; to keep"},
+		"stored since":     {before: map[string]string{".env": "NAME=shop"}, variables: map[string]string{"NAME": "shop"}},
+		"emptied":          {before: map[string]string{".env": "NAME=shop"}, after: map[string]string{".env": ""}},
+		"override":         {before: map[string]string{"compose.override.yaml": "services: {web: {init: true}}"}, message: "also used compose.override.yaml"},
+		"override is kept": {before: map[string]string{"compose.override.yaml": "services: {}"}, after: map[string]string{"compose.override.yaml": "services: {}"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			log := composeCluster(t)
+			declare := func(files, variables map[string]string) (agent.Declaration, error) {
+				tree := map[string]string{"compose.yaml": file}
+				for name, content := range files {
+					tree[name] = content
+				}
+				found, err := NewSources(t.TempDir(), log.State).Inspect(t.Context(), treeOf(t, tree), uploadOf(t, "", nil))
+				if err != nil {
+					t.Fatal(err)
+				}
+				return found.Declare(t.Context(), variables, plainSecrets{key: "k"}, hashBlob)
+			}
+			first, err := declare(c.before, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			create := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "p", Create: true, Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
+				Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("a", 64), Size: 5, Format: "tar"}}
+			log.Must(t, create)
+			live := log.Run(t, create.ID, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
+				if r.Artifact != nil && w.Parent == "" {
+					r.Artifact, r.Services, r.SealedSource, r.Held = nil, first.Services, first.SealedSource, first.Held
+					r.Metadata = map[string]string{agent.MetadataComposeFiles: strings.Join(first.Files, ", ")}
+				}
+			})
+			if !live.Live() {
+				t.Fatalf("%+v", live.Failure)
+			}
+			next, err := declare(c.after, c.variables)
+			got := strings.Join(next.Warnings, "\n")
+			if err != nil {
+				got = err.Error()
+			}
+			if (err != nil) != c.refused || !strings.Contains(got, c.message) || c.message == "" && strings.Contains(got, "deployment #1") {
+				t.Errorf("got %q, want %q; refused: %t", got, c.message, err != nil)
+			}
+		})
+	}
+}
