@@ -143,6 +143,18 @@ func TestOperationsWarnOfDataOutsideVolumes(t *testing.T) {
 	}
 }
 
+func TestThePlanOfAMoveListsHostPaths(t *testing.T) {
+	g := current(t, 1, func(d *httpapi.Deps) { d.Monitor = twoNodesReport() })
+	g.must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady}, fsm.ProjectCreate{Name: "shop"}, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/media"})
+	web := fsmtest.Service("web", "1")
+	web.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	web.Spec.Container.Runtime.Mounts = []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/media", Target: "/media", ReadOnly: true}}
+	g.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), web)
+	if move, err := g.client(t, adminSecret, 0).MovePlan(t.Context(), "shop", api.MoveVolumes{To: "n2"}); err != nil || !strings.HasSuffix(move.Warning, "n2: /srv/media") {
+		t.Errorf("the warning is %q: %v", move.Warning, err)
+	}
+}
+
 func TestScalingDownWarnsOfDataOutsideVolumes(t *testing.T) {
 	leader := twoNodesReport()
 	g := current(t, 1, func(d *httpapi.Deps) { d.Monitor = leader })

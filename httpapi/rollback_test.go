@@ -15,6 +15,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/httpapi"
+	"kontiki/internal/config/compose"
 	"kontiki/inventory"
 )
 
@@ -430,6 +431,27 @@ func TestPromotingAComposePreviewNamesWhatItOmits(t *testing.T) {
 	plan, err := g.client(t, adminSecret, 0).RollbackPlan(t.Context(), "shop", id)
 	if err != nil || !slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return c.Warning && strings.Contains(c.Message, "NEW_CHECKOUT") }) {
 		t.Errorf("the plan has %+v: %v", plan.Changes, err)
+	}
+}
+
+func TestPromotingAComposePreviewWarnsOfItsEnvFile(t *testing.T) {
+	g := current(t, 1, nil)
+	g.deployShop(t, "1", "db1")
+	deploy := func(preview bool, content string) string {
+		spec, id := fsm.DefaultSpec(), fsm.NewID()
+		spec.Env = map[string]fsm.Sealed{compose.FileVariable(".env"): {Key: "k1", Box: []byte(content)}}
+		g.must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Preview: preview, Spec: spec, Source: g.State().ActiveOf(g.State().Project("shop")).Source, Nodes: []string{"n1"}},
+			fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+		g.FinishServices(t, id, fsmtest.Service("web", content, fsm.Route{}))
+		return id
+	}
+	deploy(false, "production")
+	for _, content := range []string{"production", "development"} {
+		plan, err := g.client(t, adminSecret, 0).RollbackPlan(t.Context(), "shop", deploy(true, content))
+		warns := slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return c.Warning && strings.Contains(c.Message, "env file") })
+		if err != nil || warns == (content == "production") {
+			t.Errorf("with the %s file, the plan has %+v: %v", content, plan.Changes, err)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package deployments
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"fmt"
@@ -158,6 +159,10 @@ func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, change
 	p := state.Project(d.Project)
 	live := state.ActiveOf(p)
 	promotes := d.RollbackOf != "" && state.Promotes(d)
+	if live != nil && d.Rebuilds != "" && state.Promotes(d) && replacesFiles(c, live, d) {
+		return append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVariable, Warning: true,
+			Message: "replace the content of an env file, config or secret with the preview's; to keep the live one, deploy the code with the live file instead"})
+	}
 	if live == nil || !state.RollsBack(d) && !promotes {
 		return changes
 	}
@@ -188,14 +193,22 @@ func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, change
 			out = append(out, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVariable, Name: key, Warning: true, Message: earlierInCommands(name)})
 		}
 	}
-	for name, restored := range d.Spec.Env {
-		_, listed := fsm.CutCommandVariable(name)
-		if now, has := live.Spec.Env[name]; has && !listed && !promotes && strings.HasPrefix(name, fsm.PrivateVariable("")) && !sameValue(c, name, restored, now) {
-			return append(out, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVariable, Warning: true,
-				Message: "restore the earlier content of an env file, config or secret; if it has a revoked secret, deploy the earlier code with the current file instead"})
-		}
+	if !promotes && replacesFiles(c, live, d) {
+		return append(out, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVariable, Warning: true,
+			Message: "restore the earlier content of an env file, config or secret; if it has a revoked secret, deploy the earlier code with the current file instead"})
 	}
 	return out
+}
+
+// replacesFiles reports whether d has other content for an env file, config or secret of the live deployment.
+func replacesFiles(c *rest.Call, live, d *fsm.Deployment) bool {
+	for name, next := range d.Spec.Env {
+		_, inCommand := fsm.CutCommandVariable(name)
+		if now, has := live.Spec.Env[name]; has && !inCommand && strings.HasPrefix(name, fsm.PrivateVariable("")) && !sameValue(c, name, next, now) {
+			return true
+		}
+	}
+	return false
 }
 
 func earlierInCommands(name string) string {
@@ -204,6 +217,9 @@ func earlierInCommands(name string) string {
 
 // sameValue reports whether two encrypted values of a variable are equal.
 func sameValue(c *rest.Call, name string, a, b fsm.Sealed) bool {
+	if a.Key != "" && a.Key == b.Key && bytes.Equal(a.Box, b.Box) {
+		return true
+	}
 	x, errX := c.Unseal("env/"+name, a)
 	y, errY := c.Unseal("env/"+name, b)
 	return errX == nil && errY == nil && x == y

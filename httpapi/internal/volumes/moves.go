@@ -28,8 +28,28 @@ func (s *Handlers) PlanMove(c *rest.Call, state *fsm.State, p *fsm.Project) erro
 	if warning := state.ArchitectureWarning(p, r.Volumes, r.From, r.Node); warning != "" {
 		warnings = append(warnings, warning)
 	}
+	if paths := hostPaths(state, p, &r); len(paths) > 0 {
+		warnings = append(warnings, "these host paths and devices do not move, and must exist on node "+r.Node+": "+strings.Join(paths, ", "))
+	}
 	return c.Reply(http.StatusOK, api.VolumeMove{From: r.From, To: r.Node, Volumes: r.Volumes, Services: r.Services, Total: movedBytes(state, p, &r),
 		Warning: strings.Join(warnings, "; ")})
+}
+
+// hostPaths returns the sorted host paths and devices of the services that use the volumes of a move, except those that every node has.
+func hostPaths(state *fsm.State, p *fsm.Project, r *fsm.Restore) (paths []string) {
+	for _, w := range state.RestoreWorkloads(p, r) {
+		options := w.Spec.Container.Options()
+		for _, m := range options.Mounts {
+			if m.Type == fsm.MountHost && !slices.Contains([]string{"/etc/localtime", "/var/run/docker.sock", "/run/docker.sock"}, m.Source) {
+				paths = append(paths, m.Source)
+			}
+		}
+		for _, device := range options.Devices {
+			paths = append(paths, device.Source)
+		}
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
 }
 
 func (s *Handlers) StartMove(c *rest.Call, in api.MoveVolumes) error {
