@@ -149,3 +149,16 @@ func TestARestoreDoesNotStopAServiceThatCouldNotStartAgain(t *testing.T) {
 	}
 	r.Must(t, label("ssd"), restore)
 }
+
+func TestAHostRightIsKeptForAServiceThatARestoreHasStopped(t *testing.T) {
+	r, services := fsmtest.NewReplicated(t, 3), fsmtest.PostgresServices("", "1", "1")
+	right := fsm.HostRightGrant{Project: "shop", Right: "path:/srv/media"}
+	services[1].Spec.Container.Runtime.Mounts = []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/media", Target: "/media", ReadOnly: true}}
+	r.Must(t, fsm.ProjectCreate{Name: "shop"}, right)
+	r.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), services...)
+	restore := fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: r.AddBases(t, "shop", "").Number}
+	r.Must(t, restore, fsm.RestoreReport{Project: "shop", ID: restore.ID, Phase: fsm.RestoreVerifying})
+	if err := r.Try(fsm.HostRightRevoke(right)); errs.CodeOf(err) != errs.Conflict || !r.Workload("db").Stopped {
+		t.Errorf("got %v", err)
+	}
+}

@@ -167,7 +167,8 @@ func applyHostRightRevoke(t *tx, _ Command, b HostRightRevoke) (any, error) {
 		if len(p.MissingHostRights(w.Spec)) == len(old.MissingHostRights(w.Spec)) {
 			continue
 		}
-		if w.Live() || w.Status == StatusRunning {
+		resumes := w.Status == StatusActive && p.Restore.Active() && slices.Contains(p.Restore.Services, w.Service) && t.has(feature.ReplacedData)
+		if w.Live() || w.Status == StatusRunning || resumes {
 			return nil, errs.New(errs.Conflict, "deployment #%d of project %q uses the host right %s", w.Number, p.Name, b.Right).
 				WithHint("redeploy the project without this host right, or delete the project; then revoke the right")
 		}

@@ -22,6 +22,9 @@ func (p *planner) startQueued() {
 			continue // skip early, so that a long queue stays cheap to scan
 		}
 		targets := p.scheduler().Targets(d)
+		if len(targets) == 0 {
+			targets = p.scheduler().BesideVolumes(d)
+		}
 		builder := p.pickBuilder(d, targets)
 		if len(targets) > 0 && d.RollbackOf != "" {
 			builder = targets[0] // a rollback builds nothing, so any target can be its builder

@@ -45,14 +45,14 @@ func TestAReplicaWhoseNodeDiesDuringAMoveGetsNoEmptyReplacement(t *testing.T) {
 }
 
 // deployWithVolume deploys a single container with a volume, and with a replica on each of the nodes.
-func (s *shop) deployWithVolume(nodes ...string) string {
+func (s *shop) deployWithVolume(nodes []string, platforms ...string) string {
 	b := fsm.DeploymentCreate{ID: s.nextID(), Project: "shop", Create: true, Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "app:1"}}}
 	b.Spec.Replicas, b.Spec.Container.Overlap, b.Spec.Container.Volumes = fsm.Replicas(len(nodes)), len(nodes) > 1, []fsm.Volume{{Name: "data", Path: "/data"}}
 	s.must(b)
 	s.must(fsm.DeploymentStart{ID: b.ID, Builder: nodes[0], Targets: nodes})
 	image := s.digest(b.ID)
 	s.must(fsm.StepReport{StepKey: fsm.StepKey{Deployment: b.ID, Phase: fsm.PhasePullingSource, Attempt: 1, Node: nodes[0]}, Resolved: &fsm.Resolved{ImageDigest: image},
-		Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: image, Reference: "app@" + image}}})
+		Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: image, Reference: "app@" + image, Platforms: platforms}}})
 	s.settle()
 	return b.ID
 }
@@ -61,8 +61,8 @@ func TestAContainerReturnsToItsVolumesDespiteADrainOrAFullDisk(t *testing.T) {
 	for _, nodes := range [][]string{{"n1"}, {"n1", "n2"}} {
 		for _, drained := range []bool{true, false} {
 			s := newShop(t, fsm.DefaultSettings())
-			first := s.deployWithVolume(nodes...)
-			s.deployWithVolume(nodes...)
+			first := s.deployWithVolume(nodes)
+			s.deployWithVolume(nodes)
 			var full placement.Host
 			if full.Disk.Total = 1 << 40; drained {
 				s.must(fsm.NodeDrain{ID: "n1"})
@@ -85,5 +85,35 @@ func TestAContainerReturnsToItsVolumesDespiteADrainOrAFullDisk(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestAStoppedDatabaseStartsAlthoughEveryDiskIsFull(t *testing.T) {
+	s := newShop(t, fsm.DefaultSettings())
+	s.queue(shopServices(1, 1), false)
+	s.settle()
+	node, db := s.live("db").Instances[0].Node, []string{"db"}
+	s.must(fsm.ProjectStop{Project: "shop", Services: db})
+	s.settle()
+	var full placement.Host
+	full.Disk.Total = 1 << 40
+	s.hosts = map[string]placement.Host{"n1": full, "n2": full, "n3": full}
+	start := fsm.ProjectStart{ID: fsm.NewID(), Project: "shop", Services: db}
+	s.must(start)
+	if s.settle(); !s.live("db").Live() || !s.live("db").Serves(node) {
+		t.Errorf("the start is %+v", s.f.State().Deployment(start.ID))
+	}
+}
+
+func TestARollbackFailsIfItsImageCannotRunBesideTheVolumes(t *testing.T) {
+	s := newShop(t, fsm.DefaultSettings())
+	first := s.deployWithVolume([]string{"n1"}, "linux/amd64")
+	s.deployWithVolume([]string{"n1"})
+	s.must(fsm.NodeUpdate{ID: "n1", Engine: fsm.EngineDocker, Incarnation: s.f.State().Node("n1").Incarnation, Platform: "linux/arm64"})
+	rollback := fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", Target: first}
+	s.must(rollback)
+	s.settle()
+	if d := s.f.State().Deployment(rollback.ID); d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Message, "volumes are on n1") {
+		t.Errorf("the rollback is %s: %+v", d.Status, d.Failure)
 	}
 }

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -15,6 +16,10 @@ import (
 func (p *planner) unschedulable(d *fsm.Deployment) *fsm.Failure {
 	if failure := p.volumesUnavailable(d); failure != nil {
 		return failure
+	}
+	if nodes := p.s.VolumeNodes(d); d.IsImage() && len(nodes) > 0 && !slices.ContainsFunc(nodes, func(id string) bool { return !p.node(id).HasDocker() || p.node(id).Runs(d) }) {
+		return &fsm.Failure{Phase: d.Phase, Code: errs.NoEngine, Message: fmt.Sprintf("the image is built for %s, but the project's volumes are on %s, which has a different platform",
+			strings.Join(d.Artifact.Image.Platforms, ", "), strings.Join(nodes, ", ")), Hint: "build the image for that node's platform, or move the volumes with kontiki volume move"}
 	}
 	if !d.IsImage() || slices.ContainsFunc(p.nodes, func(n *fsm.Node) bool { return n.Engine == "" || placement.Fits(d, n) }) {
 		return nil

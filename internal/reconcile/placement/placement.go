@@ -145,6 +145,21 @@ func (s *Scheduler) Targets(d *fsm.Deployment) []string {
 	return targets
 }
 
+// BesideVolumes returns a provisional target for a start of services that has no Targets: a node with the project's volumes, even if its disk
+// is full. Place then decides for each service. It returns nil for other deployments.
+func (s *Scheduler) BesideVolumes(d *fsm.Deployment) []string {
+	p := s.State.Project(d.Project)
+	if d.Operation != fsm.OperationStart || !s.State.Has(feature.LeaderPlacement) || len(d.ServiceNames()) == 0 && !s.State.ActiveOf(p).HasAttached() {
+		return nil
+	}
+	for _, n := range s.Nodes {
+		if s.responds(n) && !s.State.Parted(d, n.ID) && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Node == n.ID }) {
+			return []string{n.ID}
+		}
+	}
+	return nil
+}
+
 // Order sorts the nodes for a new replica of a workload, best first, and drops those that cannot satisfy its reservations.
 // preferred lists the nodes that already have its content or volumes.
 func (s *Scheduler) Order(d *fsm.Deployment, nodes []*fsm.Node, preferred []string) []*fsm.Node {
