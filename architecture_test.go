@@ -142,7 +142,7 @@ var arrows = map[string][]string{
 	"internal/mirror":                     {"api", "errs", "fsm", "internal/base/fault", "internal/base/loop"},
 	"internal/mirror/pgserver":            {"internal/base/scratch"},
 	"internal/mirror/postgrestest":        {"internal/base/testtier", "internal/mirror/pgserver"},
-	"internal/monitor":                    {"api", "errs", "fsm", "internal/base/backoff", "internal/base/bytesize", "internal/base/feature", "internal/base/loop", "internal/plantext", "inventory"},
+	"internal/monitor":                    {"api", "errs", "fsm", "internal/base/backoff", "internal/base/bytesize", "internal/base/feature", "internal/base/loop", "internal/plantext", "internal/reconcile/placement", "inventory"},
 	"internal/monitor/loglevel":           {"api", "errs", "internal/peer"},
 	"internal/monitor/notify":             {"api", "errs", "fsm", "internal/base/backoff", "internal/base/fault", "internal/base/netguard", "internal/secret"},
 	"internal/monitor/notify/notifytest":  {},

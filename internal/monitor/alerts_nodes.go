@@ -8,6 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/base/bytesize"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
@@ -125,6 +126,9 @@ func (o View) reportAlerts(node string, rules fsm.AlertRules, add func(severity,
 	} else if severity := low(rules, told.Disk); severity != "" {
 		add(severity, "disk_low", freeSpaceHint(o.State, node),
 			"is low on disk space: %s of %s free", bytesize.Format(told.Disk.Free), bytesize.Format(told.Disk.Total))
+	} else if told.Disk.Free >= 1<<30 && (placement.Host{Disk: told.Disk}).Full() { // a large disk is full before it is below the thresholds
+		add(api.SeverityWarning, "disk_low", freeSpaceHint(o.State, node),
+			"is low on disk space, and accepts no new deployments: %s of %s free", bytesize.Format(told.Disk.Free), bytesize.Format(told.Disk.Total))
 	} else if told.Disk.CopyStopped {
 		add(api.SeverityWarning, "disk_low", freeSpaceHint(o.State, node),
 			"is low on disk space: a snapshot, move or restore stopped because the data does not fit in its data directory or Docker's")

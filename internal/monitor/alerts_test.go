@@ -148,8 +148,9 @@ func TestAlerts(t *testing.T) {
 			told(func(n *api.NodeSummary) { n.Unserved = https })(l, o)
 		}, []string{"warning port_taken n2"}, api.HealthDegraded},
 		{"disk low", told(func(n *api.NodeSummary) { n.Disk = inventory.Disk{Free: 5 << 30, Total: 1 << 40} }), []string{"warning disk_low n2"}, api.HealthDegraded},
+		{"large disk nearly full", told(func(n *api.NodeSummary) { n.Disk = inventory.Disk{Free: 20 << 30, Total: 1 << 40} }), []string{"warning disk_low n2"}, api.HealthDegraded},
 		{"disk full", told(func(n *api.NodeSummary) { n.Disk = inventory.Disk{Free: 1 << 20, Total: 1 << 40} }), []string{"critical disk_low n2"}, api.HealthCritical},
-		{"a large disk has room enough", told(func(n *api.NodeSummary) { n.Disk = inventory.Disk{Free: 20 << 30, Total: 1 << 40} }), nil, api.HealthOK},
+		{"a large disk has room enough", told(func(n *api.NodeSummary) { n.Disk = inventory.Disk{Free: 60 << 30, Total: 1 << 40} }), nil, api.HealthOK},
 		{"damaged", told(func(n *api.NodeSummary) { n.Damaged = 1 }), []string{"warning blob_damaged n2"}, api.HealthDegraded},
 		{"stuck", func(_ *log, o *View) { o.Stuck = []api.StuckDeployment{{Deployment: "D1"}} }, []string{"warning stuck D1"}, api.HealthDegraded},
 		{"few copies", func(l *log, o *View) { l.active("hello", "n1"); o.State = l.State() }, []string{"warning blob_under_replicated"}, api.HealthDegraded},

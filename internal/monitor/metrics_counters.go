@@ -28,7 +28,7 @@ type tracker struct {
 	started  bool
 	index    uint64         // last log index counted
 	attempts map[string]int // attempt counts of open repairs, by repair ID
-	restarts map[placement]int
+	restarts map[replicaKey]int
 
 	deployments *prometheus.CounterVec
 	repairs     *prometheus.CounterVec
@@ -37,7 +37,7 @@ type tracker struct {
 }
 
 func newTracker(r prometheus.Registerer) *tracker {
-	t := &tracker{attempts: map[string]int{}, restarts: map[placement]int{},
+	t := &tracker{attempts: map[string]int{}, restarts: map[replicaKey]int{},
 		deployments: newCounters("kontiki_deployments_total"),
 		repairs:     newCounters("kontiki_repairs_total"),
 		restarted:   newCounters("kontiki_container_restarts_total"),
@@ -133,21 +133,21 @@ func (t *tracker) followRepairs(s *fsm.State) {
 	t.attempts = open
 }
 
-// placement identifies a replica. It stays the same when the replica's container is recreated.
-type placement struct {
+// replicaKey identifies a replica. It stays the same when the replica's container is recreated.
+type replicaKey struct {
 	deployment, node string
 	index            uint64
 }
 
 // followRestarts counts the increase in each replica's restart count.
 func (t *tracker) followRestarts(s *fsm.State) {
-	seen := make(map[placement]int, len(t.restarts))
+	seen := make(map[replicaKey]int, len(t.restarts))
 	for d := range s.DeploymentsIn(fsm.StatusActive) {
 		for _, i := range d.Instances {
 			if i.Container == "" {
 				continue
 			}
-			at := placement{d.ID, i.Node, i.PlacedIndex}
+			at := replicaKey{d.ID, i.Node, i.PlacedIndex}
 			seen[at] = i.Restarts
 			more := i.Restarts - t.restarts[at]
 			if c := t.restarted.WithLabelValues(i.Node); t.started && more > 0 {
