@@ -13,18 +13,19 @@ import (
 	"kontiki/internal/agent"
 	"kontiki/internal/config"
 	"kontiki/internal/config/compose"
+	"kontiki/internal/deploy"
 )
 
 // The .env file and compose.override.yaml are often ignored by git, so another checkout lacks them. Compose then applies its defaults.
 
 // checkLostInputs adds a warning to app for each such file that the live deployment has, and this one lacks. It returns an error if the
-// loss of .env may be what changes a database.
+// loss of .env may be what changes a database, except in a rollback, whose source cannot be corrected.
 func (a application) checkLostInputs(ctx context.Context, state *fsm.State, app *compose.App, variables map[string]string, secrets agent.Secrets) error {
 	live := state.ActiveOf(state.Project(a.d.Project))
 	if live == nil || a.d.Preview || fsm.IsPreviewName(a.d.Project) {
 		return nil
 	}
-	before := composeFiles(state, live)
+	before := slices.DeleteFunc(composeFiles(state, live), func(name string) bool { return strings.Contains(name, "*") }) // masked, because it contains a variable's value
 	if dropped := slices.DeleteFunc(slices.Clone(before), func(name string) bool { return slices.Contains(app.Files, name) }); len(dropped) > 0 && len(dropped) < len(before) {
 		app.Warnings = append(app.Warnings, fmt.Sprintf("deployment #%d also used %s, whose settings no longer apply", live.Number, strings.Join(dropped, ", ")))
 	}
@@ -35,7 +36,7 @@ func (a application) checkLostInputs(ctx context.Context, state *fsm.State, app 
 	problem := fmt.Sprintf("the source has no %s, from which deployment #%d took %s", app.NoEnvFile, live.Number, errs.ClipTo(strings.Join(lost, ", "), 300))
 	for _, s := range app.Services {
 		w := state.Workload(live, s.Name)
-		if w == nil || !w.RunsDatabase() || !w.HasVolumes() && !w.HasUnmanagedData() {
+		if a.d.Reverts != "" || w == nil || !w.RunsDatabase() || !w.HasVolumes() && !w.HasUnmanagedData() {
 			continue
 		}
 		if changed, err := changesDatabase(ctx, w, s, secrets); err != nil {
@@ -63,15 +64,16 @@ func composeFiles(state *fsm.State, d *fsm.Deployment) []string {
 func lostVariables(ctx context.Context, live *fsm.Deployment, app *compose.App, variables map[string]string, secrets agent.Secrets) (lost []string, err error) {
 	for _, key := range []string{compose.SourceFileVariable(app.NoEnvFile), compose.FileVariable(app.NoEnvFile)} {
 		sealed, found := live.Spec.Env[key]
-		if app.NoEnvFile == "" || !found {
+		foreign := key == compose.SourceFileVariable(app.NoEnvFile) && deploy.HasPromotedSource(live) && live.Source.Type == fsm.SourceUpload
+		if app.NoEnvFile == "" || !found || foreign {
 			continue
 		}
 		file, err := secrets.Env(ctx, map[string]fsm.Sealed{key: sealed})
 		if err != nil {
 			return nil, fmt.Errorf("failed to decrypt the %s of deployment #%d: %w", app.NoEnvFile, live.Number, err)
 		}
-		// A file that cannot be parsed has supplied nothing. Only the names matter, so every reference counts as set.
-		env, _ := config.ParseComposeEnvFile(app.NoEnvFile, []byte(file[key]), func(string) (string, bool) { return "set", true }, func(string) {})
+		lookup := func(name string) (string, bool) { value, set := variables[name]; return value, set }
+		env, _ := config.ParseComposeEnvFile(app.NoEnvFile, []byte(file[key]), lookup, func(string) {}) // the error could quote a secret
 		return slices.DeleteFunc(slices.Sorted(maps.Keys(env)), func(name string) bool {
 			_, set := variables[name]
 			return set || app.Referenced != nil && !app.Referenced[name]

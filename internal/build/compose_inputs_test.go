@@ -20,6 +20,7 @@ func TestADeploymentFromAnotherCheckoutNoticesItsMissingFiles(t *testing.T) {
 		"image":            {before: map[string]string{".env": "TAG=10.11"}, refused: true, message: "took TAG, and"},
 		"another service":  {before: map[string]string{".env": "THEME=dark"}, message: "took THEME; to keep"},
 		"same as default":  {before: map[string]string{".env": "NAME=app"}, message: "took NAME; to keep"},
+		"pasted token":     {before: map[string]string{".env": "THEME=dark\nNAME\n"}, message: "took THEME; to keep"},
 		"stored since":     {before: map[string]string{".env": "NAME=shop"}, variables: map[string]string{"NAME": "shop"}},
 		"emptied":          {before: map[string]string{".env": "NAME=shop"}, after: map[string]string{".env": ""}},
 		"override":         {before: map[string]string{"compose.override.yaml": "services: {web: {init: true}}"}, message: "also used compose.override.yaml"},

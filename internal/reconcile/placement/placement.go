@@ -145,12 +145,17 @@ func (s *Scheduler) Targets(d *fsm.Deployment) []string {
 	return targets
 }
 
-// BesideVolumes returns a provisional target for a start of services that has no Targets: a node with the project's volumes, even if its disk
+// BesideVolumes returns a provisional target for a start of services with volumes that has no Targets: a node with the project's volumes, even if its disk
 // is full. Place then decides for each service. It returns nil for other deployments.
 func (s *Scheduler) BesideVolumes(d *fsm.Deployment) []string {
 	p := s.State.Project(d.Project)
 	if d.Operation != fsm.OperationStart || !s.State.Has(feature.LeaderPlacement) || len(d.ServiceNames()) == 0 && !s.State.ActiveOf(p).HasAttached() {
 		return nil
+	}
+	for _, u := range d.Updates {
+		if w := s.State.Workload(s.State.ActiveOf(p), u.Name); w == nil || !w.HasVolumes() {
+			return nil // Place would fail the deployment, which can wait instead
+		}
 	}
 	for _, n := range s.Nodes {
 		if s.responds(n) && !s.State.Parted(d, n.ID) && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Node == n.ID }) {
