@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/fsm"
@@ -15,6 +16,8 @@ const (
 	windowPause = time.Second
 	// unhealthyRounds is the number of consecutive unhealthy reports from one node that triggers a rollback.
 	unhealthyRounds = 2
+	// windowCrashes is the number of crashes on one node that triggers a rollback. The engine can restart a container between two reports.
+	windowCrashes = 2
 	// refusedRounds is the number of unhealthy reports after which the container is also restarted. If the deployment
 	// is still active after that many reports, its rollback must have been rejected, for example because the queue was
 	// full.
@@ -35,6 +38,23 @@ type window struct {
 	unhealthy streak[string]  // consecutive unhealthy reports, by node
 	retrying  map[string]bool // nodes whose container has failed a health check with retries left, and has not recovered
 	loggedAt  map[string]time.Time
+	runs      map[string]Restarts // the container's last run, by node
+	crashes   streak[string]      // restarts by the engine after an error, by node
+}
+
+// noteCrashes counts the crashes since a node's previous report, and returns their total. Those before its first report do not count.
+func (x *window) noteCrashes(node string, c *inventory.Container) int {
+	if c == nil {
+		return x.crashes[node]
+	}
+	last, known := x.runs[node]
+	next, restarts := last.observe(c)
+	if x.runs[node] = next; known && !strings.HasSuffix(c.LastExit, "exited with code 0") { // many workers exit after a number of jobs
+		for range min(restarts, windowCrashes) {
+			x.crashes.bad(node)
+		}
+	}
+	return x.crashes[node]
 }
 
 // note opens the rollback window of a deployment that became active. If the deployment was already active before this
@@ -52,7 +72,7 @@ func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first boo
 	if t.of == nil {
 		t.of = map[string]*window{}
 	}
-	t.of[d.ID] = &window{since: now, retrying: map[string]bool{}, loggedAt: map[string]time.Time{},
+	t.of[d.ID] = &window{since: now, retrying: map[string]bool{}, loggedAt: map[string]time.Time{}, runs: map[string]Restarts{},
 		over: first && s.LogTime-d.FinishedAt > fsm.Time(length)}
 }
 
@@ -99,6 +119,7 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 		if stoppedOnPurpose(s, d) {
 			clear(x.unhealthy)
 			clear(x.retrying)
+			clear(x.runs)
 		} else if reason := x.round(id, now, inventories); reason != "" && !x.over {
 			out[id] = reason
 		}
@@ -152,6 +173,9 @@ func (x *window) round(id string, now time.Time, inventories map[string]inventor
 			case now.Sub(x.loggedAt[node]) >= windowPause/2:
 				x.unhealthy.bad(node)
 				x.loggedAt[node] = now
+			}
+			if x.noteCrashes(node, h.Container) >= windowCrashes && reason == "" {
+				reason = fmt.Sprintf("the deployment crashed repeatedly on node %s within its rollback window", node)
 			}
 			if x.unhealthy[node] >= unhealthyRounds && reason == "" {
 				reason = fmt.Sprintf("the deployment stopped or became unhealthy on node %s within its rollback window", node)

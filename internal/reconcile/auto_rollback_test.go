@@ -96,6 +96,27 @@ func TestUnhealthyInItsWindowRollsBack(t *testing.T) {
 	})
 }
 
+func TestCrashesBetweenReportsRollBack(t *testing.T) {
+	for exit, want := range map[string]int{"container exited with code 1": 1, "container exited with code 0": 0} {
+		inWindow(t, func(s *stage) {
+			d := s.deployment("d2")
+			for restarts := 3; restarts <= 5; restarts++ { // three were before it went live
+				if back := s.automatic(); len(back) > 0 {
+					t.Fatalf("it is rolled back after %d crashes", restarts-4)
+				}
+				s.set(func() {
+					s.says.holdings = map[string][]inventory.Holding{d.Instances[0].Node: {{Project: "blog", Deployment: d.ID, Release: true, Current: true, Webroot: true, Server: true,
+						Container: &inventory.Container{ID: "c1", State: "running", Health: fsm.HealthHealthy, AsSpec: true, Restarts: restarts, LastExit: exit}}}}
+				})
+				pass(5 * time.Second)
+			}
+			if back := s.automatic(); len(back) != want {
+				t.Errorf("after the %s twice, the rollbacks are %+v", exit, back)
+			}
+		})
+	}
+}
+
 func TestAppliedVariablesAreRolledBack(t *testing.T) {
 	testtier.Slow(t)
 	inWindow(t, func(s *stage) {
