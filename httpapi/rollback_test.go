@@ -404,6 +404,22 @@ func TestPlanOfARollback(t *testing.T) {
 	}
 }
 
+func TestThePlanWarnsOfUndoingAnAutomaticRollback(t *testing.T) {
+	g := current(t, 1, nil)
+	c := g.client(t, adminSecret, 0)
+	g.DeployImage(t, "app", "n1", fsm.DefaultSpec())
+	for _, automatic := range []bool{false, true} {
+		g.DeployImage(t, "app", "n1", fsm.DefaultSpec())
+		back := fsm.DeploymentRollback{ID: fsm.NewID(), Project: "app", Automatic: automatic}
+		g.must(t, back)
+		g.Run(t, back.ID, "n1", nil)
+		plan, err := c.RollbackPlan(t.Context(), "app", "")
+		if err != nil || slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return strings.Contains(c.Message, "automatically") }) != automatic {
+			t.Errorf("the plan has %+v: %v", plan.Changes, err)
+		}
+	}
+}
+
 func TestPromotingAPreviewNamesWhatItReplaces(t *testing.T) {
 	g := current(t, 1, nil)
 	c := g.client(t, adminSecret, 0)

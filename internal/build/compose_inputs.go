@@ -43,7 +43,7 @@ func (a application) checkLostInputs(ctx context.Context, state *fsm.State, app 
 			return err
 		} else if changed {
 			return errs.New(errs.Conflict, "%s, and the settings of the database %s would change", problem, s.Name).
-				WithHint("deploy with that file, or store its variables with kontiki env set. To use the defaults instead, add an empty %s", app.NoEnvFile)
+				WithHint("deploy with that file, or store its variables with kontiki env set. If the database already accepts the defaults, add an empty %s", app.NoEnvFile)
 		}
 	}
 	app.Warnings = append(app.Warnings, problem+"; to keep those values, store them with kontiki env set")

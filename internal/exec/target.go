@@ -217,7 +217,7 @@ func checkSecondServer(s *fsm.State, w *fsm.Deployment, node string, c api.ExecC
 	case live == nil || !live.Stopped || live.Status == fsm.StatusSuperseded:
 		return err.WithHint("stop the database first: %s", w.StopCommand())
 	case s.StoppingOn(live, node) || starting(s, w.Project, sameData):
-		return err.WithHint("the database is starting or stopping; try again once `kontiki status %s` shows it as stopped", w.Project)
+		return err.WithHint("the database is starting or stopping. Wait for that to finish, and stop it if it runs: %s", w.StopCommand())
 	}
 	return nil
 }

@@ -42,6 +42,8 @@ func originRows(d fsm.Deployment) [][]string {
 	var rows [][]string
 	if d.Operation != "" {
 		rows = append(rows, []string{"operation", d.OperationSummary() + ", by " + d.Actor})
+	} else if d.AppliesVariables() {
+		rows = append(rows, []string{"operation", "apply variables, by " + d.Actor})
 	} else if d.RollbackOf != "" {
 		how := "by " + d.Actor
 		if d.Automatic {

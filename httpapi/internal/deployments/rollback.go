@@ -147,6 +147,10 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 		plan.Digest = planDigest(c, state, d)
 	}
 	plan.Changes = append(restoredVariables(c, state, d, plan.Changes), deploy.DroppedVariables(target, d)...)
+	if live := state.ActiveOf(project); live != nil && live.Automatic && live.Replaced == target.ID {
+		plan.Changes = append(plan.Changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeService, Warning: true,
+			Message: fmt.Sprintf("return to #%d, which failed and was rolled back automatically by #%d", target.Number, live.Number)})
+	}
 	for _, live := range state.StatefulChanges(d) {
 		plan.Stateful = append(plan.Stateful, cmp.Or(live.Service, live.Project))
 	}
@@ -161,7 +165,7 @@ func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, change
 	promotes := d.RollbackOf != "" && state.Promotes(d)
 	if live != nil && d.Rebuilds != "" && state.Promotes(d) && replacesFiles(c, live, d) {
 		return append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeVariable, Warning: true,
-			Message: "replace the content of an env file, config or secret with the preview's; to keep the live one, deploy the code with the live file instead"})
+			Message: "replace the content of an env file, config or secret with the preview's, which can give a database another name or password; to keep the live one, deploy the code with the live file instead"})
 	}
 	if live == nil || !state.RollsBack(d) && !promotes {
 		return changes
