@@ -12,28 +12,32 @@ func TestADeploymentFromAnotherCheckoutNoticesItsMissingFiles(t *testing.T) {
 	const db = "db: {image: 'mariadb:${TAG:-11.4}', environment: {MARIADB_DATABASE: '${NAME:-app}', TZ: UTC}, volumes: ['data:/var/lib/mysql']}"
 	const file = "services: {web: {image: web, environment: {THEME: '${THEME:-light}'}}, " + db + "}\nvolumes: {data: {}}"
 	for name, c := range map[string]struct {
-		before, after, variables map[string]string
-		refused                  bool
-		message                  string
+		before, after, variables  map[string]string
+		refused, promoted, pushed bool
+		message                   string
 	}{
 		"database name":    {before: map[string]string{".env": "NAME=shop\nUNUSED=1"}, refused: true, message: "took NAME, and"},
 		"image":            {before: map[string]string{".env": "TAG=10.11"}, refused: true, message: "took TAG, and"},
 		"another service":  {before: map[string]string{".env": "THEME=dark"}, message: "took THEME; to keep"},
 		"same as default":  {before: map[string]string{".env": "NAME=app"}, message: "took NAME; to keep"},
 		"pasted token":     {before: map[string]string{".env": "THEME=dark\nNAME\n"}, message: "took THEME; to keep"},
+		"edited":           {before: map[string]string{".env": "NAME=shop"}, after: map[string]string{".env": "NAME=other"}},
+		"promoted":         {before: map[string]string{".env": "NAME=shop\nTHEME=dark"}, after: map[string]string{".env": "NAME=dev\nTHEME=dark"}, promoted: true, refused: true, message: "live one, from which deployment #1 took NAME, and"},
+		"promoted alike":   {before: map[string]string{".env": "NAME=shop"}, after: map[string]string{".env": "NAME=shop\nTHEME=dark"}, promoted: true},
+		"pushed":           {before: map[string]string{".env": "NAME=shop"}, after: map[string]string{".env": "NAME=dev"}, pushed: true, refused: true, message: "the repository has its own"},
 		"stored since":     {before: map[string]string{".env": "NAME=shop"}, variables: map[string]string{"NAME": "shop"}},
 		"emptied":          {before: map[string]string{".env": "NAME=shop"}, after: map[string]string{".env": ""}},
 		"override":         {before: map[string]string{"compose.override.yaml": "services: {web: {init: true}}"}, message: "also used compose.override.yaml"},
 		"override is kept": {before: map[string]string{"compose.override.yaml": "services: {}"}, after: map[string]string{"compose.override.yaml": "services: {}"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			log := composeCluster(t)
+			log, d := composeCluster(t), uploadOf(t, "", nil)
 			declare := func(files, variables map[string]string) (agent.Declaration, error) {
 				tree := map[string]string{"compose.yaml": file}
 				for name, content := range files {
 					tree[name] = content
 				}
-				found, err := NewSources(t.TempDir(), log.State).Inspect(t.Context(), treeOf(t, tree), uploadOf(t, "", nil))
+				found, err := NewSources(t.TempDir(), log.State).Inspect(t.Context(), treeOf(t, tree), d)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -54,6 +58,14 @@ func TestADeploymentFromAnotherCheckoutNoticesItsMissingFiles(t *testing.T) {
 			})
 			if !live.Live() {
 				t.Fatalf("%+v", live.Failure)
+			}
+			if c.pushed {
+				d.Source.Type, d.Source.Git = fsm.SourceGit, &fsm.Git{}
+			}
+			if c.promoted {
+				create.ID, create.Preview = fsm.NewID(), true
+				log.Must(t, create)
+				d.Rebuilds = create.ID
 			}
 			next, err := declare(c.after, c.variables)
 			got := strings.Join(next.Warnings, "\n")

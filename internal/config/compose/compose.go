@@ -88,8 +88,9 @@ func (o Options) has(f feature.Feature) bool { return cmp.Or(o.Level, fsm.LevelN
 type App struct {
 	Files    []string  // the compose files, in merge order, without the ones that they include or extend
 	Services []Service // sorted by name
-	// NoEnvFile is the path of the .env file that would supply variables, if there is no such file.
-	NoEnvFile string `json:"-"`
+	// EnvFile is the path of the .env file that supplies variables. HasEnvFile reports whether it exists.
+	EnvFile    string `json:"-"`
+	HasEnvFile bool   `json:"-"`
 	// Generated holds new values for SERVICE_* variables. The caller must store them in the project.
 	Generated map[string]string
 	// SecretFiles holds the content of the files in Inputs.Secret.

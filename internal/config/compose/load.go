@@ -66,9 +66,8 @@ func (l *loader) load() *types.Project {
 	if err != nil {
 		return nil
 	}
-	if name := path.Join(dir, ".env"); !l.hasSecret(name) {
-		l.app.NoEnvFile = name
-	}
+	l.app.EnvFile = path.Join(dir, ".env")
+	l.app.HasEnvFile = l.hasSecret(l.app.EnvFile)
 	l.variables = func(name string) (string, bool) {
 		value, ok := variables(name)
 		if !ok && name == "COMPOSE_PROJECT_NAME" {
