@@ -145,11 +145,14 @@ func (p *planner) awaitsReplacement(d *fsm.Deployment) bool {
 
 // servedElsewhere reports whether another schedulable node serves the deployment. It ignores nodes that are repairing
 // the deployment, and nodes that have not reported since they reconnected, because those may have nothing running.
+// A broken replica replaces only another broken one.
 func (p *planner) servedElsewhere(d *fsm.Deployment, node string) bool {
+	broken := func(i fsm.Instance) bool { return i.Status == fsm.HealthUnhealthy || i.InCrashLoop() }
+	works := !d.Replicated() && slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool { return i.Node == node && !broken(i) })
 	return slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
 		n, was := p.node(i.Node), p.s.Node(i.Node)
 		asked := was != nil && was.State == fsm.NodeReady && p.o.Complete[i.Node] != nil
-		return i.Node != node && n != nil && n.TakesWork() && asked && !p.repairing(i.Node, d.ID)
+		return i.Node != node && n != nil && n.TakesWork() && asked && !p.repairing(i.Node, d.ID) && !(works && broken(i))
 	})
 }
 

@@ -41,6 +41,19 @@ func TestDrainRetiresABrokenReplicaInsteadOfRepairingIt(t *testing.T) {
 	want(fsm.RepairRetire)
 }
 
+func TestDrainKeepsTheOnlyHealthyReplica(t *testing.T) {
+	f := newFleet(t, fsm.LevelNewest, 2)
+	id := f.container("app", false, func(s *fsm.Spec) { s.Replicas = 2 })
+	f.settle()
+	f.must(fsm.NodeDrain{ID: "n1"})
+	for _, status := range []fsm.HealthStatus{fsm.HealthUnhealthy, fsm.HealthHealthy} {
+		f.must(fsm.HealthNote{Deployment: id, Status: fsm.HealthDegraded, Instances: []fsm.InstanceNote{{Node: "n2", Status: status}}})
+		if got := repairsOn("n1", Plan(f.f.State(), f.observe())); slices.Contains(got, fsm.RepairRetire) != (status == fsm.HealthHealthy) {
+			t.Errorf("while the other replica is %s, the repairs are %v", status, got)
+		}
+	}
+}
+
 // failRepairs reports more than manyAttempts failures of a node's pending repairs.
 func (f *fleet) failRepairs(node, message string) {
 	for range manyAttempts + 1 {
