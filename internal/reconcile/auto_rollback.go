@@ -38,23 +38,35 @@ type window struct {
 	unhealthy streak[string]  // consecutive unhealthy reports, by node
 	retrying  map[string]bool // nodes whose container has failed a health check with retries left, and has not recovered
 	loggedAt  map[string]time.Time
-	runs      map[string]Restarts // the container's last run, by node
-	crashes   streak[string]      // restarts by the engine after an error, by node
+	crashes   map[string]*crashes // by node
 }
 
-// noteCrashes counts the crashes since a node's previous report, and returns their total. Those before its first report do not count.
+// crashes counts how often a container has exited with an error since it was first reported.
+type crashes struct {
+	count    int
+	restarts Restarts
+	exited   fsm.ContainerRun // the last run whose exit is counted
+}
+
+// noteCrashes updates and returns a node's number of crashes. The engine restarts a container only a few times, and not at all if it
+// needs a lease. The node then reports the exit, and the leader orders a repair.
 func (x *window) noteCrashes(node string, c *inventory.Container) int {
 	if c == nil {
-		return x.crashes[node]
+		return 0
 	}
-	last, known := x.runs[node]
-	next, restarts := last.observe(c)
-	if x.runs[node] = next; known && !strings.HasSuffix(c.LastExit, "exited with code 0") { // many workers exit after a number of jobs
-		for range min(restarts, windowCrashes) {
-			x.crashes.bad(node)
-		}
+	seen := x.crashes[node]
+	if seen == nil {
+		seen = &crashes{restarts: Restarts{c.Restarts, runOf(c)}}
+		x.crashes[node] = seen
 	}
-	return x.crashes[node]
+	next, byEngine := seen.restarts.observe(c)
+	seen.restarts, seen.count = next, seen.count+byEngine
+	// Docker's own stop ends a process with 137 or 143.
+	failed := !slices.ContainsFunc([]string{" 0", " 137", " 143"}, func(code string) bool { return strings.HasSuffix(c.LastExit, code) })
+	if c.State == "exited" && failed && runOf(c) != seen.exited {
+		seen.exited, seen.count = runOf(c), seen.count+1
+	}
+	return seen.count
 }
 
 // note opens the rollback window of a deployment that became active. If the deployment was already active before this
@@ -72,7 +84,7 @@ func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first boo
 	if t.of == nil {
 		t.of = map[string]*window{}
 	}
-	t.of[d.ID] = &window{since: now, retrying: map[string]bool{}, loggedAt: map[string]time.Time{}, runs: map[string]Restarts{},
+	t.of[d.ID] = &window{since: now, retrying: map[string]bool{}, loggedAt: map[string]time.Time{}, crashes: map[string]*crashes{},
 		over: first && s.LogTime-d.FinishedAt > fsm.Time(length)}
 }
 
@@ -116,10 +128,12 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 		}
 		x.over = x.over || now.Sub(x.since) > rollbackWindow(s, d).Std()+x.extension(d.Spec.Health)
 		x.over = x.over || s.LeaseLapsed(d.Project, d.FinishedAt, fsm.TimeOf(now)) // the failures that follow are not the deployment's
+		if disturbed(s, d) {
+			clear(x.crashes)
+		}
 		if stoppedOnPurpose(s, d) {
 			clear(x.unhealthy)
 			clear(x.retrying)
-			clear(x.runs)
 		} else if reason := x.round(id, now, inventories); reason != "" && !x.over {
 			out[id] = reason
 		}
@@ -133,6 +147,13 @@ func (x *window) extension(h fsm.Health) time.Duration {
 		return 0
 	}
 	return min(fsm.Millis(h.Retries)*(h.Interval+h.Timeout), fsm.Longest).Std() + pollTimeout
+}
+
+// disturbed reports whether d may crash because a service of its project is stopped on purpose, or another that runs a database is down.
+func disturbed(s *fsm.State, d *fsm.Deployment) bool {
+	return slices.ContainsFunc(s.ActiveWorkloads(s.Project(d.Project)), func(w *fsm.Deployment) bool {
+		return stoppedOnPurpose(s, w) || w.ID != d.ID && w.RunsDatabase() && (w.Stopped || !w.Health.Status.Serving())
+	})
 }
 
 // stoppedOnPurpose reports whether d's container may be down because another deployment needs its volumes, or because it has yet

@@ -96,24 +96,42 @@ func TestUnhealthyInItsWindowRollsBack(t *testing.T) {
 	})
 }
 
-func TestCrashesBetweenReportsRollBack(t *testing.T) {
-	for exit, want := range map[string]int{"container exited with code 1": 1, "container exited with code 0": 0} {
-		inWindow(t, func(s *stage) {
-			d := s.deployment("d2")
-			for restarts := 3; restarts <= 5; restarts++ { // three were before it went live
-				if back := s.automatic(); len(back) > 0 {
-					t.Fatalf("it is rolled back after %d crashes", restarts-4)
-				}
-				s.set(func() {
-					s.says.holdings = map[string][]inventory.Holding{d.Instances[0].Node: {{Project: "blog", Deployment: d.ID, Release: true, Current: true, Webroot: true, Server: true,
-						Container: &inventory.Container{ID: "c1", State: "running", Health: fsm.HealthHealthy, AsSpec: true, Restarts: restarts, LastExit: exit}}}}
-				})
-				pass(5 * time.Second)
+func TestTwoCrashesRollBack(t *testing.T) {
+	running := func(restarts int, started fsm.Time) inventory.Container {
+		return inventory.Container{ID: "c1", State: "running", Health: fsm.HealthHealthy, Restarts: restarts, StartedAt: started}
+	}
+	exited := func(code string, started fsm.Time) inventory.Container {
+		return inventory.Container{ID: "c1", State: "exited", Health: fsm.HealthUnhealthy, LastExit: "container exited with code " + code, StartedAt: started}
+	}
+	for name, c := range map[string]struct {
+		reports []inventory.Container
+		want    bool
+	}{
+		"restarted by Docker": {[]inventory.Container{running(1, 1), running(2, 2), running(2, 2), running(3, 3)}, true},
+		"before it went live": {[]inventory.Container{running(2, 1), running(3, 2)}, false},
+		"repaired":            {[]inventory.Container{running(0, 1), exited("1", 1), running(0, 2), exited("1", 2)}, true},
+		"finished":            {[]inventory.Container{running(0, 1), exited("0", 1), running(0, 2), exited("0", 2)}, false},
+		"stopped by Docker":   {[]inventory.Container{running(0, 1), exited("143", 1), running(0, 2), exited("137", 2)}, false},
+	} {
+		x := &window{crashes: map[string]*crashes{}, loggedAt: map[string]time.Time{}}
+		for i, report := range c.reports {
+			reports := map[string]inventory.Report{"n1": {Holdings: []inventory.Holding{{Deployment: "d", Server: report.State == "running", Container: &report}}}}
+			if reason := x.round("d", time.Unix(int64(i), 0), reports); (reason != "") != (c.want && i == len(c.reports)-1) {
+				t.Errorf("%s: after report %d, the reason is %q", name, i, reason)
 			}
-			if back := s.automatic(); len(back) != want {
-				t.Errorf("after the %s twice, the rollbacks are %+v", exit, back)
-			}
-		})
+		}
+	}
+}
+
+func TestCrashesDoNotCountWhileTheDatabaseIsDown(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 1)
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1"))
+	if disturbed(r.State(), r.Workload("web")) {
+		t.Error("crashes do not count in a healthy project")
+	}
+	r.ReplaceDatabase(fsmtest.PostgresServices(fsm.PostgresArchived, "2", "2"))
+	if !disturbed(r.State(), r.Workload("web")) {
+		t.Error("crashes count while the database is being replaced")
 	}
 }
 
