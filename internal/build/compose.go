@@ -98,9 +98,10 @@ func (a application) check(ctx context.Context, variables map[string]string) err
 func (a application) declare(ctx context.Context, variables map[string]string, secrets agent.Secrets,
 	put func(context.Context, io.Reader) (fsm.Held, error)) (out agent.Declaration, err error) {
 	state := a.state()
-	app, tree, err := a.load(ctx, compose.Options{Variables: variables, URL: PublicURL(state, a.d, a.spec), Volumes: volumeNames(state, a.d.Project),
+	options := compose.Options{Variables: variables, URL: PublicURL(state, a.d, a.spec), Volumes: volumeNames(state, a.d.Project),
 		Level: state.Level(), UnusedHostnames: unusedHostnames(state, a.d.Project),
-		Existing: func(service string) compose.Existing { return a.existing(state, service) }})
+		Existing: func(service string) compose.Existing { return a.existing(state, service) }}
+	app, tree, err := a.load(ctx, options)
 	if err != nil {
 		return out, err
 	}
@@ -113,7 +114,7 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	if err := a.checkGenerated(state, app); err != nil {
 		return out, err
 	}
-	if err := a.checkLostInputs(ctx, state, app, variables, secrets); err != nil {
+	if err := a.checkLostInputs(ctx, state, app, options, secrets); err != nil {
 		return out, err
 	}
 	out = agent.Declaration{Files: app.Files, Hosts: app.Hosts(), Notes: app.Notes, Warnings: append(compose.UnusedSettings(a.spec), app.Warnings...)}

@@ -20,8 +20,8 @@ import (
 // The .env file and compose.override.yaml are often ignored by git, so another checkout lacks them or has its own.
 
 // checkLostInputs adds a warning to app for each such file that the live deployment has, and this one lacks. It returns an error if the
-// loss of .env may be what changes a database, except in a rollback, whose source cannot be corrected.
-func (a application) checkLostInputs(ctx context.Context, state *fsm.State, app *compose.App, variables map[string]string, secrets agent.Secrets) error {
+// loss of .env changes a database, except in a rollback, whose source cannot be corrected.
+func (a application) checkLostInputs(ctx context.Context, state *fsm.State, app *compose.App, options compose.Options, secrets agent.Secrets) error {
 	live := state.ActiveOf(state.Project(a.d.Project))
 	if live == nil || a.d.Preview || fsm.IsPreviewName(a.d.Project) {
 		return nil
@@ -34,22 +34,17 @@ func (a application) checkLostInputs(ctx context.Context, state *fsm.State, app 
 	if cause == "" {
 		return nil
 	}
-	lost, err := lostVariables(ctx, live, app, variables, secrets)
+	lost, err := lostVariables(ctx, live, app, options.Variables, secrets)
 	if err != nil || len(lost) == 0 {
 		return err
 	}
-	problem := fmt.Sprintf("%s, from which deployment #%d took %s", cause, live.Number, errs.ClipTo(strings.Join(lost, ", "), 300))
-	for _, s := range app.Services {
-		w := state.Workload(live, s.Name)
-		if a.d.Reverts != "" || w == nil || !w.RunsDatabase() || !w.HasVolumes() && !w.HasUnmanagedData() {
-			continue
-		}
-		if changed, err := changesDatabase(ctx, w, s, secrets); err != nil {
-			return err
-		} else if changed {
-			return errs.New(errs.Conflict, "%s, and the settings of the database %s would change", problem, s.Name).
-				WithHint("deploy with the live file, or store its variables with kontiki env set. If the database already accepts the new values, %s", fix)
-		}
+	problem := fmt.Sprintf("%s, from which deployment #%d took %s", cause, live.Number, errs.ClipTo(strings.Join(slices.Sorted(maps.Keys(lost)), ", "), 300))
+	maps.Copy(lost, options.Variables)
+	maps.Copy(lost, app.Generated)
+	options.Variables = lost
+	if name := a.changedDatabase(ctx, state, app, options); name != "" && a.d.Reverts == "" {
+		return errs.New(errs.Conflict, "%s, and the settings of the database %s would change", problem, name).
+			WithHint("deploy with the live file, or store its variables with kontiki env set. If the database already accepts the new values, %s", fix)
 	}
 	app.Warnings = append(app.Warnings, problem+"; to keep those values, store them with kontiki env set")
 	return nil
@@ -71,7 +66,7 @@ func (a application) envFileChange(state *fsm.State, live *fsm.Deployment, app *
 	switch {
 	case !app.HasEnvFile:
 		return "the source has no " + app.EnvFile, "add an empty " + app.EnvFile
-	case state.Promotes(a.d):
+	case state.Promotes(a.d) && (a.d.Source.Type != fsm.SourceGit || live.Source.Type != fsm.SourceGit):
 		return "the preview has its own " + app.EnvFile + " instead of the live one", "deploy the preview's folder"
 	case a.d.Source.Type == fsm.SourceGit && live.Source.Type == fsm.SourceUpload && a.d.Rebuilds == "":
 		return "the repository has its own " + app.EnvFile + " instead of the live one", "store those with kontiki env set"
@@ -79,8 +74,8 @@ func (a application) envFileChange(state *fsm.State, live *fsm.Deployment, app *
 	return "", ""
 }
 
-// lostVariables returns the sorted names that app refers to, and whose values from the live deployment's .env no longer apply.
-func lostVariables(ctx context.Context, live *fsm.Deployment, app *compose.App, variables map[string]string, secrets agent.Secrets) ([]string, error) {
+// lostVariables returns the variables of the live deployment's .env that app refers to, and whose values no longer apply.
+func lostVariables(ctx context.Context, live *fsm.Deployment, app *compose.App, variables map[string]string, secrets agent.Secrets) (map[string]string, error) {
 	sent, inSource := compose.FileVariable(app.EnvFile), compose.SourceFileVariable(app.EnvFile)
 	files := maps.Clone(live.Spec.Env)
 	foreign := deploy.HasPromotedSource(live) && live.Source.Type == fsm.SourceUpload // the file of another project, which was not read
@@ -101,24 +96,33 @@ func lostVariables(ctx context.Context, live *fsm.Deployment, app *compose.App, 
 	if app.HasEnvFile {
 		now = parse(cmp.Or(app.SecretFiles[app.EnvFile], variables[inSource], variables[sent]))
 	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(was)), func(name string) bool {
+	maps.DeleteFunc(was, func(name, old string) bool {
 		_, stored := variables[name]
 		value, kept := now[name]
-		return stored || kept && value == was[name] || app.Referenced != nil && !app.Referenced[name]
-	}), nil
+		return stored || kept && value == old || app.Referenced != nil && !app.Referenced[name]
+	})
+	return was, nil
 }
 
-// changesDatabase reports whether s has another image, command or mount than the live workload w, or another value for one of its variables.
-func changesDatabase(ctx context.Context, w *fsm.Deployment, s compose.Service, secrets agent.Secrets) (bool, error) {
-	env, err := secrets.Env(ctx, w.OwnEnv())
+// changedDatabase returns a service of app whose live database has data, and that would have other variables, or another image, command
+// or mount, if the source were loaded with the options. It returns "" if there is none.
+func (a application) changedDatabase(ctx context.Context, state *fsm.State, app *compose.App, options compose.Options) string {
+	other, tree, err := a.load(ctx, options)
 	if err != nil {
-		return false, fmt.Errorf("failed to decrypt the variables of %s: %w", w.DisplayName(), err)
+		return "" // the source no longer accepts those values
 	}
-	maps.DeleteFunc(env, func(name, value string) bool { return s.Env[name] == value })
-	unmanaged := func(c fsm.Container) []fsm.Mount {
-		return slices.DeleteFunc(append([]fsm.Mount{}, c.Options().Mounts...), func(m fsm.Mount) bool { return m.Type != fsm.MountHost && m.Type != fsm.MountDriver })
+	defer tree.Close()
+	for _, s := range app.Services {
+		w := state.Workload(state.ActiveOf(state.Project(a.d.Project)), s.Name)
+		i := slices.IndexFunc(other.Services, func(o compose.Service) bool { return o.Name == s.Name })
+		if i < 0 || w == nil || !w.RunsDatabase() || !w.HasVolumes() && !w.HasUnmanagedData() {
+			continue
+		}
+		o := other.Services[i]
+		if !maps.Equal(s.Env, o.Env) || !reflect.DeepEqual(s.Image, o.Image) || !slices.Equal(s.Spec.Container.Command, o.Spec.Container.Command) ||
+			!reflect.DeepEqual(s.Spec.Container.Options().Mounts, o.Spec.Container.Options().Mounts) {
+			return s.Name
+		}
 	}
-	before, after := w.Spec.Container, s.Spec.Container
-	image := w.Source.Image != nil && s.Image != nil && w.Source.Image.Reference != s.Image.Reference
-	return len(env) > 0 || image || !slices.Equal(before.Command, after.Command) || !reflect.DeepEqual(unmanaged(before), unmanaged(after)), nil
+	return ""
 }

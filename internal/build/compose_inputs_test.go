@@ -25,6 +25,7 @@ func TestADeploymentFromAnotherCheckoutNoticesItsMissingFiles(t *testing.T) {
 		"promoted":         {before: map[string]string{".env": "NAME=shop\nTHEME=dark"}, after: map[string]string{".env": "NAME=dev\nTHEME=dark"}, promoted: true, refused: true, message: "live one, from which deployment #1 took NAME, and"},
 		"promoted alike":   {before: map[string]string{".env": "NAME=shop"}, after: map[string]string{".env": "NAME=shop\nTHEME=dark"}, promoted: true},
 		"pushed":           {before: map[string]string{".env": "NAME=shop"}, after: map[string]string{".env": "NAME=dev"}, pushed: true, refused: true, message: "the repository has its own"},
+		"with an update":   {before: map[string]string{".env": "THEME=dark"}, after: map[string]string{"compose.yaml": strings.ReplaceAll(file, "11.4", "11.8")}, message: "took THEME; to keep"},
 		"stored since":     {before: map[string]string{".env": "NAME=shop"}, variables: map[string]string{"NAME": "shop"}},
 		"emptied":          {before: map[string]string{".env": "NAME=shop"}, after: map[string]string{".env": ""}},
 		"override":         {before: map[string]string{"compose.override.yaml": "services: {web: {init: true}}"}, message: "also used compose.override.yaml"},
