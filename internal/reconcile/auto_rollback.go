@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -48,11 +49,11 @@ type crashes struct {
 	exited   fsm.ContainerRun // the last run whose exit is counted
 }
 
-// noteCrashes updates and returns a node's number of crashes. The engine restarts a container only a few times, and not at all if it
+// noteCrashes updates a node's number of crashes. The engine restarts a container only a few times, and not at all if it
 // needs a lease. The node then reports the exit, and the leader orders a repair.
-func (x *window) noteCrashes(node string, c *inventory.Container) int {
+func (x *window) noteCrashes(node string, c *inventory.Container) {
 	if c == nil {
-		return 0
+		return
 	}
 	seen := x.crashes[node]
 	if seen == nil {
@@ -66,7 +67,19 @@ func (x *window) noteCrashes(node string, c *inventory.Container) int {
 	if c.State == "exited" && failed && runOf(c) != seen.exited {
 		seen.exited, seen.count = runOf(c), seen.count+1
 	}
-	return seen.count
+}
+
+// crashLoop returns the reason for a rollback if a container has crashed too often, or "". It forgets the crashes if they are excused,
+// which it asks only if there are any.
+func (x *window) crashLoop(excused func() bool) string {
+	for _, node := range slices.Sorted(maps.Keys(x.crashes)) {
+		if seen := x.crashes[node]; seen.count > 0 && excused() {
+			seen.count = 0
+		} else if seen.count >= windowCrashes {
+			return fmt.Sprintf("the deployment crashed repeatedly on node %s within its rollback window", node)
+		}
+	}
+	return ""
 }
 
 // note opens the rollback window of a deployment that became active. If the deployment was already active before this
@@ -128,13 +141,14 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 		}
 		x.over = x.over || now.Sub(x.since) > rollbackWindow(s, d).Std()+x.extension(d.Spec.Health)
 		x.over = x.over || s.LeaseLapsed(d.Project, d.FinishedAt, fsm.TimeOf(now)) // the failures that follow are not the deployment's
-		if disturbed(s, d) {
-			clear(x.crashes)
+		if x.over {
+			continue
 		}
 		if stoppedOnPurpose(s, d) {
 			clear(x.unhealthy)
 			clear(x.retrying)
-		} else if reason := x.round(id, now, inventories); reason != "" && !x.over {
+			clear(x.crashes)
+		} else if reason := cmp.Or(x.round(id, now, inventories), x.crashLoop(func() bool { return disturbed(s, d) })); reason != "" {
 			out[id] = reason
 		}
 	}
@@ -195,9 +209,7 @@ func (x *window) round(id string, now time.Time, inventories map[string]inventor
 				x.unhealthy.bad(node)
 				x.loggedAt[node] = now
 			}
-			if x.noteCrashes(node, h.Container) >= windowCrashes && reason == "" {
-				reason = fmt.Sprintf("the deployment crashed repeatedly on node %s within its rollback window", node)
-			}
+			x.noteCrashes(node, h.Container)
 			if x.unhealthy[node] >= unhealthyRounds && reason == "" {
 				reason = fmt.Sprintf("the deployment stopped or became unhealthy on node %s within its rollback window", node)
 			}

@@ -108,6 +108,7 @@ func TestTwoCrashesRollBack(t *testing.T) {
 		want    bool
 	}{
 		"restarted by Docker": {[]inventory.Container{running(1, 1), running(2, 2), running(2, 2), running(3, 3)}, true},
+		"database is down":    {[]inventory.Container{running(0, 1), running(2, 3)}, false},
 		"before it went live": {[]inventory.Container{running(2, 1), running(3, 2)}, false},
 		"repaired":            {[]inventory.Container{running(0, 1), exited("1", 1), running(0, 2), exited("1", 2)}, true},
 		"finished":            {[]inventory.Container{running(0, 1), exited("0", 1), running(0, 2), exited("0", 2)}, false},
@@ -116,7 +117,7 @@ func TestTwoCrashesRollBack(t *testing.T) {
 		x := &window{crashes: map[string]*crashes{}, loggedAt: map[string]time.Time{}}
 		for i, report := range c.reports {
 			reports := map[string]inventory.Report{"n1": {Holdings: []inventory.Holding{{Deployment: "d", Server: report.State == "running", Container: &report}}}}
-			if reason := x.round("d", time.Unix(int64(i), 0), reports); (reason != "") != (c.want && i == len(c.reports)-1) {
+			if reason := x.round("d", time.Unix(int64(i), 0), reports) + x.crashLoop(func() bool { return name == "database is down" }); (reason != "") != (c.want && i == len(c.reports)-1) {
 				t.Errorf("%s: after report %d, the reason is %q", name, i, reason)
 			}
 		}
