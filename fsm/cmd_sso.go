@@ -155,7 +155,7 @@ func (t *tx) putSSOUser(u User, id SSOIdentity) *User {
 	changed := len(u.Grants) > 0 && (len(grants) == 0 || !u.stillHasGrants(grants))
 	u.Grants, u.SSO = grants, &id
 	if put(t, tableUsers, &u, &u.Indexes); changed {
-		t.expireIssued(u.Name)
+		t.expireIssued()
 	}
 	return &u
 }

@@ -95,7 +95,7 @@ func applyUserPut(t *tx, _ Command, b UserPut) (any, error) {
 		return nil, t.lastAdmin(b.Name)
 	}
 	put(t, tableUsers, &u, &u.Indexes)
-	t.expireIssued(u.Name)
+	t.expireIssued()
 	return nil, nil
 }
 
@@ -143,7 +143,7 @@ func applyUserRemove(t *tx, _ Command, b UserRemove) (any, error) {
 		}
 	}
 	drop(t, tableUsers, u.Name, u)
-	t.expireIssued(u.Name)
+	t.expireIssued()
 	return nil, nil
 }
 

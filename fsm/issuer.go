@@ -41,19 +41,18 @@ func (s *State) administers(i *Issuer, grants []Grant) bool {
 	return !slices.ContainsFunc(grants, func(g Grant) bool { return len(g.Projects) == 0 && lacks("") || slices.ContainsFunc(g.Projects, lacks) })
 }
 
-// expireIssued expires the join tokens and invitations that the user no longer administers. They would otherwise be valid again
-// once the user regains a role, or a new user gets the name.
-func (t *tx) expireIssued(user string) {
+// expireIssued expires the join tokens and invitations that their issuers no longer administer. They would otherwise be valid again
+// once the issuer gains a role, the invited user loses one, or a new user gets the issuer's name.
+func (t *tx) expireIssued() {
 	s := t.state()
-	ended := func(i *Issuer, grants []Grant) bool { return i != nil && i.User == user && !s.administers(i, grants) }
 	for _, j := range collect(s.JoinTokens()) {
-		if c := *j; j.UsedBy == "" && j.ExpiresAt >= t.now && ended(j.Issuer, []Grant{{Role: Admin}}) {
+		if c := *j; j.UsedBy == "" && j.ExpiresAt >= t.now && !s.administers(j.Issuer, []Grant{{Role: Admin}}) {
 			c.ExpiresAt = t.now - 1
 			put(t, tableJoinTokens, &c, &c.Indexes)
 		}
 	}
 	for _, u := range collect(s.Users()) {
-		if c := *u; u.InviteUntil > t.now && ended(u.InvitedBy, u.Grants) {
+		if c := *u; u.InviteUntil > t.now && !s.administers(u.InvitedBy, u.Grants) {
 			c.InviteUntil = t.now
 			put(t, tableUsers, &c, &c.Indexes)
 		}

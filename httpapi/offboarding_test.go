@@ -24,10 +24,13 @@ func TestAnInvitationEndsWithItsCreatorsRights(t *testing.T) {
 		t.Fatal(err)
 	}
 	valid := func() bool { return g.State().UserByInvite(hashOf(keyOf(t, invited)), fsm.Now()) != nil }
-	for _, role := range []fsm.Grant{in(fsm.Admin), in(fsm.Admin, "shop")} {
-		if _, err := root.SetUser(t.Context(), "bob", api.UserSet{Grants: []fsm.Grant{role}}); err != nil || valid() != (role.Projects != nil) {
-			t.Errorf("with the role %+v, the link is valid: %t, %v", role, valid(), err)
+	for i, role := range []fsm.Grant{in(fsm.Admin, "shop"), in(fsm.Admin), in(fsm.Admin, "shop")} {
+		if _, err := root.SetUser(t.Context(), "bob", api.UserSet{Grants: []fsm.Grant{role}}); err != nil || valid() != (i == 0) {
+			t.Errorf("after change %d, to the role %+v, the link is valid: %t, %v", i+1, role, valid(), err)
 		}
+	}
+	if invited, err = ann.InviteUser(t.Context(), "bob"); err != nil || !valid() {
+		t.Fatalf("a new link is not valid: %v", err)
 	}
 	g.must(t, fsm.TokenRevoke{ID: g.State().User("bob").InvitedBy.Token})
 	wantCode(t, root.SetPassword(t.Context(), api.PasswordSet{Name: "bob", Key: keyOf(t, invited), Password: herPassword}), errs.Unauthorized)
