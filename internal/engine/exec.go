@@ -34,7 +34,7 @@ type Exec interface {
 }
 
 // Process is a running command. Its input is written with Write. Close ends the command unless it has exited, and must
-// always be called.
+// always be called. Only CloseWrite ends the input of a command that still runs.
 type Process interface {
 	io.WriteCloser
 	// CloseWrite ends the command's input.

@@ -122,19 +122,14 @@ func (in *input) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-type halfCloser interface {
-	io.Writer
-	CloseWrite() error
-}
-
-// feed copies the client's input to w in the background, and closes the returned channel afterwards.
-func (x *session) feed(ctx context.Context, w halfCloser) <-chan struct{} {
+// feed copies the client's input to w in the background, calls end if it was complete, and closes the returned channel afterwards.
+func (x *session) feed(ctx context.Context, w io.Writer, end func() error) <-chan struct{} {
 	done := make(chan struct{})
 	x.wg.Go(func() {
 		defer close(done)
 		// Ignore a failed copy, because a command may exit without reading its input.
 		if _, err := io.Copy(w, &input{session: x, ctx: ctx}); err == nil {
-			_ = w.CloseWrite()
+			_ = end()
 		}
 	})
 	return done
@@ -209,6 +204,9 @@ func (x *session) startProcess(ctx context.Context, c api.ExecCommand) (engine.P
 	return x.cfg.Engine.StartRun(ctx, x.Workload, env, c)
 }
 
+// inputEnded is the type of a message that a session queues for itself, behind the client's control messages.
+const inputEnded = "input_ended"
+
 func (x *session) command(ctx context.Context, c api.ExecCommand) (int, error) {
 	p, err := x.startProcess(ctx, c)
 	if err != nil {
@@ -225,7 +223,14 @@ func (x *session) command(ctx context.Context, c api.ExecCommand) (int, error) {
 		return 0, err
 	}
 	if c.Stdin {
-		x.feed(ctx, p)
+		// The input ends only after the earlier signals. Ctrl-C also ends a pipeline's producer, whose partial output must not look complete.
+		x.feed(ctx, p, func() error {
+			select {
+			case x.control <- api.ExecMessage{Type: inputEnded}:
+			case <-ctx.Done():
+			}
+			return nil
+		})
 	}
 	waiting, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -239,6 +244,8 @@ func (x *session) command(ctx context.Context, c api.ExecCommand) (int, error) {
 					if err := signal(ctx, p, m.Signal); err != nil {
 						fail(err)
 					}
+				} else if m.Type == inputEnded && waiting.Err() == nil {
+					x.wg.Go(func() { _ = p.CloseWrite() }) // a terminal's may block; it fails if the command has exited
 				}
 			case <-ctx.Done():
 				return
@@ -271,7 +278,7 @@ func (x *session) forward(ctx context.Context) error {
 	if err := x.started(); err != nil {
 		return err
 	}
-	sent := x.feed(ctx, conn)
+	sent := x.feed(ctx, conn, conn.CloseWrite)
 	if _, err := io.Copy(x.conn.Writer(api.ExecStdout), conn); err != nil {
 		return errs.New(errs.Unavailable, "the connection to port %d was lost: %w", x.Port, err)
 	}

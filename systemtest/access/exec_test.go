@@ -126,6 +126,23 @@ func TestExecRunForwardAndCopy(t *testing.T) {
 	t.Run("a signal overtakes unread input", func(t *testing.T) {
 		sendSignal(t, u.Launch(t, rand.Reader, "exec shop -i -- /app sleep").Prints(t, "asleep"), syscall.SIGTERM).Exits(t, 143, "")
 	})
+	t.Run("an interrupted input does not look complete", func(t *testing.T) {
+		for _, signal := range []syscall.Signal{syscall.SIGHUP, syscall.SIGINT} {
+			r, w, err := os.Pipe()
+			if err != nil {
+				t.Fatal(err)
+			}
+			command := "commit /partial-" + d.ID
+			p := u.Launch(t, r, "exec shop -i -- /app "+command).Prints(t, "reading")
+			sendSignal(t, p, signal)
+			if err := errors.Join(r.Close(), w.Close()); err != nil { // the signal ends the producer too
+				t.Fatal(err)
+			}
+			p.Exits(t, 130, "")
+			awaitGone(t, command)
+			check(t, 1, "no such file", "exec shop -- /app cat /partial-"+d.ID)
+		}
+	})
 	t.Run("port-forward", func(t *testing.T) {
 		for _, address := range []string{":9000", "127.0.0.1:9001"} {
 			u.Launch(t, nil, "exec shop -- /app echo "+address).Prints(t, "listening")

@@ -70,7 +70,7 @@ To set up scheduled backups, see kontiki backup key --help.`,
 	c.Flags().BoolVar(&b.incomplete, "allow-incomplete", false, "write the backup even if some volumes or deployment content cannot be read")
 	c.Flags().BoolVar(&b.yes, "yes", false, "overwrite an existing file without confirmation")
 	c.AddCommand(newBackupVerify(a, verify), newBackupKey(a), newBackupNow(a), newBackupList(a), newBackupForget(a))
-	return c
+	return a.CleansUp(c)
 }
 
 func (b *backupCmd) run(ctx context.Context, file string) error {

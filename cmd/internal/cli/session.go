@@ -4,17 +4,20 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"maps"
 	"os"
 	"os/signal"
 	"slices"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"golang.org/x/term"
 
 	"kontiki/api"
 	"kontiki/client"
+	"kontiki/internal/base/iofunc"
 )
 
 // RunSession connects a command in a container to the standard streams, the terminal and signals. Its error has the command's exit code.
@@ -36,7 +39,7 @@ func (a *App) RunSession(parent context.Context, command api.ExecCommand, start 
 	if keyboard != nil {
 		s.Stdin = RawInput(keyboard)
 	} else if command.Stdin {
-		s.Stdin = a.In
+		s.Stdin = a.pipedInput()
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
 	defer cancel()
@@ -63,6 +66,28 @@ func (a *App) RunSession(parent context.Context, command api.ExecCommand, start 
 		return CommandExit(ExitInterrupted)
 	}
 	return err
+}
+
+// signalDelay is how long a signal may take to be forwarded after the end of the input that it has caused.
+const signalDelay = 100 * time.Millisecond
+
+// pipedInput returns standard input, and delays the end of a pipe. Ctrl-C interrupts a pipeline's producer too, and the command
+// must receive the signal before it takes the partial input for complete.
+func (a *App) pipedInput() io.Reader {
+	f, ok := a.In.(*os.File)
+	if !ok {
+		return a.In
+	}
+	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+		return f
+	}
+	return iofunc.Reader(func(b []byte) (int, error) {
+		n, err := f.Read(b)
+		if err == io.EOF {
+			time.Sleep(signalDelay)
+		}
+		return n, err
+	})
 }
 
 // forwardSignals sends the names of the signals that the process receives to the returned channel, until ctx is done.

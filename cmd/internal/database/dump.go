@@ -35,7 +35,7 @@ an RDB file for Redis. With --output, the file is created only once the dump is 
 	c.Flags().StringVarP(&d.output, "output", "o", "-", "write to this `file`; - is standard output")
 	c.Flags().BoolVar(&d.yes, "yes", false, "overwrite the file without asking")
 	d.addFlags(c)
-	return c
+	return a.CleansUp(c)
 }
 
 func (d *dumpCmd) run(ctx context.Context, c *client.Client, args []string) error {

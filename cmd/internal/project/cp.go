@@ -35,7 +35,7 @@ are skipped. Files outside volumes are lost when the container is replaced.`,
   kontiki cp ./fixtures shop/web:/app`,
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0], args[1]) }}
 	addTargetFlags(c, &p.target)
-	return c
+	return a.CleansUp(c)
 }
 
 // containerPath is an argument of the form project[/service]:path.

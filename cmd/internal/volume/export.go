@@ -48,7 +48,7 @@ the containers that use the volume. With --backup, it reads a backup file on thi
 	v.key.Add(c)
 	c.Flags().BoolVar(&v.sparse, "sparse", false, "store sparse files efficiently, like tar --sparse; not supported by BusyBox tar")
 	c.Flags().BoolVar(&v.yes, "yes", false, "overwrite the file without asking")
-	return c
+	return a.CleansUp(c)
 }
 
 func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error {

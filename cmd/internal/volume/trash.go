@@ -55,6 +55,7 @@ or pass --keep-variables.`,
 	}
 	export := command(&cobra.Command{Use: "export <id>", Short: "Download a trash entry as a tar archive", Args: cobra.ExactArgs(1),
 		Example: "  kontiki volume trash export 3f9a1c07b2e4 -o data.tar"}, t.export)
+	a.CleansUp(export)
 	export.Flags().StringVarP(&t.output, "output", "o", "-", "write to this `file`; - is standard output")
 	export.Flags().BoolVar(&t.yes, "yes", false, "overwrite the file without asking")
 	return cli.Group("trash", "List, restore and purge deleted volumes", nil, list, restore, export, purge)

@@ -171,9 +171,9 @@ func (a *attachment) CloseWrite() error {
 	return a.conn.CloseWrite()
 }
 
-// copyOutput copies the output until it ends or ctx is done.
+// copyOutput copies the output until it ends or ctx is done. It leaves the connection open: the engine reports a closed one to the
+// process as the end of its input, which would make a truncated input look complete.
 func (a *attachment) copyOutput(ctx context.Context, stdout, stderr io.Writer, running func(context.Context) bool) (err error) {
-	defer context.AfterFunc(ctx, a.conn.Close)() // a hijacked connection ignores the context
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
 	output := readAhead(reading, a.conn.Reader, running)
@@ -248,7 +248,7 @@ func (p *execProcess) Signal(ctx context.Context, name string) error {
 
 // Close implements engine.Process. The engine leaves a command running when its connection is closed.
 func (p *execProcess) Close() error {
-	p.conn.Close()
+	defer p.conn.Close() // last; see copyOutput
 	ctx, cancel := context.WithTimeout(context.Background(), p.e.Limits.Image)
 	defer cancel()
 	return p.signal(ctx, "terminate")

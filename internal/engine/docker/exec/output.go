@@ -21,21 +21,24 @@ const (
 // outputReader reads a process's output ahead of a slow consumer. Two seconds after a process has exited, the engine
 // silently discards the output that is still in its pipes, so by then all of it must have been read.
 type outputReader struct {
+	ctx    context.Context
 	chunks chan []byte
 	taken  chan struct{}
 	rest   []byte
 	err    error // set before chunks is closed
 }
 
-// readAhead reads r until it ends or ctx is done. running reports whether the process is known to be running.
+// readAhead reads r until it ends. Once ctx is done, it discards the rest, so that the process can still exit. running reports
+// whether the process is known to be running.
 func readAhead(ctx context.Context, r io.Reader, running func(context.Context) bool) io.Reader {
-	o := &outputReader{chunks: make(chan []byte, exitedChunks), taken: make(chan struct{}, 1)}
+	o := &outputReader{ctx: ctx, chunks: make(chan []byte, exitedChunks), taken: make(chan struct{}, 1)}
 	go func() {
-		defer close(o.chunks)
 		// The engine resets the connection, after all output, if a process exits without reading its input.
 		if o.err = o.fill(ctx, r, running); errors.Is(o.err, syscall.ECONNRESET) {
 			o.err = io.EOF
 		}
+		close(o.chunks)
+		_, _ = io.Copy(io.Discard, r) // ends when the connection is closed
 	}()
 	return o
 }
@@ -72,7 +75,12 @@ func (o *outputReader) fill(ctx context.Context, r io.Reader, running func(conte
 // Read implements io.Reader.
 func (o *outputReader) Read(b []byte) (int, error) {
 	if len(o.rest) == 0 {
-		if o.rest = <-o.chunks; o.rest == nil {
+		select {
+		case o.rest = <-o.chunks:
+		case <-o.ctx.Done():
+			return 0, o.ctx.Err()
+		}
+		if o.rest == nil {
 			return 0, o.err
 		}
 		select {

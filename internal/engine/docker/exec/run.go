@@ -97,7 +97,7 @@ func (p *runProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (int, e
 // Close implements engine.Process.
 func (p *runProcess) Close() error {
 	defer p.release()
-	p.detach()
+	defer p.detach() // last; see copyOutput
 	ctx, cancel := context.WithTimeout(context.Background(), p.e.Limits.Image)
 	defer cancel()
 	return p.e.apps.RemoveOneOff(ctx, daemon.Part{Role: daemon.RoleRun, Project: p.d.Project, Deployment: p.d.ID}, p.d.ID, p.id, runGrace)
