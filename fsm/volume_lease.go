@@ -178,7 +178,7 @@ func applyLeaseRenew(t *tx, _ Command, b LeaseRenew) (any, error) {
 		return nil, errs.New(errs.StaleReport, "outdated request: the failover lease of node %q has changed", b.Node)
 	}
 	if t.has(feature.Uptime) {
-		l.Uptime = t.state().Uptime()
+		l.Uptime, l.LapsedAt = t.state().Uptime(), min(l.LapsedAt, t.now) // a wrong clock may have dated it ahead
 		for project := range l.Projects {
 			if l.lapsed(project, t.now) {
 				l.LapsedAt = t.now

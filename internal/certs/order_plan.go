@@ -282,7 +282,8 @@ func (p *planner) removals() []fsm.Body {
 		case c.Issued():
 			keep = keepExpired
 		}
-		if p.now >= after(valid, keep) {
+		// The log time advances slowly, so a clock that has jumped ahead does not remove the customers' routes.
+		if p.now >= after(valid, keep) && (!needed || !c.Issued() || p.state.LogTime >= c.NotAfter) {
 			out = append(out, fsm.CertificateRemove{Name: c.Name})
 		}
 	}

@@ -256,3 +256,12 @@ func TestHostsAreOrderedBeforeAFailingWildcardExpires(t *testing.T) {
 	p.Must(t, fsm.ClusterLevel{Level: fsm.Level8}, fsm.CredentialSet{Name: "dns", Type: fsm.CredentialCloudflare, Server: "api.cloudflare.com", Secret: fsm.Sealed{Key: "k", Box: []byte("token")}})
 	expect(t, "after the credential is replaced", p.plan(now+hour*3/4, Seen{}), wildcard+">n1")
 }
+
+func TestAClockThatJumpsAheadRemovesNoCustomerDomain(t *testing.T) {
+	p, now := newPlanned(t, func(*fsm.Settings) {}), fsm.Now()
+	p.vouched(2)
+	p.has("c000.example.net", now-hour, now+90*24*hour)
+	p.has("c001.example.net", now-2*hour, now-hour)
+	removals := slices.DeleteFunc(p.plan(now+365*24*hour, Seen{}), func(x string) bool { return x[0] != '-' })
+	expect(t, "a year ahead", removals, "-c001.example.net")
+}

@@ -60,7 +60,7 @@ func (w *Watcher) pass(ctx context.Context, term uint64, now fsm.Time) {
 			continue // a rollback is not rolled back
 		}
 		before, open := s.Deployment(release.Replaced), now <= release.EndedAt()+fsm.Time(d.Spec.RollbackWindow)
-		open = open && !s.LeaseLapsed(d.Project, release.EndedAt(), now)
+		open = open && !release.EndedAt().Ahead(now) && !s.LeaseLapsed(d.Project, release.EndedAt(), now)
 		alert := s.OpenAlert(api.AlertErrorRate, d.Project)
 		reported := alert != nil || slices.ContainsFunc(w.Found(), func(r api.ErrorRate) bool { return r.Project == d.Project })
 		if before == nil || !open && !reported {

@@ -83,8 +83,8 @@ func (x *window) crashLoop(excused func() bool) string {
 }
 
 // note opens the rollback window of a deployment that became active. If the deployment was already active before this
-// leader's first pass, the window starts now, unless the timestamps in the log show that it has expired. Clock skew can
-// only close such a window early or restart it.
+// leader's first pass, the window starts now, unless it has expired or a wrong clock has dated it ahead. The log time alone
+// does not show that, because it lags after the cluster was down.
 func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first bool) {
 	length := rollbackWindow(s, d)
 	if length <= 0 {
@@ -98,7 +98,7 @@ func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first boo
 		t.of = map[string]*window{}
 	}
 	t.of[d.ID] = &window{since: now, retrying: map[string]bool{}, loggedAt: map[string]time.Time{}, crashes: map[string]*crashes{},
-		over: first && s.LogTime-d.FinishedAt > fsm.Time(length)}
+		over: first && (s.CurrentTime(fsm.TimeOf(now))-d.FinishedAt > fsm.Time(length) || d.FinishedAt.Ahead(fsm.TimeOf(now)))}
 }
 
 // due returns the deployments with open windows if it is time to poll their nodes, and nil otherwise.

@@ -214,9 +214,9 @@ func TestNoRollbackAfterTheWindow(t *testing.T) {
 func TestNewLeaderKeepsTheWindow(t *testing.T) {
 	testtier.Slow(t)
 	for _, c := range []struct {
-		age  time.Duration
-		want int
-	}{{time.Minute, 1}, {20 * time.Minute, 0}} {
+		age, down time.Duration
+		want      int
+	}{{time.Minute, 0, 1}, {20 * time.Minute, 0, 0}, {0, time.Hour, 0}} {
 		inWindow(t, func(s *stage) {
 			s.stop()
 			s.f.Lead(2)
@@ -224,11 +224,12 @@ func TestNewLeaderKeepsTheWindow(t *testing.T) {
 				time.Sleep(time.Minute)
 				s.do(fsm.Checkpoint{})
 			}
+			time.Sleep(c.down)
 			s.run(2)
 			s.unhealthy("d2", true)
 			pass(3 * time.Minute)
 			if back := s.automatic(); len(back) != c.want {
-				t.Errorf("after %s there are %d rollbacks", c.age, len(back))
+				t.Errorf("after %s there are %d rollbacks", c.age+c.down, len(back))
 			}
 		})
 	}
@@ -358,4 +359,20 @@ func TestAnExpiredLeaseDoesNotRollBack(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestALapseThatIsDatedAheadDoesNotPreventRollbacks(t *testing.T) {
+	inWindow(t, func(s *stage) {
+		s.set(func() {
+			s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+			for _, ahead := range []fsm.Time{0, 86_400_000, 0} {
+				cmd := fsm.NewCommand(fsm.LeaseRenew{Node: "n2", Projects: map[string]fsm.Millis{"blog": 60_000}, Seen: s.f.State().Lease("n2").ModifyIndex}, "test")
+				cmd.Time += ahead
+				s.f.Append(cmd)
+			}
+			if now := fsm.Now(); !s.f.State().LeaseLapsed("blog", now-1, now) || s.f.State().LeaseLapsed("blog", now+1, now+2) {
+				t.Errorf("the lease is %+v at %d", s.f.State().Lease("n2"), now)
+			}
+		})
+	})
 }
