@@ -125,6 +125,14 @@ type Mount struct {
 	Options map[string]string `json:"options,omitempty"`
 }
 
+// BindDevice returns the host path of a local driver volume that binds one, or "".
+func (m Mount) BindDevice() string {
+	if m.Type != MountDriver || m.Driver != "" && m.Driver != "local" || !strings.Contains(m.Options["o"], "bind") {
+		return ""
+	}
+	return path.Clean(m.Options["device"])
+}
+
 // privatePrefix starts the names of a compose service's variables that are not part of its environment.
 const privatePrefix = "KONTIKI_VAR_"
 

@@ -62,8 +62,8 @@ func (a *Agent) findOrphans(s *fsm.State, seen *snapshot) []inventory.Zombie {
 // unaccounted lists the objects in seen, except the containers of deployments that should run on this node.
 func (a *Agent) unaccounted(s *fsm.State, seen *snapshot) (out []inventory.Zombie) {
 	for _, x := range seen.remains {
-		if x.Kind == inventory.ZombieContainer && a.runs(s, x.Deployment) && !a.isDuplicate(seen.apps, x) ||
-			x.Kind == inventory.ZombieServer && a.usesServer(s, &fsm.Repair{Project: x.Project}) && !a.isDuplicate(seen.servers, x) {
+		if x.Kind == inventory.ZombieContainer && a.runs(s, x.Deployment) && !a.isDuplicate(s, seen.apps, x) ||
+			x.Kind == inventory.ZombieServer && a.usesServer(s, &fsm.Repair{Project: x.Project}) && !a.isDuplicate(s, seen.servers, x) {
 			continue
 		}
 		out = append(out, x)
@@ -84,9 +84,17 @@ func (a *Agent) runs(s *fsm.State, deployment string) bool {
 }
 
 // isDuplicate reports whether x is a redundant container: the function best prefers another container for the same
-// deployment or site server.
-func (a *Agent) isDuplicate(all []inventory.ContainerState, x inventory.Zombie) bool {
-	c := best(all, x.Project, x.Deployment, "")
+// deployment or site server. Among running ones, that is the container in the state, which the leader would not remove.
+func (a *Agent) isDuplicate(s *fsm.State, all []inventory.ContainerState, x inventory.Zombie) bool {
+	var name string
+	if d := s.Deployment(x.Deployment); d != nil {
+		for _, c := range all {
+			if c.Deployment == d.ID && slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool { return i.Container == c.Container }) {
+				name = c.Name
+			}
+		}
+	}
+	c := best(all, x.Project, x.Deployment, name)
 	return c != nil && c.Container != x.ID && isOf(all, x.ID)
 }
 
@@ -192,7 +200,7 @@ func (a *Agent) needed(ctx context.Context, x inventory.Zombie, repair string) (
 	default:
 		return "", nil
 	}
-	if err != nil || a.isDuplicate(all, x) || !isOf(all, x.ID) {
+	if err != nil || a.isDuplicate(s, all, x) || !isOf(all, x.ID) {
 		return "", err
 	}
 	return "no replacement container is available", nil

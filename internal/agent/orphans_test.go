@@ -183,3 +183,18 @@ func TestDeepInventory(t *testing.T) {
 		}
 	})
 }
+
+func TestADuplicateIsTheOrphanWhateverItsName(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.run(1)
+		pass(time.Minute)
+		duplicate := inventory.Zombie{Kind: inventory.ZombieContainer, ID: "copy", Project: "shop", Deployment: id(1)}
+		s.disk.set(func() {
+			s.disk.remains = []inventory.Zombie{duplicate}
+			s.disk.doubles = []inventory.ContainerState{{Project: "shop", Deployment: id(1), Container: "copy", Name: "-copy", State: "running", Running: true}}
+		})
+		s.wantZombies()
+		pass(orphanAge + time.Second)
+		s.wantZombies(duplicate)
+	})
+}

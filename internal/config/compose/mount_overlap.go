@@ -11,19 +11,11 @@ import (
 
 // On a single host, mounts share their files if their paths overlap. The warnings here name the mounts that no longer do.
 
-// bindDevice returns the host path of a local driver volume that binds one, or "".
-func bindDevice(m fsm.Mount) string {
-	if m.Type != fsm.MountDriver || m.Driver != "" || !strings.Contains(m.Options["o"], "bind") {
-		return ""
-	}
-	return path.Clean(m.Options["device"])
-}
-
 // warnOfUnsharedMounts checks the service's host paths, driver volumes and copies from the source.
 func (s *service) warnOfUnsharedMounts() {
 	at := s.at("volumes")
 	for _, m := range s.compose.Mounts {
-		source := bindDevice(m)
+		source := m.BindDevice()
 		switch {
 		case source != "" && !path.IsAbs(source):
 			if !s.Partial { // a variable of the project may supply the path
@@ -33,7 +25,7 @@ func (s *service) warnOfUnsharedMounts() {
 		case m.Type == fsm.MountHost || m.Type == fsm.MountTree:
 			source = m.Source
 		}
-		if (bindDevice(m) != "" || m.Type == fsm.MountDriver && m.Options["type"] == "tmpfs") && !m.ReadOnly && s.sharesDriverVolume(m) {
+		if (m.BindDevice() != "" || m.Type == fsm.MountDriver && m.Options["type"] == "tmpfs") && !m.ReadOnly && s.sharesDriverVolume(m) {
 			s.warn(at, "each node has its own volume %s, and its services can run on different nodes. Remove driver_opts, or constrain them to one node", m.Source)
 		}
 		if source == "" || source == "." || systemPath.MatchString(source) {

@@ -36,11 +36,23 @@ func NewGuard(node, dir string) Guard {
 // escape writes a path as the kernel does in the list of mounts.
 var escape = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`).Replace
 
+// writablePath returns the path on the host that a mount writes to, or "".
+func writablePath(m fsm.Mount) string {
+	source := m.BindDevice()
+	if m.Type == fsm.MountHost {
+		source = m.Source
+	}
+	if m.ReadOnly || !filepath.IsAbs(source) {
+		return ""
+	}
+	return source
+}
+
 // Check calls CheckPath for each writable host path of the deployment.
 func (g Guard) Check(d *fsm.Deployment) error {
 	for _, m := range d.Spec.Container.Options().Mounts {
-		if m.Type == fsm.MountHost && !m.ReadOnly {
-			if _, err := g.CheckPath(m.Source); err != nil {
+		if source := writablePath(m); source != "" {
+			if _, err := g.CheckPath(source); err != nil {
 				return err
 			}
 		}
@@ -83,10 +95,11 @@ func (g Guard) record(mountPoint string) string {
 // running container's directory does not count, because the data is in that directory. process describes the container.
 func (g Guard) Covered(d *fsm.Deployment, process func() (pid int, started time.Time)) string {
 	for _, m := range d.Spec.Container.Options().Mounts {
-		if m.Type != fsm.MountHost || m.ReadOnly {
+		source := writablePath(m)
+		if source == "" {
 			continue
 		}
-		mountPoint, err := g.CheckPath(m.Source)
+		mountPoint, err := g.CheckPath(source)
 		if err != nil || mountPoint == "" {
 			continue
 		}
@@ -97,7 +110,7 @@ func (g Guard) Covered(d *fsm.Deployment, process func() (pid int, started time.
 		host, _ := g.mounts() // without both lists, nothing matches
 		own, _ := g.mountsOf(pid)
 		for _, below := range host {
-			rest, inside := strings.CutPrefix(escape(filepath.Clean(m.Source)), strings.TrimSuffix(below.MountPoint, "/")+"/")
+			rest, inside := strings.CutPrefix(escape(filepath.Clean(source)), strings.TrimSuffix(below.MountPoint, "/")+"/")
 			if inside && len(below.MountPoint) < len(escape(mountPoint)) && slices.ContainsFunc(own, func(o *procfs.MountInfo) bool {
 				return o.MountPoint == escape(filepath.Clean(m.Target)) && o.MajorMinorVer == below.MajorMinorVer && o.Root == filepath.Join(below.Root, rest)
 			}) {

@@ -108,3 +108,13 @@ func TestAContainerThatStartedBeforeItsDiskIsDetected(t *testing.T) {
 		}
 	}
 }
+
+func TestAVolumeThatBindsAHostPathRequiresItsFileSystem(t *testing.T) {
+	d, mounts := &fsm.Deployment{}, allMounts()
+	d.Spec.Container.Runtime.Mounts = []fsm.Mount{{Type: fsm.MountDriver, Source: "pg", Target: "/data", Options: map[string]string{"type": "none", "o": "bind", "device": "/mnt"}}}
+	g := newGuard(t, &mounts)
+	before := g.Check(d)
+	if mounts = mounts[:1]; before != nil || errs.CodeOf(g.Check(d)) != errs.Conflict {
+		t.Errorf("got %v with the disk, and %v without it", before, g.Check(d))
+	}
+}

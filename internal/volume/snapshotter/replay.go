@@ -180,7 +180,9 @@ func (w *stageWriter) replay(ctx context.Context, database *fsm.Deployment, r wa
 	}
 	request.Volume, request.Position, request.Time = r.Base.Volume, r.Base.Position, int64(r.Time)
 	process, err := w.m.Databases.Stages.StartOnStage(ctx, database, engine.Stage{Project: w.project, ID: w.id}, api.ExecCommand{}, request.CommandLine)
-	if err != nil {
+	if errs.CodeOf(err) == errs.ImageMissing { // it was fetched before the WAL, and has been pruned since
+		return errs.New(errs.Unavailable, "%w: %s", errNoImage, errs.From(err).Message).WithHint("try again")
+	} else if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, process.Close()) }()

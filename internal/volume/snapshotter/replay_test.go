@@ -353,19 +353,24 @@ func TestAFailoverDoesNotSkipTheWALForAnUnreachableRegistry(t *testing.T) {
 	}
 }
 
-// frozenStages is an engine that does not respond when a replay starts.
-type frozenStages struct{ *replayNode }
-
-func (frozenStages) StartOnStage(context.Context, *fsm.Deployment, engine.Stage, api.ExecCommand, func(string) []string) (engine.Process, error) {
-	return nil, errs.New(errs.DockerTimeout, "no response")
+// failingStages is an engine that returns an error when a replay starts.
+type failingStages struct {
+	*replayNode
+	code errs.Code
 }
 
-func TestAFailoverDoesNotSkipTheWALForAnEngineThatStalls(t *testing.T) {
-	n := newReplayNode(t)
-	n.archive(1, 2)
-	n.m.Databases.Stages = frozenStages{n}
-	w := &stageWriter{StageWriter: n, m: n.m, project: "shop", volumes: n.v.Volumes}
-	if _, err := w.replaceWithLatest(t.Context(), n.v, []fsm.Replay{{Volume: "orders"}}); errs.CodeOf(err) != errs.DockerTimeout {
-		t.Errorf("the failover returned %v", err)
+func (s failingStages) StartOnStage(context.Context, *fsm.Deployment, engine.Stage, api.ExecCommand, func(string) []string) (engine.Process, error) {
+	return nil, errs.New(s.code, "cannot start")
+}
+
+func TestAFailoverDoesNotSkipTheWALForAStalledEngineOrAPrunedImage(t *testing.T) {
+	for code, want := range map[errs.Code]errs.Code{errs.DockerTimeout: errs.DockerTimeout, errs.ImageMissing: errs.Unavailable} {
+		n := newReplayNode(t)
+		n.archive(1, 2)
+		n.m.Databases.Stages = failingStages{n, code}
+		w := &stageWriter{StageWriter: n, m: n.m, project: "shop", volumes: n.v.Volumes}
+		if _, err := w.replaceWithLatest(t.Context(), n.v, []fsm.Replay{{Volume: "orders"}}); errs.CodeOf(err) != want {
+			t.Errorf("after %s, the failover returned %v", code, err)
+		}
 	}
 }

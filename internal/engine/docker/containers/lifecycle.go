@@ -10,6 +10,7 @@ import (
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -18,14 +19,23 @@ import (
 	"kontiki/internal/engine/docker/daemon"
 )
 
-// choose picks a container that matches the blueprint, preferring a running one. keep is nil if none matches.
+// choose picks a container that matches the blueprint. It prefers one that has the blueprint's volumes, because another tool may have
+// copied the labels to a container with other data, and then a running one. keep is nil if none matches.
 func choose(have []container.InspectResponse, want daemon.Blueprint) (keep *container.InspectResponse, rest []container.InspectResponse) {
+	rank := func(c container.InspectResponse) (n int) {
+		for _, m := range want.Host.Mounts {
+			if m.Type == mount.TypeVolume && slices.ContainsFunc(c.Mounts, func(o container.MountPoint) bool { return o.Name == m.Source }) {
+				n += 2
+			}
+		}
+		if c.State.Running {
+			n++
+		}
+		return n
+	}
 	best := -1
 	for i, c := range have {
-		if !want.Fit(c) {
-			continue
-		}
-		if best < 0 || c.State.Running && !have[best].State.Running {
+		if want.Fit(c) && (best < 0 || rank(c) > rank(have[best])) {
 			best = i
 		}
 	}
