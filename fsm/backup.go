@@ -152,15 +152,14 @@ func (s *State) NextBackup(now Time) Time {
 		(last.SnapshotsTo != settings.SnapshotsTo || last.Generation != c.Generation || last.SnapshotsService != s.S3Endpoint()) {
 		return at // a restore of the last backup would not find the newer snapshots
 	}
-	if last != nil && len(last.Recipients) > 0 && !slices.ContainsFunc(settings.BackupRecipients, func(key string) bool { return slices.Contains(last.Recipients, key) }) {
+	if last != nil && last.lacksRecipients(settings.BackupSettings) {
 		return at // the key may have been replaced because it was lost
 	}
 	if last != nil && last.Made() && BucketOf(last.To) == "" && s.Node(last.Node) == nil {
 		return at // unless the directory is a share, the backup has left with its node
 	}
 	// A new destination gets a backup at once, because the snapshots that go there cannot be decrypted without one.
-	moved := last == nil && slices.ContainsFunc(collect(s.Backups()), func(b *Backup) bool { return b.State == BackupWhole && !b.Former })
-	if settings.BackupAt == "" || moved {
+	if settings.BackupAt == "" || last == nil && s.backupsMoved() {
 		if last != nil {
 			at += every
 		}
@@ -172,6 +171,28 @@ func (s *State) NextBackup(now Time) Time {
 	}
 	first := sunday + Time(hour.Hour()*60+hour.Minute())*60_000
 	return first + ((at-first)/every+1)*every
+}
+
+// lacksRecipients reports whether none of the configured keys can decrypt b.
+func (b *Backup) lacksRecipients(settings BackupSettings) bool {
+	return len(b.Recipients) > 0 && !slices.ContainsFunc(settings.BackupRecipients, func(key string) bool { return slices.Contains(b.Recipients, key) })
+}
+
+// backupsMoved reports whether a cluster without a LastBackup has one from before a change of its settings. The newest backup may
+// also be that of the cluster which it was restored from.
+func (s *State) backupsMoved() bool {
+	var newest *Backup
+	for b := range s.Backups() {
+		if b.State == BackupWhole && (newest == nil || b.CreateIndex > newest.CreateIndex) {
+			newest = b
+		}
+	}
+	if newest == nil || !newest.Former {
+		return newest != nil
+	}
+	settings := s.Settings()
+	return newest.To != settings.BackupTo || newest.Service != s.backupService(settings.BackupSettings) || newest.lacksRecipients(settings.BackupSettings) ||
+		settings.SnapshotsTo != "" && (newest.SnapshotsTo != settings.SnapshotsTo || newest.SnapshotsService != s.S3Endpoint())
 }
 
 // BackupDue returns the deadline for the next complete backup. The deadline includes a grace period for creating the backup.

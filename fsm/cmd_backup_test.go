@@ -294,3 +294,25 @@ func TestAScheduleThatIsDatedAheadDoesNotPostponeTheDeadline(t *testing.T) {
 		t.Errorf("the backup is due at %s", s.BackupDueAt(now).Std())
 	}
 }
+
+func TestARestoredClusterBacksUpAtOnceAfterItsSettingsChange(t *testing.T) {
+	for name, change := range map[string]func(*Settings){
+		"":            func(*Settings) {},
+		"destination": func(s *Settings) { s.BackupTo = "/elsewhere" },
+		"keys":        func(s *Settings) { s.BackupRecipients = []string{strings.Replace(recipient, "qq", "pp", 1)} },
+	} {
+		m := scheduled(t)
+		m.ok(ClusterLevel{Level: Level9})
+		settings := m.state().Settings()
+		settings.BackupAt = "02:30"
+		m.ok(m.settings(settings))
+		m.ok(BackupOrder{ID: nth(1), At: 1, Node: "n1", Attempt: 1})
+		m.ok(BackupReport{ID: nth(1), Attempt: 1, At: 2, Size: 7, Digest: digest("a")})
+		m.ok(BackupDisown{})
+		change(&settings)
+		m.ok(m.settings(settings))
+		if since := m.state().Cluster().Backups.Since; (m.state().NextBackup(since) == since) != (name != "") {
+			t.Errorf("change %q: the next backup is at %d, and the schedule began at %d", name, m.state().NextBackup(since), since)
+		}
+	}
+}

@@ -179,9 +179,11 @@ func (t *tx) importSnapshots(b SnapshotsImport) {
 		case known != nil:
 			listed := v.S3
 			v = *known
+			if t.has(feature.Recovery) { // the catalog's directory has the WAL from before the snapshot's upload there
+				v.setS3(cmp.Or(b.Catalog, listed))
+			}
 			v.setS3(listed) // remembered for its WAL, even if the known directory is kept
-			// If snapshots_to has changed since the state was backed up, the former bucket may be gone.
-			if moved := listed == b.Catalog && generationOf(listed) == generationOf(known.S3); !moved || !t.has(feature.Recovery) {
+			if !t.has(feature.Recovery) || listed != b.Catalog || !s.supersedes(listed, known.S3) {
 				v.setS3(cmp.Or(known.S3, listed))
 			}
 		case other != nil && (other.Status != SnapshotFailed || p.Restore.uses(v.Number)), // the number was used again before the import

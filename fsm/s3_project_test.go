@@ -34,6 +34,9 @@ func TestS3Project(t *testing.T) {
 			t.Errorf("%s: got %q, want %q; its copies are safe: %t", endpoint, got, want, safe)
 		}
 	}
+	if setEndpoint("https://s3.example.org"); l.State().SafeInS3(&fsm.VolumeSnapshot{Project: "shop", S3: "s3://bucket-2/shop"}) {
+		t.Error("a copy in a former location is safe")
+	}
 	setEndpoint("https://store.example.org")
 	if l.Must(t, fsm.ProjectStop{Project: "store"}); l.State().S3Project() != "" {
 		t.Error("a stopped project serves the bucket")

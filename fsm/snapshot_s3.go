@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"kontiki/errs"
 	"kontiki/internal/base/feature"
@@ -117,15 +118,23 @@ func (t *tx) newGeneration(cmd Command) string {
 // generationOf returns the generation that a project's directory belongs to.
 func generationOf(url string) string { return path.Base(path.Dir(url)) }
 
+// supersedes reports whether a snapshot that was in the directory known has since been uploaded to listed, after a change of
+// snapshots_to or a restore. The former directory may have been deleted then. A later generation does not supersede the cluster's own.
+func (s *State) supersedes(listed, known string) bool {
+	from, to := generationOf(known), generationOf(listed)
+	return to == from || to > from && s.Cluster() != nil && from != s.Cluster().Generation
+}
+
 // KeptInS3 reports whether S3 has a copy of v that the cluster would replace if it were lost. Once snapshots_to is unset, the
 // bucket may be gone without notice.
 func (s *State) KeptInS3(v *VolumeSnapshot) bool { return v.S3 != "" && s.Settings().SnapshotsTo != "" }
 
-// SafeInS3 is like KeptInS3, but false while the project's uploads fail, because its copies cannot be verified then, and if
-// the bucket is on the cluster's own nodes. Use it before a node's copies are given up.
+// SafeInS3 is like KeptInS3, but false while the project's uploads fail or the copy is in a former location, because it cannot be
+// verified then, and if the bucket is on the cluster's own nodes. Use it before a node's copies are given up.
 func (s *State) SafeInS3(v *VolumeSnapshot) bool {
 	p := s.Project(v.Project)
-	return s.KeptInS3(v) && (p == nil || p.SnapshotUploadError == "") && s.S3Project() == ""
+	current := strings.HasPrefix(path.Clean(v.S3), path.Clean(s.Settings().SnapshotsTo)+"/")
+	return s.KeptInS3(v) && current && (p == nil || p.SnapshotUploadError == "") && s.S3Project() == ""
 }
 
 // WithS3Status returns v, or a copy of it with S3Unconfigured set, which must not be stored. v may be nil.

@@ -208,11 +208,13 @@ func (im *Importer) commands(ctx context.Context, c contents, b fsm.ProjectImpor
 	return b, snapshots, warnings, nil
 }
 
-// findSnapshots returns the commands that import the project's snapshots. If the backup is of this cluster, its
-// current generation has the newest ones.
+// findSnapshots returns the commands that import the project's snapshots. If the backup is of this cluster, or of the one that it
+// was restored from until then, its current generation has the newest ones.
 func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Project) (_ []fsm.SnapshotsImport, warnings []string, _ error) {
 	s, generations := im.State(), []string{c.Snapshots}
-	if s.Cluster().ID == c.Cluster {
+	if s.Cluster().ID == c.Cluster && remote.OfAnotherCopy(s, c.Snapshots, c.BackupAt) {
+		warnings = append(warnings, "the backup was created by another copy of this cluster, so its snapshots are used, and none that this copy has created")
+	} else if s.Cluster().ID == c.Cluster {
 		generations = remote.GenerationsSince(s, c.Snapshots)
 	}
 	if c.CatalogKey == nil {

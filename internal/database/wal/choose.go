@@ -26,7 +26,7 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 		}
 	}
 	unflushed := "the database is not running, so they may not have been archived"
-	end := latest(v.reaches(db)) // in the future if a clock was wrong, which the next commit reveals
+	end := latest(v.offered(db)) // in the future if a clock was wrong, which the next commit reveals
 	if node, _ := v.primary(db.Workload); node != "" && (t == 0 || t >= end || end.Std().After(time.Now())) {
 		if node == a.Node {
 			err = a.flushHere(ctx, db.Workload.ID)
@@ -47,7 +47,7 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 			unflushed = "the database's node has stopped responding"
 		}
 	}
-	all := v.reaches(db)
+	all := v.offered(db)
 	if _, primary := v.primary(db.Workload); t == 0 && primary.Archive != "" { // not the data that a restore has replaced
 		all = slices.DeleteFunc(all, func(r reach) bool { return r.Archive != primary.Archive || r.broken })
 		if latest(all) == 0 {

@@ -245,3 +245,18 @@ func TestSkippedWALIsRecordedBehindTheSnapshotOfAStoppedDatabase(t *testing.T) {
 		t.Errorf("after the restore of snapshot %d, the skipped WAL is recorded as %+v", p.Restore.Snapshot, x)
 	}
 }
+
+// Production keeps writing to the archive whose bases a staging cluster has imported.
+func TestARecoveryDoesNotReturnAnotherClustersLaterCommits(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1, 2, 3, 4, 5, 6)
+	c.finishSnapshot(base(first, 1, 1))
+	c.edit(func(s *archiver.Status) { s.Archive, s.Files = second, nil })
+	c.write(3)
+	c.finishSnapshot(base(second, 1, 3))
+	c.want("n1", "[{100 300} {300 301}] gaps [], node n1: 7")
+	must(t, c.recoverTo("n1", 201))
+	if err := c.recoverTo("n1", 501); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("a time that only the former archive has: %v", err)
+	}
+}

@@ -17,7 +17,7 @@ import (
 func (a *Archive) Status(ctx context.Context, s *fsm.State, p *fsm.Project, db fsm.Database) api.DatabaseRecovery {
 	v := a.survey(ctx, s, p)
 	_, primary := v.primary(db.Workload)
-	all := v.reaches(db)
+	all := v.offered(db)
 	for i, r := range all { // an idle database adds nothing to its archive
 		if idle := primary.Idle; idle != nil && slices.ContainsFunc(r.segments, idle.Within) {
 			all[i].until = max(r.until, fsm.Time(idle.Time.UnixMilli()))
@@ -137,7 +137,7 @@ const timeFormat = "2006-01-02 15:04:05.000 MST"
 
 func (v survey) outOfRange(p *fsm.Project, db fsm.Database, t fsm.Time) error {
 	var ranges []string
-	for _, r := range rangesOf(v.reaches(db)) {
+	for _, r := range rangesOf(v.offered(db)) {
 		ranges = append(ranges, fmt.Sprintf("from %s to %s", r.From.Std().UTC().Format(timeFormat), r.Until.Std().UTC().Format(timeFormat)))
 	}
 	problem := "the database has no recoverable range yet"

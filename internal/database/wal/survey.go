@@ -85,6 +85,19 @@ func (v survey) reaches(db fsm.Database) []reach {
 	return slices.DeleteFunc(v.allReaches(db), func(r reach) bool { return !v.state.HasCopy(v.state.VolumeSnapshot(db.Workload.Project, r.Snapshot)) })
 }
 
+// offered is like reaches, but ends the archives that the running primary's has replaced at its first base. Their later commits are
+// another cluster's, such as production's if this one was restored from its backup.
+func (v survey) offered(db fsm.Database) []reach {
+	all := v.reaches(db)
+	_, primary := v.primary(db.Workload)
+	if first := slices.IndexFunc(all, func(r reach) bool { return r.Archive == primary.Archive }); first > 0 {
+		for i := range first {
+			all[i].until = min(all[i].until, all[first].Time)
+		}
+	}
+	return all
+}
+
 // allReaches also returns those whose copies were withdrawn or are in a bucket that is no longer configured, for a recovery whose
 // snapshot has been chosen.
 func (v survey) allReaches(db fsm.Database) []reach {

@@ -169,24 +169,44 @@ func notUploaded(s *fsm.State, generation directory, found []fsm.SnapshotsImport
 }
 
 // FindProject returns the command that imports the snapshots of a project from a backup, or nil if there are none. It
-// searches the generations at the given URLs in order. key is the project's catalog key. skipped reports whether it passed
-// over the snapshots of a different project with the same name.
-func (r *Storage) FindProject(ctx context.Context, p *fsm.Project, key []byte, generations ...string) (_ *fsm.SnapshotsImport, skipped bool, _ error) {
+// searches the generations at the given URLs in order. If snapshots_to has changed, a generation has several, and the one with
+// the newest snapshot is used. key is the project's catalog key. skipped reports whether it passed over the snapshots of a
+// different project with the same name.
+func (r *Storage) FindProject(ctx context.Context, p *fsm.Project, key []byte, generations ...string) (found *fsm.SnapshotsImport, skipped bool, _ error) {
+	var generation string
 	for _, url := range generations {
-		dir, err := r.open(ctx, url)
-		if err != nil {
+		if found != nil && path.Base(url) != generation {
+			continue
+		}
+		b, other, err := r.projectIn(ctx, url, p, key)
+		if err != nil && found == nil { // otherwise it is a former location, which may be gone
 			return nil, false, err
 		}
-		byProject, err := projectDirs(ctx, dir)
-		if err != nil {
-			return nil, false, err
-		}
-		b, other, err := r.importOf(ctx, dir, byProject[p.Name], key, p, false)
-		if skipped = skipped || other; err != nil || b != nil {
-			return b, skipped, err
+		if skipped = skipped || other; err == nil && b != nil && (found == nil || lastCreated(b) > lastCreated(found)) {
+			found, generation = b, path.Base(url)
 		}
 	}
-	return nil, skipped, nil
+	return found, skipped, nil
+}
+
+// projectIn returns importOf for the generation at a URL.
+func (r *Storage) projectIn(ctx context.Context, url string, p *fsm.Project, key []byte) (b *fsm.SnapshotsImport, other bool, err error) {
+	dir, err := r.open(ctx, url)
+	if err != nil {
+		return nil, false, err
+	}
+	byProject, err := projectDirs(ctx, dir)
+	if err != nil {
+		return nil, false, err
+	}
+	return r.importOf(ctx, dir, byProject[p.Name], key, p, false)
+}
+
+func lastCreated(b *fsm.SnapshotsImport) (t fsm.Time) {
+	for _, v := range b.Snapshots {
+		t = max(t, v.CreatedAt)
+	}
+	return t
 }
 
 // FindRemaining returns the command that finishes the project's UnfinishedImport. It changes no volumes, and omits the snapshots
@@ -245,6 +265,9 @@ func (r *Storage) importOf(ctx context.Context, generation directory, names []st
 	if err != nil {
 		return nil, false, err
 	}
+	if names, err = deletedFirst(ctx, generation, names); err != nil {
+		return nil, false, err
+	}
 	for n, name := range slices.Backward(names) {
 		dir := generation.sub(name)
 		c, err := readCatalog(ctx, dir, catalogKey)
@@ -266,7 +289,10 @@ func (r *Storage) importOf(ctx context.Context, generation directory, names []st
 		}
 		b = &fsm.SnapshotsImport{Project: c.Project, Catalog: dir.url, Last: c.Last, Snapshots: c.Snapshots, Volumes: c.Volumes}
 		for i, v := range b.Snapshots { // the directory may have been copied to another bucket since the catalog was written
-			b.Snapshots[i].S3 = cmp.Or(v.S3, dir.url)
+			if v.S3 = cmp.Or(v.S3, dir.url); len(v.Bases) > 0 && !slices.Contains(v.WALDirectories(), dir.url) {
+				v.OtherS3 = append(v.OtherS3, dir.url) // WAL reaches a new location before the snapshots do
+			}
+			b.Snapshots[i] = v
 		}
 		for _, old := range r.State().VolumeSnapshots(c.Project) {
 			if old.S3 == dir.url && !slices.ContainsFunc(c.Snapshots, func(v fsm.VolumeSnapshot) bool { return v.Root == old.Root }) {
@@ -288,6 +314,26 @@ func (r *Storage) importOf(ctx context.Context, generation directory, names []st
 		}
 	}
 	return b, other, nil
+}
+
+// deletedFirst moves the directories of deleted projects before the others. A name has the project's creation time, which a wrong
+// clock may have put before that of its predecessor.
+func deletedFirst(ctx context.Context, generation directory, names []string) ([]string, error) {
+	if len(names) < 2 {
+		return names, nil
+	}
+	var deleted, others []string
+	for _, name := range names {
+		switch marker, err := deletion(ctx, generation.sub(name)); {
+		case err != nil:
+			return nil, err
+		case marker != nil:
+			deleted = append(deleted, name)
+		default:
+			others = append(others, name)
+		}
+	}
+	return append(deleted, others...), nil
 }
 
 // addEarlierSnapshots adds to b the last snapshots of p's volumes that b lacks, such as those that were not restored from the trash.

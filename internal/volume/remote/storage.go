@@ -65,6 +65,15 @@ func GenerationsSince(s *fsm.State, backup string) []string {
 	return slices.Compact(append(urls, backup))
 }
 
+// OfAnotherCopy reports whether a backup with this cluster's ID was created by another cluster that ran beside it, such as production
+// beside a restore drill. generation is the directory that the backup records, and at its time.
+func OfAnotherCopy(s *fsm.State, generation string, at fsm.Time) bool {
+	own := s.Cluster().Generation
+	started, _, _ := strings.Cut(own, "-")
+	since, err := time.Parse(fsm.GenerationTime, started)
+	return err == nil && generation != "" && path.Base(generation) != own && at.Ahead(fsm.TimeOf(since))
+}
+
 // projectDir returns the name of a project's directory, which differs from that of a deleted project with the same name.
 func projectDir(p *fsm.Project) string { return fmt.Sprintf("%s.%013d", p.Name, p.CreatedAt) }
 
