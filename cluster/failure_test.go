@@ -398,3 +398,14 @@ func TestALeaderThatFailsUnderLoadStops(t *testing.T) {
 		load.Wait()
 	}
 }
+
+func TestAFailedWriteAtTheStartIsNotReportedAsDamage(t *testing.T) {
+	g := newGroup(t, false, nil)
+	g.form(1)
+	n := g.leader()
+	g.kill(n.id)
+	arm(t, "cluster.term.before")
+	if _, err := g.tryOpen(n.id, true); !errors.Is(err, fault.ErrInjected) || errs.CodeOf(err) == errs.StateCorrupt {
+		t.Errorf("got %v", err)
+	}
+}

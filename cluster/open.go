@@ -148,7 +148,10 @@ func (c *Cluster) start() error {
 // corrupt.
 func (c *Cluster) newRaft(conf *raft.Config, log raft.LogStore) (r *raft.Raft, err error) {
 	defer func() {
-		if p := recover(); p != nil {
+		switch p, failed := recover(), c.store.startErr.Load(); {
+		case p != nil && failed != nil: // it also writes the term, which fails on a full disk
+			err = *failed
+		case p != nil:
 			err = corrupt(c.store.path, fmt.Errorf("failed to start Raft: %v", p))
 		}
 	}()

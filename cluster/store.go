@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
 )
 
@@ -39,6 +40,20 @@ type guard struct {
 	stall   *stallWatch
 	writes  latencies
 	synced  func(time.Duration)
+
+	reservedAt atomic.Int64          // when space was last allocated for the log, in tens of seconds
+	startErr   atomic.Pointer[error] // the last error before the node was running
+}
+
+// logReserve is the space that is allocated for future entries. With it, a node whose disk has been filled by others keeps its place
+// in the quorum, and can commit the deletions that free space.
+const logReserve = 16 << 20
+
+// reserve renews the reserve every ten seconds at most.
+func (g *guard) reserve() {
+	if now := time.Now().Unix() / 10; g.files != nil && g.reservedAt.Swap(now) != now {
+		disk.Preallocate(g.path, logReserve)
+	}
 }
 
 var (
@@ -84,8 +99,9 @@ func (g *guard) StoreLogs(logs []*raft.Log) error {
 	for i, l := range logs {
 		sealed[i] = sealLog(l)
 	}
-	start := time.Now()
 	defer g.stall.watch()()
+	g.reserve()
+	start := time.Now()
 	err := fault.Point("cluster.store.before")
 	if err == nil {
 		err = g.log.StoreLogs(sealed)
@@ -182,6 +198,8 @@ func (g *guard) failed(action string, err error) error {
 		WithHint("repair the disk or free disk space, then restart the node; it catches up automatically")
 	if g.running.Load() {
 		g.fail(e)
+	} else {
+		g.startErr.Store(new(error(e)))
 	}
 	return e
 }

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
@@ -182,7 +184,7 @@ func TestAnEngineWhoseDiskIsFull(t *testing.T) {
 	c.AwaitEqual(t)
 }
 
-// The disk with the leader's log is completely full. The leader exits and names the file it could not write, the other
+// The disk with the leader's log is completely full. The leader continues with its reserve, also after a restart. It then exits and names the file it could not write, the other
 // nodes continue, and no acknowledged write is lost. The node recovers once space is available.
 func TestARaftLogOnAFullDisk(t *testing.T) {
 	c, disks := startOnDisks(t, "agent.copying_files.before")
@@ -194,12 +196,24 @@ func TestARaftLogOnAFullDisk(t *testing.T) {
 	disks[victim].LeaveFree(t, 0)
 	all := c.ClientWith(t, client.Config{Patience: harness.Slack * 30 * time.Second})
 	var acknowledged []string
-	for i := 0; i < 5000 && victim.Running(); i++ { // free pages within the file are used first
-		name := fmt.Sprintf("p-%d", i)
-		if _, err := all.CreateProject(t.Context(), api.ProjectCreate{Name: name}); err == nil {
-			acknowledged = append(acknowledged, name)
+	write := func(prefix string, count int) {
+		for i := 0; i < count && victim.Running(); i++ {
+			name := fmt.Sprintf("%s-%d", prefix, i)
+			if _, err := all.CreateProject(t.Context(), api.ProjectCreate{Name: name}); err == nil {
+				acknowledged = append(acknowledged, name)
+			}
 		}
 	}
+	if write("reserve", 1000); !victim.Running() {
+		t.Fatalf("it did not use its reserve:\n%s", victim.LastLines(20))
+	}
+	victim.End(t)
+	disks[victim].LeaveFree(t, 0)
+	victim.Start(t)
+	c.AwaitReady(t, victim)
+	releaseReserve(t, victim.Data("raft", "raft.db"))
+	disks[victim].LeaveFree(t, 0)
+	write("p", 10000) // free pages within the file are used first
 	state := victim.AwaitEnd(t, 10*time.Second)
 	if state.ExitCode() <= 0 || !strings.Contains(victim.LastLines(20), victim.Data("raft", "raft.db")) || !strings.Contains(victim.LastLines(20), "no space left") {
 		t.Errorf("it ended with %s, saying:\n%s", state, victim.LastLines(20))
@@ -218,4 +232,21 @@ func TestARaftLogOnAFullDisk(t *testing.T) {
 		}
 	}
 	t.Logf("%d requests", users.Check(t))
+}
+
+// releaseReserve frees the space that is allocated behind the end of a file.
+func releaseReserve(t *testing.T, name string) {
+	t.Helper()
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err == nil {
+		err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, info.Size(), 1<<30)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -38,6 +38,12 @@ func CheckReserve(dir string) error {
 	return err
 }
 
+// FewInodes reports whether dir's file system can create hardly any more files.
+func FewInodes(dir string) bool {
+	free, total, err := inodes(dir)
+	return err == nil && free < min(total/100, 1000)
+}
+
 // KeepReserve returns a reader that fails with ErrReserve before the data that it returns fills dir's disk.
 func KeepReserve(r io.Reader, dir string) io.Reader {
 	return iofunc.Reader(checkingReserve(r.Read, dir))

@@ -393,5 +393,5 @@ func (s *supervisor) checkSpace() bool {
 			_ = f.Close()
 		}
 	}
-	return free < almostFull
+	return free < almostFull || disk.FewInodes(s.data)
 }

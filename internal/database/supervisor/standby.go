@@ -271,7 +271,7 @@ func (m *member) copyPrimary(ctx context.Context) error {
 	var full atomic.Bool
 	stopBeforeFull := func(p *process) { // the copy includes the WAL that is written meanwhile, which checkRoom cannot know
 		for !p.await(busyInterval) {
-			if free, _, err := disk.Space(m.data); err == nil && free < almostFull/2 {
+			if free, total, err := disk.Space(m.data); err == nil && free < copyReserve(total)/2 {
 				full.Store(true)
 				p.kill()
 			}
@@ -307,8 +307,12 @@ func (m *member) checkRoom(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
-	if free, _, err := disk.Space(m.data); err == nil && uint64(free) < number(size[0])+almostFull {
-		return fmt.Errorf("copying the primary requires %d MB, but the disk has %d MB free: delete stale volumes or other data", (number(size[0])+almostFull)>>20, free>>20)
+	free, total, err := disk.Space(m.data)
+	if needed := int64(number(size[0])) + copyReserve(total); err == nil && free < needed {
+		return fmt.Errorf("copying the primary requires %d MB, but the disk has %d MB free: delete stale volumes or other data", needed>>20, free>>20)
 	}
 	return nil
 }
+
+// copyReserve returns how many bytes a copy of the primary leaves free on a disk of the given size.
+func copyReserve(total int64) int64 { return max(almostFull, disk.ReserveOf(total)) }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -227,7 +228,13 @@ func (m *Snapshotter) nextJob(s *fsm.State, q queue, slots slots) func(context.C
 	case p.Failover.Active() && p.Failover.To == m.Node:
 		return func(ctx context.Context) error { return m.failOver(ctx, s, p) }
 	case p.Restore.Active() && p.Restore.Worker() == m.Node && !due(s, p, m.Node, fsm.Now()): // see fsm.State.RestoreBlocks
-		return func(ctx context.Context) error { return m.restore(ctx, s, p) }
+		return func(ctx context.Context) error {
+			var err error
+			if stale := staleToRemove(p, m.Node); stale != nil && p.Restore.Incomplete { // it is retried until it has the space
+				err = m.removeStale(ctx, p, stale)
+			}
+			return errors.Join(m.restore(ctx, s, p), err)
+		}
 	case due(s, p, m.Node, fsm.Now()) && !m.waitsForCollection(s, p, fsm.Now()):
 		return func(ctx context.Context) error {
 			_, err := m.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: m.Node})

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package disk
+
+// Preallocate does nothing outside Linux.
+func Preallocate(string, int64) {}
