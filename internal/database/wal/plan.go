@@ -241,9 +241,10 @@ const window = fsm.Time(7 * 24 * 3_600_000)
 // that a wrong clock expires nothing.
 func needed(bases []Base) func(spool.File) bool {
 	from, newest, done := map[string]uint64{}, map[string]fsm.Time{}, map[string]bool{}
-	uptime := map[string]fsm.Millis{}
+	uptime, latestName := map[string]fsm.Millis{}, map[string]string{}
 	for _, b := range slices.SortedFunc(slices.Values(bases), func(a, b Base) int { return cmp.Compare(b.Snapshot, a.Snapshot) }) {
-		if done[b.Service] {
+		b.Service = cmp.Or(latestName[b.Archive], "/"+b.Service) // a renamed service continues its archive
+		if latestName[b.Archive] = b.Service; done[b.Service] {
 			continue
 		}
 		if position, found := from[b.Archive]; !found || b.Position < position {

@@ -108,8 +108,8 @@ func TestRetentionKeepsWhatTheBasesNeed(t *testing.T) {
 		b.Time, b.uptime = days*window/7, fsm.Millis(days*window/7)
 		return b
 	}
-	ahead := base(first, 1, 4)
-	ahead.Time += 2 * window
+	ahead, formerName := base(first, 1, 4), base(first, 1, 1)
+	ahead.Time, formerName.Service = ahead.Time+2*window, "former"
 	files := sorted(segments(first, 1, 1, 2, 3, 4, 5), history(2, 1, size), segments(second, 1, 1, 9))
 	for name, c := range map[string]struct {
 		bases []Base
@@ -119,6 +119,7 @@ func TestRetentionKeepsWhatTheBasesNeed(t *testing.T) {
 		"no base":               {},
 		"from the oldest base":  {[]Base{base(first, 1, 3), base(first, 1, 5)}, sorted(segments(first, 1, 3, 4, 5), history(2, 1, size))},
 		"a whole week":          {[]Base{at(base(first, 1, 1), 1), at(base(first, 1, 4), 10), at(base(first, 1, 5), 20)}, sorted(segments(first, 1, 4, 5), history(2, 1, size))},
+		"a renamed service":     {[]Base{at(formerName, 1), at(base(first, 1, 4), 10), at(base(first, 1, 5), 20)}, sorted(segments(first, 1, 4, 5), history(2, 1, size))},
 		"replaced data expires": {[]Base{at(base(first, 1, 1), 1), at(base(second, 1, 8), 10), at(base(second, 1, 9), 20)}, segments(second, 1, 9)},
 	} {
 		keep := needed(c.bases)
