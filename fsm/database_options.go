@@ -66,7 +66,16 @@ func databaseOptionChange(live, next *Deployment) string {
 	if o == redisData && before.option("--appendonly", "no") == "no" && after.option("--appendonly", "no") == "yes" {
 		return "with --appendonly yes, the server ignores its dump file unless CONFIG SET appendonly yes has been run first"
 	}
+	if o == redisData && before.option("--appendonly", "no") == "yes" && after.option("--appendonly", "no") != "yes" && before.lacksSavePoints() {
+		return "without --appendonly yes, the server loads its dump file, which is outdated unless SAVE has just been run"
+	}
 	return ""
+}
+
+// lacksSavePoints reports whether the command line of Redis has --save with an empty value.
+func (c Container) lacksSavePoints() bool {
+	c.Command = append(slices.Clone(c.Command), "--end")
+	return strings.HasPrefix(c.option("--save", ""), "--")
 }
 
 // storage returns the names and paths of the container's volumes, writable host paths and driver volumes.

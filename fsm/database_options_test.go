@@ -16,6 +16,9 @@ func TestAnOptionThatHidesADatabaseIsADataChange(t *testing.T) {
 		{"mongo:7", "mongod --dbpath /data/one", `sh -c "mongod --dbpath /data/two"`, true},
 		{"redis:7", "", "redis-server --appendonly yes", true},
 		{"redis:7", "--appendonly yes", "--dir /data --appendonly yes", false},
+		{"redis:7", `--appendonly yes --save ""`, "", true},
+		{"redis:7", `--save "" --appendonly yes`, "--save 60 1", true},
+		{"redis:7", "--appendonly yes --save 60 1", "", false}, // it saves when it stops
 		{"builder", "--dir /a", "--dir /b", false},
 	} {
 		workload := func(command string) *Deployment {

@@ -15,8 +15,8 @@ import (
 const maxOptionalWait = 10 * time.Minute
 
 // snapshotFirst snapshots the project's volumes and waits for the result. With a configured schedule, it does so before a
-// deployment runs a migration or replaces a container that has volumes; by default, only before a migration, or before a database
-// opens data that another image may have written. Restarts, starts and scaling need no other snapshot, because they run no new code.
+// deployment runs a migration or replaces a container that has volumes; by default, only before a migration, before a database
+// opens data that another image may have written, or before Redis is replaced. Restarts, starts and scaling need no other snapshot, because they run no new code.
 func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	s := a.cfg.Replica.State()
 	p, owner := s.Project(d.Project), s.Owner(d)
@@ -31,7 +31,7 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 	switch {
 	case owner.Operation != "" && !newImage && !migrates:
 		return nil
-	case byDefault && (migrates || newImage) && len(s.VolumesBefore(p, owner)) > 0:
+	case byDefault && (migrates || newImage || replacesRedis(s, d)) && len(s.VolumesBefore(p, owner)) > 0:
 		return a.trySnapshot(ctx, p, owner, log)
 	case !owner.Spec.Snapshots.Enabled() || !d.HasVolumes() && s.TaskCount(d) == 0:
 		return nil
@@ -60,6 +60,13 @@ func changesDatabaseImage(s *fsm.State, d *fsm.Deployment) bool {
 	live = s.LastStarted(live)
 	return live.Spec.SharesVolume(d.Spec) && live.IsImage() && d.IsImage() && live.Artifact.Image.ID != d.Artifact.Image.ID &&
 		(live.ManagesData() || live.Artifact.Image.PostgresMajor != "") // such as an image that is built FROM postgres
+}
+
+// replacesRedis reports whether d takes over the volume of a Redis or Valkey that the user configures. With another setting for appendonly
+// in its configuration file, it ignores the existing data, and overwrites it at its next save.
+func replacesRedis(s *fsm.State, d *fsm.Deployment) bool {
+	live := s.Predecessor(d)
+	return live != nil && live.DatabaseEngine() == fsm.EngineRedis && live.Attached == "" && live.Spec.SharesVolume(d.Spec)
 }
 
 // noteConversion records that d is about to open a database's files with an image that may convert them. That cannot wait for the

@@ -131,12 +131,12 @@ func TestASnapshotPrecedesTheMigrationOfAStart(t *testing.T) {
 }
 
 func TestDefaultSnapshotPrecedesANewDatabaseImage(t *testing.T) {
-	for _, name := range []string{"mysql", "elasticsearch"} {
-		checkSnapshotBeforeNewImage(t, name)
+	for name, want := range map[string][]int{"mysql": {0, 0, 1}, "elasticsearch": {0, 0, 1}, "redis": {0, 1, 2}} { // another configuration can empty Redis
+		checkSnapshotBeforeNewImage(t, name, want)
 	}
 }
 
-func checkSnapshotBeforeNewImage(t *testing.T, name string) {
+func checkSnapshotBeforeNewImage(t *testing.T, name string, want []int) {
 	onStage(t, nil, func(s *stage) {
 		attempts := s.failSnapshots(func(context.Context) error { return nil })
 		for i, version := range []int{1, 1, 2} {
@@ -145,7 +145,7 @@ func checkSnapshotBeforeNewImage(t *testing.T, name string) {
 			s.disk.set(func() { s.disk.registry[image] = ref })
 			s.create(i+1, "shop", ofImage(image), appSpec(withVolume))
 			pass(time.Minute)
-			if s.want(i+1, fsm.StatusActive); int(attempts.Load()) != version-1 {
+			if s.want(i+1, fsm.StatusActive); int(attempts.Load()) != want[i] {
 				t.Errorf("after deployment %d, there are %d snapshots", i+1, attempts.Load())
 			}
 		}

@@ -28,10 +28,11 @@ type sqlCopier struct {
 	// trailer is the comment that ends a complete dump, or "" if none is required.
 	trailer string
 
-	held    []byte  // the current statement, comment or command
-	spilled bool    // the start of held has already been written
-	last    [2]byte // the bytes that were taken last
-	err     error   // the first one of in or out
+	held     []byte  // the current statement, comment or command
+	spilled  bool    // the start of held has already been written
+	firstEnd int     // the position in held after the first semicolon that is not the delimiter, or 0
+	last     [2]byte // the bytes that were taken last
+	err      error   // the first one of in or out
 }
 
 // dialect rewrites the parts of a script. An empty result omits the part.
@@ -98,6 +99,10 @@ func (c *sqlCopier) rewrite(f func(string) (string, error)) error {
 	}
 	old := string(c.held)
 	text, err := f(old)
+	if text == "" && err == nil && c.firstEnd > 0 && strings.Trim(strings.TrimSuffix(old[c.firstEnd:], c.delimiter), "; \t\r\n") != "" {
+		return errs.New(errs.InvalidArchive, "a statement that an import omits, such as GRANT or LOCK TABLES, shares its delimiter with others").
+			WithHint("remove that statement, or end it with %s", errs.Clip(c.delimiter))
+	}
 	c.held = append(c.held[:0], cmp.Or(text, lineBreaks(old))...)
 	return err
 }
@@ -107,13 +112,17 @@ func lineBreaks(text string) string { return strings.Repeat("\n", strings.Count(
 
 // statement takes everything up to and including the delimiter.
 func (c *sqlCopier) statement() error {
-	for special := "'\"`$\\-/#" + c.delimiter[:1]; ; {
+	c.firstEnd = 0
+	for special := "'\"`$\\-/#;" + c.delimiter[:1]; ; {
 		b, complete := c.until(special)
 		switch {
 		case !complete:
 		case c.at(c.delimiter):
 			c.take(len(c.delimiter))
 			return nil
+		case b == ';':
+			c.take(1)
+			c.firstEnd = cmp.Or(c.firstEnd, len(c.held))
 		case b == '\'':
 			complete = c.quoted(b, c.escapes || !c.mariadb && c.last[1]|0x20 == 'e' && !isWord(c.last[0]))
 		case b == '"' || b == '`' && c.mariadb:

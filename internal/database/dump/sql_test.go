@@ -70,6 +70,14 @@ func TestStatementsAboutTheOldServerAreOmitted(t *testing.T) {
 	}
 }
 
+func TestAnOmittedStatementTakesNoOthersWithIt(t *testing.T) {
+	for script, refused := range map[string]bool{"GRANT x;\nINSERT INTO t VALUES (1)$$": true, "GRANT x; $$": false, "GRANT ';' TO y$$": false} {
+		if _, err := rewritten(true, false, "DELIMITER $$\n"+script); (err != nil) != refused {
+			t.Errorf("%s: %v", script, err)
+		}
+	}
+}
+
 func TestDefinersAreReplaced(t *testing.T) {
 	for _, script := range []string{
 		"CREATE DEFINER=«`a``b`@`%`» FUNCTION f() RETURN 'DEFINER=x@y';",

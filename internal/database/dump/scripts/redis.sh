@@ -53,7 +53,8 @@ step_count() {
 	case $reply in '# Keyspace'*) ;; *) fail "$reply" ;; esac
 	keys=0
 	for n in $(echo "$reply" | sed -n 's/^db[0-9]*:keys=\([0-9]*\).*/\1/p'); do keys=$((keys + n)); done
-	echo "$keys $keys"
+	libraries=$(info memory number_of_libraries)
+	echo "$keys $((keys + ${libraries:-0}))"
 }
 
 step_directory() { config dir; }
