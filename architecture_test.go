@@ -24,7 +24,7 @@ var arrows = map[string][]string{
 	"cmd/demo":                            {"api", "client", "errs", "fsm", "internal/base/loop", "internal/base/loopback", "internal/certs/testca", "internal/mirror/pgserver", "internal/source", "internal/upload", "pki", "testdata"},
 	"cmd/internal/access":                 {"api", "client", "cmd/internal/cli", "errs", "fsm", "internal/auth", "internal/base/backoff", "internal/base/input", "internal/base/textfile", "internal/config/contexts"},
 	"cmd/internal/backup":                 {"api", "client", "cmd/internal/cli", "errs", "fsm", "internal/backup", "internal/base/backoff", "internal/base/buildinfo", "internal/base/disk", "internal/base/textfile"},
-	"cmd/internal/cli":                    {"api", "client", "errs", "fsm", "internal/base/bytesize", "internal/base/input", "internal/base/textfile", "internal/config", "internal/config/contexts"},
+	"cmd/internal/cli":                    {"api", "client", "errs", "fsm", "internal/base/bytesize", "internal/base/input", "internal/base/iofunc", "internal/base/textfile", "internal/config", "internal/config/contexts"},
 	"cmd/internal/cli/clitest":            {},
 	"cmd/internal/cluster":                {"api", "client", "cmd/internal/cli", "cmd/internal/volume", "errs", "fsm", "internal/base/backoff", "internal/base/buildinfo", "internal/base/input", "internal/base/textfile", "internal/certs/certfile", "internal/engine", "internal/plantext", "inventory"},
 	"cmd/internal/database":               {"api", "client", "cmd/internal/backup", "cmd/internal/cli", "cmd/internal/deploy", "cmd/internal/volume", "errs", "fsm", "internal/base/backoff", "internal/base/bytesize", "internal/base/iofunc"},

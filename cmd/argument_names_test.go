@@ -37,6 +37,7 @@ func TestEmptySelectorsAreRejected(t *testing.T) {
 		"volume restore shop --snapshot 1 --into=", "volume restore shop --snapshot 1 --volume=", "volume delete-stale shop --node=",
 		"volume accept-empty shop --volume=", "volume delete shop data --node=", "db import shop x.sql --deployment=",
 		"db import shop x.sql --database=", "db restore shop --switch --at=", "db shell shop --deployment=", "node failover n2 ",
+		"promote staging shop --deployment=",
 	} {
 		if code, _, problems := kontiki(t, strings.Split(line, " ")...); code != cli.ExitUsage || !strings.Contains(problems, " is empty") {
 			t.Errorf("%s: exit code %d\n%s", line, code, problems)

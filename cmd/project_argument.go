@@ -36,13 +36,13 @@ var selectors = []string{"into", "deployment", "database", "volume", "node", "at
 // an empty one, so it only causes a warning.
 var limits = map[string][]string{
 	"token create": {"role", "project", "action", "expires"}, "user add": {"project"}, "user set": {"project"}, "sso map": {"project"}, "credential set": {"project"},
-	"exec": {"deployment"}, "run": {"deployment"}, "cp": {"deployment"}, "port-forward": {"deployment"},
+	"exec": {"deployment"}, "run": {"deployment"}, "cp": {"deployment"}, "port-forward": {"deployment"}, "deploy": {"ref"},
 }
 
 // checkSelectors rejects an empty selector of a command that can destroy data. It is usually an unset shell variable, and the command
 // would then act on everything, or on the live data.
 func checkSelectors(a *cli.App, c *cobra.Command) error {
-	destroys := deletes(c) || slices.Contains([]string{"volume restore", "volume delete-stale", "db shell"}, cli.CommandPath(c))
+	destroys := deletes(c) || slices.Contains([]string{"volume restore", "volume delete-stale", "db shell", "promote"}, cli.CommandPath(c))
 	for _, name := range selectors {
 		if destroys && isEmpty(c, name) {
 			return cli.Usage("specify a value, or omit the flag", "--%s is empty", name)
@@ -53,6 +53,8 @@ func checkSelectors(a *cli.App, c *cobra.Command) error {
 		case !isEmpty(c, name):
 		case name == "deployment":
 			a.Warn("--deployment is empty and is ignored, so the live deployment is used")
+		case name == "ref":
+			a.Warn("--ref is empty, so the repository's default branch is deployed")
 		default:
 			a.Warn("--" + name + " is empty and is ignored, so check what access this grants")
 		}

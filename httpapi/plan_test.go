@@ -140,6 +140,20 @@ func TestPlansOfRollbackAndEnvApply(t *testing.T) {
 	}
 }
 
+func TestAReviewedRollbackDoesNotSupersedeALaterDeployment(t *testing.T) {
+	g := current(t, 1, nil)
+	c := g.client(t, adminSecret, 0)
+	g.image(t, c, api.Deploy{}, "n1")
+	g.image(t, c, api.Deploy{}, "n1")
+	reviewed, err := c.RollbackPlan(t.Context(), "app", "1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.must(t, fsm.DeploymentRollback{ID: fsm.NewID(), Project: "app", Variables: true})
+	_, err = c.RollbackWith(t.Context(), "app", api.Rollback{Deployment: "1", PlanDigest: reviewed.Digest})
+	wantCode(t, err, errs.Conflict)
+}
+
 func TestPlanNamesOnlyNodesThatAreUsed(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)

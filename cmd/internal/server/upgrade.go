@@ -71,10 +71,13 @@ func (u *upgradeCmd) run(ctx context.Context) error {
 		return cli.Usage("kontiki upgrade --installed --previous FILE", "--installed and --previous must be used together")
 	}
 	switch {
+	case u.check:
+		if u.finish {
+			u.app.Warn("--finish is ignored, because --check changes nothing")
+		}
+		return u.runCheck(ctx)
 	case u.finish:
 		return u.progress(ctx)
-	case u.check:
-		return u.runCheck(ctx)
 	}
 	p, err := u.upgrader().Run(ctx)
 	switch {

@@ -261,7 +261,14 @@ func confirmSnapshotDelete(ctx context.Context, a *cli.App, c *client.Client, pr
 	if len(s.Bases) > 0 {
 		a.Notice("warning: this can shorten the database's recoverable range, because the WAL that only this snapshot needs is deleted too")
 	}
-	return index, a.Confirm(false, fmt.Sprintf("Permanently delete all copies of snapshot %d of %s (%s, created %s)?", number, project, strings.Join(s.Volumes, ", "), cli.Age(s.CreatedAt)))
+	if err := a.Confirm(false, fmt.Sprintf("Permanently delete all copies of snapshot %d of %s (%s, created %s)?", number, project, strings.Join(s.Volumes, ", "), cli.Age(s.CreatedAt))); err != nil {
+		return 0, err
+	}
+	all, err = c.Snapshots(client.WithConsistentReads(ctx), project)
+	if slices.ContainsFunc(all.Items, func(now fsm.VolumeSnapshot) bool { return now.Number == number && len(now.Shrunk) > len(s.Shrunk) }) {
+		return 0, errs.New(errs.Conflict, "a volume has lost data meanwhile, and snapshot %d may be the only copy", number).WithHint("check the volume, and run the command again")
+	}
+	return index, err
 }
 
 // DescribeSnapshot summarizes how well a volume is protected against the loss of its node.

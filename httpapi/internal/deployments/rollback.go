@@ -76,7 +76,13 @@ func checkPlanDigest(c *rest.Call, b fsm.DeploymentRollback, reviewed string) er
 func planDigest(c *rest.Call, state *fsm.State, d *fsm.Deployment) string {
 	target := state.Deployment(cmp.Or(d.RollbackOf, d.Rebuilds))
 	changes := append(restoredVariables(c, state, d, deploy.Redeployment(d).Changes(state)), deploy.DroppedVariables(target, d)...)
-	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%s %s %#v", state.Project(d.Project).Active, target.ID, changes)))
+	superseded := []string{state.Project(d.Project).Active}
+	for o := range state.DeploymentsOf(d.Project, 0) {
+		if !o.Preview && !o.Status.Terminal() {
+			superseded = append(superseded, o.ID)
+		}
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%s %s %#v", superseded, target.ID, changes)))
 }
 
 // rollbackCommand returns the command for a request.
