@@ -145,23 +145,30 @@ func collectGarbage(t *testing.T, b *harness.Testbed) {
 
 // exclusive replaces a version that has a volume. Two such versions do not run at the same time, so users pause.
 func exclusive(t *testing.T, b *harness.Testbed, f harness.Fault) {
+	replaceAlone(t, b, f, b.Next(), harness.Change{})
+}
+
+// addingVolume is like exclusive, with a volume that does not exist yet.
+func addingVolume(t *testing.T, b *harness.Testbed, f harness.Fault) {
+	live, err := b.Client(t).Deployment(t.Context(), b.Active[b.Project])
+	if err != nil {
+		t.Fatal(err)
+	}
+	version, added := b.Next(), live.Spec.Container.Volumes[1:] // an unused one would count as a leftover
+	replaceAlone(t, b, f, version, harness.Change{Volumes: append(added, fsm.Volume{Name: "of-" + version, Path: "/" + version})})
+}
+
+func replaceAlone(t *testing.T, b *harness.Testbed, f harness.Fault, version string, c harness.Change) {
 	b.Users.Rest(t)
-	version := b.Next()
 	f.Arm()
-	d := f.During(t, b.Deploy(t, b, f.Executor, version, harness.Change{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}))
-	b.Expect(t, d, fsm.StatusActive)
+	b.Expect(t, f.During(t, b.Deploy(t, b, f.Executor, version, c)), fsm.StatusActive)
 	b.Version = version
 }
 
 // migrating is like exclusive, with a release command that must run exactly once.
 func migrating(t *testing.T, b *harness.Testbed, f harness.Fault) {
-	b.Users.Rest(t)
 	version := b.Next()
-	f.Arm()
-	d := f.During(t, b.Deploy(t, b, f.Executor, version,
-		harness.Change{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}, Release: []string{"append", "/data/" + version, "migrated"}}))
-	b.Expect(t, d, fsm.StatusActive)
-	b.Version = version
+	replaceAlone(t, b, f, version, harness.Change{Release: []string{"append", "/data/" + version, "migrated"}})
 	b.AwaitReady(t, b.Nodes...)
 	b.AwaitServing(t, harness.Host(b.Project), "/read?path=/data/"+version, "migrated\n")
 }

@@ -78,10 +78,11 @@ var engineScenarios = []scenario{
 		sample: []string{"docker.start.after"}},
 	{name: "failing image", steps: failing, points: []string{"agent.repair.", "agent.app.", "docker.remove.", "docker.untag."}, sample: []string{"agent.app.remove.before"}},
 	{name: "retention of images", steps: collecting, points: []string{"agent.repair.", "agent.app.", "docker.untag."}, sample: []string{"docker.untag.before"}},
-	{name: "volume", prepare: prepareProject("volume", withVolume), steps: exclusive, alone: true, points: []string{"agent.container.", "docker.volume.", "docker.create.", "docker.start.", "docker.remove."},
+	{name: "volume", prepare: prepareProject("volume", withVolume), steps: exclusive, alone: true, points: []string{"agent.container.", "docker.create.", "docker.start.", "docker.remove."},
 		sample: []string{"agent.container.stop.after"}},
 	{name: "release command", steps: migrating, alone: true, points: []string{"agent.task.report.", "agent.task.started", "agent.task.finished", "docker.create.", "docker.start."},
 		sample: []string{"agent.task.finished"}},
+	{name: "new volume", steps: addingVolume, alone: true, points: []string{"docker.volume."}},
 }
 
 func prepareProject(project string, deploy harness.Deployer) func(*testing.T, *harness.Testbed) {
@@ -103,7 +104,7 @@ func prepareRegistry(t *testing.T, b *harness.Testbed) {
 // withVolume uploads a Dockerfile whose container has a volume.
 func withVolume(t *testing.T, b *harness.Testbed, through *harness.Node, version string, c harness.Change) *harness.PendingDeployment {
 	t.Helper()
-	c.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	c.Volumes = append([]fsm.Volume{{Name: "data", Path: "/data"}}, c.Volumes...)
 	return harness.UploadDockerfile(t, b, through, version, c)
 }
 
