@@ -213,7 +213,8 @@ func (im *Importer) commands(ctx context.Context, c contents, b fsm.ProjectImpor
 func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Project) (_ []fsm.SnapshotsImport, warnings []string, _ error) {
 	s, generations := im.State(), []string{c.Snapshots}
 	if s.Cluster().ID == c.Cluster && remote.OfAnotherCopy(s, c.Snapshots, c.BackupAt) {
-		warnings = append(warnings, "the backup was created by another copy of this cluster, so its snapshots are used, and none that this copy has created")
+		warnings = append(warnings, "the backup was created by another copy of this cluster, so only that copy's snapshots are used. "+
+			"For the data of this one, restore a backup that it has created")
 	} else if s.Cluster().ID == c.Cluster {
 		generations = remote.GenerationsSince(s, c.Snapshots)
 	}

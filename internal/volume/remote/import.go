@@ -204,7 +204,9 @@ func (r *Storage) projectIn(ctx context.Context, url string, p *fsm.Project, key
 
 func lastCreated(b *fsm.SnapshotsImport) (t fsm.Time) {
 	for _, v := range b.Snapshots {
-		t = max(t, v.CreatedAt)
+		if !v.CreatedAt.Ahead(fsm.Now()) { // otherwise a clock was wrong
+			t = max(t, v.CreatedAt)
+		}
 	}
 	return t
 }

@@ -71,7 +71,7 @@ func (sv *Supervisor) startExisting(ctx context.Context, p daemon.Part, keep *co
 			return nil, err
 		case failed == nil || c.State.Running:
 			return &c, nil
-		case errs.CodeOf(failed) == errs.DiskFull: // a new container would need even more space, and lose the data outside its volumes
+		case errs.CodeOf(failed) == errs.DiskFull && daemon.MountsVolume(c.Mounts): // its data outside the volumes could not be saved either
 			return nil, failed
 		case again:
 			sv.Config.Logger.Warn("replacing a container that cannot be started; its volumes are kept", p.Attrs("container", keep.ID, "error", failed)...)

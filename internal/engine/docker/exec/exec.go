@@ -157,6 +157,14 @@ func startError(program, reason string) error {
 type attachment struct {
 	conn types.HijackedResponse
 	tty  bool
+	read atomic.Bool // whether a goroutine has begun to read the output
+}
+
+// discardOutput reads the output in the background unless copyOutput does. The engine cannot stop a container whose output is blocked.
+func (a *attachment) discardOutput() {
+	if a.conn.Reader != nil && !a.read.Swap(true) {
+		go func() { _, _ = io.Copy(io.Discard, a.conn.Reader) }() // ends when the connection is closed
+	}
 }
 
 // Write implements io.Writer.
@@ -176,6 +184,7 @@ func (a *attachment) CloseWrite() error {
 func (a *attachment) copyOutput(ctx context.Context, stdout, stderr io.Writer, running func(context.Context) bool) (err error) {
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
+	a.read.Store(true)
 	output := readAhead(reading, a.conn.Reader, running)
 	if a.tty {
 		_, err = io.Copy(stdout, output)
@@ -249,6 +258,7 @@ func (p *execProcess) Signal(ctx context.Context, name string) error {
 // Close implements engine.Process. The engine leaves a command running when its connection is closed.
 func (p *execProcess) Close() error {
 	defer p.conn.Close() // last; see copyOutput
+	p.discardOutput()
 	ctx, cancel := context.WithTimeout(context.Background(), p.e.Limits.Image)
 	defer cancel()
 	return p.signal(ctx, "terminate")

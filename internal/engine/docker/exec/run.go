@@ -98,6 +98,7 @@ func (p *runProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (int, e
 func (p *runProcess) Close() error {
 	defer p.release()
 	defer p.detach() // last; see copyOutput
+	p.discardOutput()
 	ctx, cancel := context.WithTimeout(context.Background(), p.e.Limits.Image)
 	defer cancel()
 	return p.e.apps.RemoveOneOff(ctx, daemon.Part{Role: daemon.RoleRun, Project: p.d.Project, Deployment: p.d.ID}, p.d.ID, p.id, runGrace)
