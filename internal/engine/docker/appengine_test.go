@@ -164,10 +164,34 @@ func TestAContainerThatCannotBeStartedIsReplaced(t *testing.T) {
 	}
 }
 
+func TestAContainerWithAVolumeIsKeptOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	scratch := serving
+	scratch.Volumes = []string{"/scratch"}
+	failing, e := startsFail(t, false)
+	d := e.deploy(t, scratch)
+	e.ensureApp(t, d, nil)
+	find := func() string {
+		found, err := e.FindContainers(t.Context(), daemon.App(d.Project, d.ID))
+		if err != nil || len(found) != 1 {
+			t.Fatalf("there are %+v, %v", found, err)
+		}
+		return found[0].ID
+	}
+	before := find()
+	dockertest.Kill(t, "", before)
+	failing.full.Store(true)
+	failing.left.Store(2)
+	if _, err := e.EnsureContainer(t.Context(), d, nil); errs.CodeOf(err) != errs.DiskFull || find() != before {
+		t.Errorf("the repair returned %v, and %s became %s", err, before, find())
+	}
+}
+
 // failingStarts is an engine that fails a given number of container starts.
 type failingStarts struct {
 	left   atomic.Int32
 	failed atomic.Int32
+	full   atomic.Bool // whether the cause is a full disk
 }
 
 // startsFail returns a failingStarts. If starts is set, the container starts despite the error.
@@ -185,7 +209,8 @@ func startsFail(t *testing.T, starts bool) (*failingStarts, *Engine) {
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusInternalServerError)
-		_, _ = io.WriteString(w, `{"message":"failed to start shim: mkdir /run/x: file exists: unknown"}`) // a write error shows up in the log
+		cause := map[bool]string{false: "file exists", true: "no space left on device"}[s.full.Load()]
+		_, _ = io.WriteString(w, `{"message":"failed to start shim: mkdir /run/x: `+cause+`: unknown"}`) // a write error shows up in the log
 	})
 	return s, open(t, func(c *engine.Config) { c.Host = f.host() })
 }
