@@ -94,6 +94,8 @@ type Disk struct {
 	DockerTotal int64 `json:"docker_total,omitempty"`
 	// CopyStopped is set if a copy of volume data recently stopped because this disk, or Docker's, lacked space.
 	CopyStopped bool `json:"copy_stopped,omitempty"`
+	// LowInodes is set if this disk, or Docker's, has less than 5% of its inodes left.
+	LowInodes bool `json:"low_inodes,omitempty"`
 }
 
 // Fits reports whether there is space to restore volumes from a snapshot. It is true if either size is unknown.

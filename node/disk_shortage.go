@@ -45,17 +45,26 @@ func (n *Node) checkDockerStorage(dir string) (mountPoint string, err error) {
 }
 
 // dockerSpace returns the space of the disk with Docker's volumes, or zeros if it is unknown, as for an engine on another machine.
-func (n *Node) dockerSpace() (free, total int64) {
+func (n *Node) dockerSpace() (free, total int64) { return n.measureDocker(disk.Space) }
+
+func (n *Node) measureDocker(measure func(dir string) (free, total int64, err error)) (free, total int64) {
 	dir := n.dockerVolumes.Load()
 	if dir == nil {
 		return 0, 0
 	}
 	for at := *dir; ; at = filepath.Dir(at) { // only root may enter Docker's directory, which has one more level with userns-remap
-		free, total, err := disk.Space(at)
+		free, total, err := measure(at)
 		if !errors.Is(err, fs.ErrPermission) || at == filepath.Dir(at) {
 			return free, total // zeros on failure
 		}
 	}
+}
+
+// lowInodes returns inventory.Disk.LowInodes.
+func (n *Node) lowInodes() bool {
+	free, total, _ := disk.Inodes(n.cfg.path("raft")) // zeros on failure, and without a limit
+	dockerFree, dockerTotal := n.measureDocker(disk.Inodes)
+	return free < total/20 || dockerFree < dockerTotal/20
 }
 
 // addDockerDisk adds the space of the disk with Docker's volumes, unless it is the node's own.

@@ -38,7 +38,7 @@ func (n *Node) openLeader() {
 func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory.Report, error) {
 	out, err := n.agent.Inventory(ctx, q)
 	out.Unserved, out.Disk.CopyStopped, out.Lost = n.unserved(), n.shortage.active(time.Now()), n.losses.Recent()
-	out.OOMKills = n.oomKills.recent(time.Now())
+	out.OOMKills, out.Disk.LowInodes = n.oomKills.recent(time.Now()), n.lowInodes()
 	n.addDockerDisk(&out.Disk)
 	if s := n.fsm.State(); s.Has(feature.NodeCapacity) {
 		if self := s.Node(n.ID()); self != nil && self.Info != nil {

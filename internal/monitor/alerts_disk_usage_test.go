@@ -32,4 +32,8 @@ func TestLowDiskAlertNamesWhatToPurge(t *testing.T) {
 	if stopped[0].Hint != alerts[0].Hint || !strings.Contains(stopped[0].Message, "does not fit") {
 		t.Errorf("the alert is %+v", stopped[0])
 	}
+
+	n2.Disk.CopyStopped, n2.Disk.LowInodes = false, true
+	o.Leader.Nodes["n2"] = n2
+	want(t, "the alerts with few inodes", kinds(o.Alerts()), "warning disk_low n2")
 }

@@ -31,7 +31,7 @@ func CheckReserve(dir string) error {
 	if free < ReserveOf(total) {
 		return fmt.Errorf("%w; %d MiB is reserved for running services", ErrReserve, ReserveOf(total)>>20)
 	}
-	free, total, err = inodes(dir)
+	free, total, err = Inodes(dir)
 	if reserve := min(total/20, maxInodeReserve); err == nil && free < reserve {
 		return fmt.Errorf("%w; too few inodes are free, and %d are reserved for running services", ErrReserve, reserve)
 	}
@@ -40,7 +40,7 @@ func CheckReserve(dir string) error {
 
 // FewInodes reports whether dir's file system can create hardly any more files.
 func FewInodes(dir string) bool {
-	free, total, err := inodes(dir)
+	free, total, err := Inodes(dir)
 	return err == nil && free < min(total/100, 1000)
 }
 

@@ -23,8 +23,8 @@ func Space(dir string) (free, total int64, err error) {
 	return int64(fs.Bavail) * int64(fs.Bsize), int64(fs.Blocks) * int64(fs.Bsize), nil
 }
 
-// inodes returns the free and total inodes of the file system that holds dir.
-func inodes(dir string) (free, total int64, err error) {
+// Inodes returns the free and total inodes of the file system that holds dir.
+func Inodes(dir string) (free, total int64, err error) {
 	var fs unix.Statfs_t
 	err = unix.Statfs(dir, &fs)
 	return int64(min(fs.Ffree, math.MaxInt64)), int64(min(fs.Files, math.MaxInt64)), err

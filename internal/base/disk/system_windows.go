@@ -25,8 +25,8 @@ func Space(dir string) (free, total int64, err error) {
 	return int64(available), int64(size), nil
 }
 
-// inodes reports no limit.
-func inodes(string) (free, total int64, err error) { return 0, 0, nil }
+// Inodes reports no limit.
+func Inodes(string) (free, total int64, err error) { return 0, 0, nil }
 
 // IsFull reports whether err means that the disk or quota is full.
 func IsFull(err error) bool {
