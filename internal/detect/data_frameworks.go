@@ -99,9 +99,9 @@ func djangoPath(base, expression string) (name, variable string) {
 }
 
 // findRailsData records the production databases and the directories of uploads.
-func (p *project) findRailsData(uses func(string) bool) {
+func (p *project) findRailsData() {
 	for _, gem := range [][3]string{{"(?:kt-)?paperclip", "public/system", "Paperclip's path"}, {"carrierwave", "public/uploads", "CarrierWave's store_dir"}} {
-		if uses(gem[0]) && !uses(`aws-sdk\S*?|fog\S*?|cloudinary|carrierwave-aws`) { // the default, which a model can override
+		if p.usesGem(gem[0]) && !p.usesGem(`aws-sdk\S*?|fog\S*?|cloudinary|carrierwave-aws`) { // the default, which a model can override
 			p.addStore(store{what: uploadData, dir: gem[1], setting: gem[2], guessed: true})
 		}
 	}
@@ -134,6 +134,21 @@ func (p *project) findRailsData(uses func(string) bool) {
 	}
 }
 
+// reportRailsUploads warns about the directories of uploads that no volume of an image keeps.
+func (p *project) reportRailsUploads(stage Stage) {
+	if !p.has("config/application.rb") || stage.workdir == "" || strings.Contains(stage.workdir, "$") {
+		return
+	}
+	defaults := project{tree: p.tree, dir: p.dir}
+	defaults.findRailsData()
+	for _, s := range defaults.stores {
+		if dir := stage.abs(strings.TrimPrefix(s.dir, appDir+"/")); s.what == uploadData && !s.unused && !s.hasCode && !p.isKept(stage, dir) {
+			p.warn("no volume keeps the uploaded files in %s (%s), so they are lost when the container is replaced. Add %s. If the project is live, first save the files with kontiki exec",
+				errs.Clip(dir), s.setting, p.volumesFix(p.newVolume(dir)))
+		}
+	}
+}
+
 // findLaravelData records the default database and the local disks.
 func (p *project) findLaravelData() {
 	_, moved := p.spec.Env["DB_DATABASE"]
@@ -155,7 +170,7 @@ func (p *project) findLaravelData() {
 	}
 	remote := find(`^\s*["']default["']\s*=>.*["'](s3)["']`, p.read("config/filesystems.php")) != ""
 	if !remote && (p.mentions(`Storage::|->store(?:Publicly)?(?:As)?\(|FileUpload::`, "routes/*.php", "app/Http/Controllers/*.php", "app/Http/Controllers/*/*.php", "app/*/*.php", "app/*/*/*.php") ||
-		strings.Contains(p.read("composer.json"), "laravel-medialibrary")) {
+		strings.Contains(p.read("composer.json"), "laravel-medialibrary") || find(`^\s*(Features::profilePhotos)\(`, p.read("config/jetstream.php")) != "") {
 		p.addStore(store{what: uploadData, dir: "storage/app", setting: "the local disks in config/filesystems.php"})
 		// The link is usually ignored by Git, and the public disk is not served without it.
 		p.prepare = append(p.prepare, "mkdir -p public storage/app/public", "{ [ -e public/storage ] || ln -sfn ../storage/app/public public/storage; }")

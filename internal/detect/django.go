@@ -3,6 +3,7 @@ package detect
 import (
 	"cmp"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -167,7 +168,10 @@ func debugSwitch(settings string) (variable, value string) {
 		find(`^`+lookup+` (?:is|==) None$`, expression)); variable != "" {
 		return variable, "1"
 	}
-	if value = cmp.Or(find(`^[^ ]+ != ["']([\w-]{1,30})["']$`, expression), find(`^not [^ ]+ == ["']([\w-]{1,30})["']$`, expression)); value != "" {
+	fallback := find(`, *["']([\w-]*)["']\)`, expression)
+	expression = regexp.MustCompile(`, *["'][\w-]*["']\)`).ReplaceAllString(expression, ")")
+	if value = cmp.Or(find(`^[^ ]+ != ["']([\w-]{1,30})["']$`, expression), find(`^not [^ ]+ == ["']([\w-]{1,30})["']$`, expression)); value != "" &&
+		!strings.EqualFold(fallback, value) {
 		return find(lookup, expression), value
 	}
 	return "", ""

@@ -536,3 +536,8 @@ func (p *project) reportRailsWorker(start string) {
 		p.warn("the jobs that Rails queues with %s do not run. Unless another project runs them, add %s", adapter, worker)
 	}
 }
+
+// sendsMail reports whether the generated image may have the program sendmail.
+func (p *project) sendsMail() bool {
+	return p.settings.Image+p.settings.RuntimeImage != "" || find(`(sendmail|smtp|postfix|exim|nullmailer|\bdma\b)`, strings.Join(p.settings.Packages, " ")+" "+p.read("Aptfile")) != ""
+}

@@ -40,6 +40,9 @@ func detectPHP(p *project) error {
 		resolveVersion(cmp.Or(manifest.Require["php"], "7.4"), []string{"7.4"}) == "7.4" {
 		p.reportRemovedFunctions(source, version)
 	}
+	if find(`^[^#/*\n]*(?:^|[\s@(=!])(mail)\s*\(\s*[$"']`, source) != "" && find(`(function mail\b|isSMTP\()`, source) == "" && !p.sendsMail() {
+		p.warn("the source calls mail(), which requires sendmail. The image lacks it, so that email is not sent. Use SMTP, for example with PHPMailer")
+	}
 	servable := func() bool {
 		return (p.has(path.Join(root, "index.php")) || p.hasPHPHandlers()) && plainWord.MatchString(root)
 	}

@@ -258,7 +258,7 @@ func (p *project) pythonApplication(uses func(string) bool) {
 	var factory, required string
 	for _, name := range files[:min(len(files), 100)] {
 		text := p.read(name)
-		if variable := find(`^(\w+)(?:\s*:\s*[\w.]+)?\s*=\s*(?:\w+\.)?(?:Flask|FastAPI|create_app\w*|get_app\w*)\(`, text); variable != "" {
+		if variable := find(`^(\w+)(?:\s*:\s*[\w.]+)?\s*=\s*(?:\w+\.)?(?:Flask|FastAPI|create_(?:\w+_)?app\w*|get_app\w*)\(`, text); variable != "" {
 			p.start, p.startFrom = server+quote(p.pythonModule(name)+":"+variable), name
 			return
 		}

@@ -14,7 +14,7 @@ var rubyVersions = []string{"3.4", "3.3", "4.0", "3.2", "3.1", "3.0", "2.7"}
 
 func detectRuby(p *project) error {
 	gemfile, lock := p.read("Gemfile"), p.read("Gemfile.lock")
-	uses := func(gem string) bool { return find(`^(?:\s*gem\s+["']|    )(`+gem+`)["' ]`, gemfile+"\n"+lock) != "" }
+	uses := p.usesGem
 	version := p.lockedVersion("Ruby", rubyVersions, p.first("Gemfile.lock", "Gemfile"), rubyLimits(gemfile, lock), request{find(`^ruby[ (]+((?:["'][^"'\n]+["'][, ]*)+)`, gemfile), "Gemfile"},
 		p.versionFile(".ruby-version"), p.toolVersion("ruby"), request{find(`^RUBY VERSION\s+ruby (\d+\.\d+)`, lock), "Gemfile.lock"})
 	p.buildImage, p.runtimeImage = "ruby:"+version, "ruby:"+version+"-slim"
@@ -50,7 +50,7 @@ func detectRuby(p *project) error {
 	switch {
 	case p.has("config/application.rb") && uses("rails|railties"):
 		p.rails(uses("sprockets|propshaft|sprockets-rails|webpacker|vite_rails") && !strings.Contains(p.read("config/application.rb"), "api_only = true"))
-		p.findRailsData(uses)
+		p.findRailsData()
 		if old := find(`^    railties \(([1-4]\.[\d.]+)`, lock); old != "" {
 			p.warn("Gemfile.lock has Rails %s, and the generated build is likely to fail before Rails 5. Upgrade Rails, or add a Dockerfile", old)
 		}
@@ -151,8 +151,7 @@ func (p *project) checkRailsSetup(gemfile string) {
 	}) {
 		requireFile("config/secrets", "To give Rails.application.secrets its values")
 	}
-	if find(`^[^#\n]*\b(delivery_method) *= *:sendmail[ \t]*(?:#.*)?$`, p.read("config/environments/production.rb")) != "" && p.settings.Image+p.settings.RuntimeImage == "" &&
-		find(`(sendmail|smtp|postfix|exim|nullmailer|\bdma\b)`, strings.Join(p.settings.Packages, " ")+" "+p.read("Aptfile")) == "" {
+	if find(`^[^#\n]*\b(delivery_method) *= *:sendmail[ \t]*(?:#.*)?$`, p.read("config/environments/production.rb")) != "" && !p.sendsMail() {
 		p.warn("config/environments/production.rb delivers email with sendmail, which the image lacks, so no email is sent. Set delivery_method to :smtp, and read smtp_settings from variables")
 	}
 	const server = `^\s*gem\s+["'](puma|thin|unicorn|falcon|webrick|passenger|iodine)["']`
@@ -256,4 +255,9 @@ func rubyLimits(gemfile, lock string) (limits []string) {
 		limits = append(limits, "<=3.1")
 	}
 	return limits
+}
+
+// usesGem reports whether the Gemfile or its lock file has a gem whose name matches a pattern.
+func (p *project) usesGem(gem string) bool {
+	return find(`^(?:\s*gem\s+["']|    )(`+gem+`)["' ]`, p.read("Gemfile")+"\n"+p.read("Gemfile.lock")) != ""
 }

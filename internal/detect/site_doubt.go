@@ -78,14 +78,18 @@ func SiteDoubt(files Files) (*Doubt, error) {
 		links += texts[page]
 	}
 	const publish = ". To publish all files as they are, pass --build-output . or set build.output to \".\""
-	for _, name := range suspects {
-		if code := serverCode[extension(name)]; isServerCode(name, texts[name], links) {
-			return &Doubt{fsm.ShapeFiles, "a static site publishes the source code of " + errs.ClipTo(name, 200) + ", which is " + code.language + " code for a server",
-				"to run the application, " + howToRun(code.language, names) + publish + ". To publish the site without that code, list it in .kontikiignore"}, nil
-		}
-	}
 	index := texts["index.html"] + texts["index.htm"]
 	generator, prepare := unbuiltBy(names, index, files.Unbuilt())
+	for _, name := range suspects {
+		if code := serverCode[extension(name)]; isServerCode(name, texts[name], links) {
+			run := "to run the application, " + howToRun(code.language, names)
+			if generator == "Jekyll" && prepare != "" { // without a Gemfile, the server would serve the site's templates
+				run = "to build the Jekyll site, " + prepare + useAuto
+			}
+			return &Doubt{fsm.ShapeFiles, "a static site publishes the source code of " + errs.ClipTo(name, 200) + ", which is " + code.language + " code for a server",
+				run + publish + ". To publish the site without that code, list it in .kontikiignore"}, nil
+		}
+	}
 	if generator == "" {
 		if needed, err := needsBundler(files, names, index); !needed {
 			return nil, err

@@ -107,3 +107,10 @@ func FuzzSiteDoubt(f *testing.F) {
 		}
 	})
 }
+
+func TestAJekyllSiteWithAScriptIsNotRunAsPHP(t *testing.T) {
+	doubt, err := SiteDoubt(&siteFiles{texts: map[string]string{"index.html": "---\n---", "hook.php": "<?php"}})
+	if err != nil || doubt == nil || !strings.HasPrefix(doubt.hint, "to build the Jekyll site, add a Gemfile") {
+		t.Errorf("got %+v, %v", doubt, err)
+	}
+}

@@ -336,6 +336,8 @@ mail(settings["PORT"])`)
 	checkCases(t, map[string]productionCase{
 		"DEBUG unless off":    {django("DEBUG = os.getenv('DEV') != 'no'"), []string{"variable DEV is required; set it to no,"}},
 		"DEBUG unless hosted": {django("DEBUG = 'HOSTED' not in os.environ # a"), []string{"variable HOSTED is required; set it to 1,"}},
+		"DEBUG and a default": {django("LIVE = os.getenv('LIVE', 'False').lower() == 'true'\nDEBUG = not LIVE"), []string{"variable LIVE is required; set it to true,"}},
+		"a safe default":      {django("LIVE = os.getenv('LIVE', 'True').lower() == 'true'\nDEBUG = not LIVE"), []string{"!variable LIVE"}},
 		"DEBUG by a constant": {django("LIVE = os.environ.get('STAGE') == 'live'\nDEBUG = not LIVE"), []string{"variable STAGE is required; set it to live,"}},
 		"DEBUG is off":        {django("DEBUG = os.getenv('DEV') == 'yes'"), []string{"!enables DEBUG"}},
 		"off by default":      {django("DEBUG = os.getenv('DEV', 'no') != 'no'"), []string{"!enables DEBUG"}},
@@ -663,5 +665,18 @@ func TestDataIsFoundInLessCommonSpellings(t *testing.T) {
 		"in memory":          {flaskWith(memory), []string{"app.py keeps the database in memory"}},
 		"in memory in tests": {flaskWith("class TestConfig:\n" + memory), []string{"!in memory"}},
 		"migrate flag":       {files("go.mod", "module shop", "main.go", `package main; func main() { flag.Bool("migrate", false, "") }`), []string{"migrations do not run"}},
+	})
+}
+
+func TestFeaturesThatWouldSilentlyNotWork(t *testing.T) {
+	laravel := files("composer.json", `{"require": {"laravel/framework": "^11"}}`, "public/index.php", "")
+	checkCases(t, map[string]productionCase{
+		"mail":            {files("index.php", `<?php $sent = @mail($to, "Hi", $text);`), []string{"calls mail()"}},
+		"a library's":     {files("index.php", "<?php $m->isSMTP();", "lib/Mailer.php", "<?php\n return @mail($to);"), []string{"!mail()"}},
+		"a method":        {files("index.php", "<?php $user->mail($text); send_mail($text);\n// mail($to)"), []string{"!mail()"}},
+		"profile photos":  {laravel + files("config/jetstream.php", "  Features::profilePhotos(),"), []string{"/app/storage/app"}},
+		"no photos":       {laravel + files("config/jetstream.php", "  // Features::profilePhotos(),"), []string{"!/app/storage/app"}},
+		"cookie-session":  {expressWith(`app.use(cookieSession({secret: "purple otter"}))`), []string{"can read the secret key"}},
+		"a named factory": {files("requirements.txt", "flask", "app.py", "app = create_full_app()", "app_old.py", "app = create_app()"), []string{" app:app"}},
 	})
 }

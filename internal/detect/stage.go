@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"io/fs"
 	"maps"
+	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -17,7 +18,7 @@ var (
 	instruction = regexp.MustCompile(`(?m)^[ \t]*(?i:(FROM|ADD|CMD|COPY|ENTRYPOINT|ENV|EXPOSE|USER|VOLUME|WORKDIR))[ \t]+((?:--\S+[ \t]+)*)(.*)$`)
 	lineBreak   = regexp.MustCompile(`\\[ \t\r]*\n`)
 	// bareImage matches the base images that expose no port and declare no volume.
-	bareImage = regexp.MustCompile(commonImages + `|^(docker\.io/)?(oven/bun|denoland/deno|(library/)?(amazoncorretto|maven))([:@]|$)`)
+	bareImage = regexp.MustCompile(commonImages + `|^(docker\.io/)?(oven/bun|denoland/deno|(library/)?(amazoncorretto|maven))([:@]|$)|^[\w.-]+/library/ruby([:@]|$)`)
 )
 
 // commonImages matches the bare images that Kontiki knows well enough to reject a deployment. The others get only warnings.
@@ -319,7 +320,12 @@ func (p *project) reportArchivedPackages(dockerfile string) {
 		return
 	}
 	for _, stage := range regexp.MustCompile(`(?im)^[ \t]*FROM[ \t]+(?:--\S+[ \t]+)*`).Split(dockerfile, 50)[1:] {
-		image := find(`\A(\S+)`, stage)
+		image := os.Expand(find(`\A(?:[\w.-]+/library/)?(\S+)`, stage), func(name string) string {
+			if _, set := p.spec.Build.Args[name]; set {
+				return "unknown"
+			}
+			return cmp.Or(find(`^[ \t]*(?i:ARG)[ \t]+`+regexp.QuoteMeta(name)+`=["']?([\w.:/-]+)`, dockerfile), "unknown")
+		})
 		if repair := repairSources(image); repair != "" && !strings.Contains(image, "debian/eol") && find(`^[^#\n]*\b(apt(?:-get)? (?:-\S+ )*update)`, stage) != "" {
 			p.warn("the Dockerfile installs packages in %s, whose Debian release is archived, so the build fails. Use a newer image, or add this line after each such FROM: RUN %s",
 				errs.Clip(image), repair)

@@ -34,6 +34,7 @@ func (p *project) reportImageData(dockerfile string, stage Stage) {
 			file, p.volumesFix(p.newVolume(path.Dir(file))))
 	}
 	p.reportDataVariable(stage)
+	p.reportRailsUploads(stage)
 	switch {
 	case p.reportUnkeptFiles(stage), len(stage.volumes) > 0:
 	case len(mounted) > 0:

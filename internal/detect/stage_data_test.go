@@ -198,3 +198,20 @@ func TestScheduledTasksThatDoNotRunAreReported(t *testing.T) {
 		"worker":        {readme("0 1 * * * node bin/poll.js") + files("Procfile", "web: node app.js\nclock: node bin/poll.js"), []string{"!cron job"}},
 	})
 }
+
+func TestWarningsAboutARailsDockerfile(t *testing.T) {
+	const image = "ARG RUBY=2.7.4\nFROM registry.example.org/library/ruby:$RUBY-slim\nWORKDIR /rails\nCOPY . .\nENV RAILS_ENV=production\nCMD bin/rails server\n"
+	tree := treeOf(railsFiles + files("config/environments/production.rb", "  config.active_storage.service = :local", "db/schema.rb", "active_storage_blobs",
+		"config/storage.yml", "local:\n  service: Disk\n  root: <%= Rails.root.join(\"storage\") %>"))
+	for more, want := range map[string]string{
+		"":                      `["storage:/rails/storage"]`,
+		"VOLUME /rails/storage": "",
+		"VOLUME /rails/storage\nRUN apt-get update":                                            "archived",
+		"VOLUME /rails/storage\nFROM ruby:3 AS dev\nCOPY . .\nVOLUME /storage\nCMD just watch": "last stage, dev,",
+	} {
+		warnings := SourceWarnings(image+more, tree, specWithPort(), nil)
+		if got := strings.Join(warnings, "\n"); !strings.Contains(got, want) || len(warnings) != min(len(want), 1) {
+			t.Errorf("%q: got %q, want %q", more, got, want)
+		}
+	}
+}

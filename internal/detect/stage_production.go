@@ -58,6 +58,9 @@ func (p *project) reportDevelopmentImage(dockerfile string, stage Stage) {
 	} else {
 		command = strings.Join(slices.Concat(c.Runtime.Entrypoint, c.Command), " ")
 	}
+	if p.spec.Build.Target == "" && !p.inCompose && slices.Contains([]string{"dev", "develop", "development"}, stage.Name) {
+		p.warn("the Dockerfile's last stage, %s, is meant for development. Set build.target in kontiki.yaml to a production stage", stage.Name)
+	}
 	_, hasRackEnv := p.spec.Env["RACK_ENV"]
 	scripts := command + " " + p.scriptsOf(stage)
 	if !hasRackEnv && bareImage.MatchString(stage.base) && find(`\b(rails s(?:erver)?)\b`, command) != "" && find(`^[^#\n]*(RAILS_ENV|RACK_ENV|production)`, dockerfile+"\n"+scripts) == "" {

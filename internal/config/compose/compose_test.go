@@ -593,3 +593,10 @@ func TestFirstOfSeveralInvalidValuesIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestADatabaseConsoleIsPublishedOnlyOnRequest(t *testing.T) {
+	for option, want := range map[string]int{"": 0, ", x-kontiki: {publish: [80]}": 1} {
+		app := mustLoad(t, files{"compose.yaml": "services:\n  admin: {image: phpmyadmin, ports: ['8081:80']" + option + "}\n  web: {image: shop, x-kontiki: {routes: [{port: 80}]}}"}, Options{})
+		equal(t, "published ports", len(app.Services[0].Spec.Network.Ports), want)
+	}
+}

@@ -362,6 +362,8 @@ func (s *service) publish() {
 			reason = "ports 80 and 443 are used by the built-in reverse proxy, which terminates TLS"
 		case (s.isDatastore() || slices.Contains(datastorePorts, port.Target)) && !optedIn:
 			reason = "database ports are private by default; to publish this port, list it in x-kontiki.publish"
+		case s.isConsole() && !optedIn && !slices.Contains(s.Live.Ports, port):
+			reason = "a database console is private by default; to publish this port, list it in x-kontiki.publish"
 		case s.spec.Network.Internal() && !optedIn && !slices.Contains(s.Live.Ports, port):
 			reason = "the service is only on internal networks; to publish this port, list it in x-kontiki.publish"
 		case !slices.Contains(s.spec.Network.Ports, port):
