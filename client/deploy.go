@@ -22,6 +22,9 @@ import (
 
 // DeploySource queues a deployment of the git repository or image that the request names.
 func (c *Client) DeploySource(ctx context.Context, project string, in api.Deploy) (fsm.Deployment, error) {
+	if err := checkText(in.Spec.Env); err != nil {
+		return fsm.Deployment{}, err
+	}
 	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/deployments", in)
 }
 
@@ -79,6 +82,9 @@ type form struct {
 }
 
 func newForm(deployment api.Deploy, archive io.ReadSeeker, media string) (*form, string, error) {
+	if err := checkText(deployment.Spec.Env); err != nil {
+		return nil, "", err
+	}
 	size, err := archive.Seek(0, io.SeekEnd)
 	if err != nil {
 		return nil, "", errs.New(errs.Invalid, "failed to find the archive's size: %w", err)

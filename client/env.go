@@ -2,10 +2,14 @@ package client
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
+	"unicode/utf8"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -16,7 +20,24 @@ func (c *Client) Env(ctx context.Context, project string) (api.EnvNames, error) 
 
 // ChangeEnv sets and removes environment variables for future deployments, and returns the resulting names.
 func (c *Client) ChangeEnv(ctx context.Context, project string, in api.EnvChange) (api.EnvNames, error) {
-	return send[api.EnvNames](ctx, c, http.MethodPatch, projectPath(project)+"/env", in)
+	return c.changeEnv(ctx, projectPath(project)+"/env", in)
+}
+
+func (c *Client) changeEnv(ctx context.Context, path string, in api.EnvChange) (api.EnvNames, error) {
+	if err := checkText(in.Set); err != nil {
+		return api.EnvNames{}, err
+	}
+	return send[api.EnvNames](ctx, c, http.MethodPatch, path, in)
+}
+
+// checkText rejects values that are not UTF-8. JSON would replace their bytes before a node could reject them.
+func checkText(env map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		if !utf8.ValidString(env[name]) {
+			return errs.New(errs.Invalid, "the value of %s contains invalid UTF-8", errs.Clip(name)).WithHint("encode the value, for example as base64")
+		}
+	}
+	return nil
 }
 
 // ApplyEnvPlan returns the plan of ApplyEnv. Nodes of earlier versions return errs.Invalid for the field "variables".

@@ -37,7 +37,7 @@ func (c *Client) PreviewEnv(ctx context.Context, project string) (api.EnvNames, 
 
 // ChangePreviewEnv sets and removes variables for future deployments of a project's pull request previews.
 func (c *Client) ChangePreviewEnv(ctx context.Context, project string, in api.EnvChange) (api.EnvNames, error) {
-	return send[api.EnvNames](ctx, c, http.MethodPatch, previewsPath(project)+"/env", in)
+	return c.changeEnv(ctx, previewsPath(project)+"/env", in)
 }
 
 // ApprovePullRequest approves and deploys the head commit of a pull request from a fork. It returns errs.Conflict unless commit

@@ -12,7 +12,7 @@ func TestConfigCheckOfComposeFiles(t *testing.T) {
 	dir := siteFolder(t, map[string]string{
 		"compose.yaml": `services:
   web: {image: nginx, ports: ["3000:3000"], command: [serve, "${PASSWORD:?}"], environment: [PASSWORD]}
-  admin: {image: adminer, ports: ["4000:4000"], profiles: [tools], privileged: true}`,
+  admin: {image: backoffice, ports: ["4000:4000"], profiles: [tools], privileged: true}`,
 		"compose.bad.yaml": "services:\n  web:\n    gpus: all",
 	})
 	password := "--env=PASSWORD=" + canary

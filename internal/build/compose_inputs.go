@@ -108,7 +108,7 @@ func lostVariables(ctx context.Context, live *fsm.Deployment, app *compose.App, 
 	}
 	lookup := func(name string) (string, bool) { value, set := variables[name]; return value, set }
 	parse := func(content string) map[string]string {
-		env, _ := config.ParseComposeEnvFile(app.EnvFile, []byte(content), lookup, func(string) {}) // Load has reported any error
+		env, _ := config.ParseComposeEnvFile(app.EnvFile, []byte(content), lookup, nil, func(string) {}) // Load has reported any error
 		return env
 	}
 	was, now := parse(cmp.Or(before[inSource], before[sent])), map[string]string{}

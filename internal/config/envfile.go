@@ -24,16 +24,16 @@ var (
 // and ${OTHER}. A bare NAME takes its value from lookup. warn is called for likely mistakes. Errors name the file and
 // line but never quote the line, which may contain a secret.
 func ParseEnvFile(file string, content []byte, lookup func(name string) (string, bool), warn func(string)) (map[string]string, error) {
-	return parseEnvFile(file, content, lookup, warn, true)
+	return parseEnvFile(file, content, lookup, nil, warn, true)
 }
 
 // ParseComposeEnvFile is like ParseEnvFile, but as lenient as Docker Compose: it accepts any name, and skips a bare NAME that lookup
-// does not have.
-func ParseComposeEnvFile(file string, content []byte, lookup func(name string) (string, bool), warn func(string)) (map[string]string, error) {
-	return parseEnvFile(file, content, lookup, warn, false)
+// does not have. earlier has the variables of the preceding files, which this one's assignments override.
+func ParseComposeEnvFile(file string, content []byte, lookup func(name string) (string, bool), earlier map[string]string, warn func(string)) (map[string]string, error) {
+	return parseEnvFile(file, content, lookup, earlier, warn, false)
 }
 
-func parseEnvFile(file string, content []byte, lookup func(name string) (string, bool), warn func(string), strict bool) (map[string]string, error) {
+func parseEnvFile(file string, content []byte, lookup func(name string) (string, bool), earlier map[string]string, warn func(string), strict bool) (map[string]string, error) {
 	content, err := textfile.Decode(file, content)
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func parseEnvFile(file string, content []byte, lookup func(name string) (string,
 		missed[name] = missed[name] || !ok
 		return value, ok
 	}
-	env, blank, err := parseQuietly(append(content, '\n'), look)
+	env, blank, err := parseQuietly(append(content, '\n'), look, earlier)
 	if errors.Is(err, errEnvTooLarge) {
 		return nil, bad(file, 1, "", "use fewer references to other variables", "%v", err)
 	}
@@ -95,7 +95,7 @@ func firstBad(content []byte, lookup func(string) (string, bool)) int {
 	good, end := 0, 0
 	for i, l := range lines {
 		end += len(l)
-		if _, _, err := parseQuietly(append(bytes.Clone(content[:end]), '\n'), lookup); err == nil {
+		if _, _, err := parseQuietly(append(bytes.Clone(content[:end]), '\n'), lookup, nil); err == nil {
 			good = i + 1
 		}
 	}

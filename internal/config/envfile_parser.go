@@ -45,7 +45,7 @@ var errEnvTooLarge = errors.New("the file is too large after variable expansion"
 
 // parseQuietly parses an env file without logging. blank reports whether a value refers to a variable that is not set
 // at that point.
-func parseQuietly(content []byte, lookup dotenv.LookupFn) (env map[string]string, blank bool, err error) {
+func parseQuietly(content []byte, lookup dotenv.LookupFn, earlier map[string]string) (env map[string]string, blank bool, err error) {
 	library.mu.Lock()
 	defer library.mu.Unlock()
 	library.kept.Store(false)
@@ -58,6 +58,9 @@ func parseQuietly(content []byte, lookup dotenv.LookupFn) (env map[string]string
 	// Limit the total expanded size, because values that refer to earlier values can double in size with each line.
 	err = dotenv.ParseWithFormat(bytes.NewReader(content), "", env, func(name string) (string, bool) {
 		value, ok := lookup(name)
+		if _, assigned := env[name]; !ok && !assigned {
+			value, ok = earlier[name]
+		}
 		if expanded += len(value) + len(env[name]); expanded > maxExpansion {
 			return "", true
 		}

@@ -16,7 +16,7 @@ are ignored at every level, except as header names and usernames. Write duration
 may contain uppercase and international characters. Flags and settings accept the same values.
 
 In values, ${NAME} and ${NAME:-default} expand to variables from the environment of kontiki deploy. Write $${ for a
-literal ${.
+literal ${. A default ends at the first closing brace, so it cannot refer to another variable.
 
 `
 

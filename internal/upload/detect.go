@@ -108,7 +108,7 @@ func envFileRisks(folder *source.Folder, file string) (advice string) {
 		return ""
 	}
 	text, _ := fs.ReadFile(folder, file) // errors are reported if the file is used
-	env, _ := config.ParseComposeEnvFile(file, text, nil, func(string) {})
+	env, _ := config.ParseComposeEnvFile(file, text, nil, nil, func(string) {})
 	if modes := detect.DevelopmentModes(env); len(modes) > 0 {
 		advice = ". The file selects a development or debug mode, so first set a production value for " + errs.Clip(strings.Join(modes, ", "))
 	}

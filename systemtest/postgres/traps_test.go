@@ -428,7 +428,7 @@ func TestLayoutComesFromTheImage(t *testing.T) {
 	}
 	h := newHost(t, unpack(t), "alone", fsm.PostgresArchived)
 	must(t, os.WriteFile(h.root+"/etc/passwd", []byte("root:x:0:0::/:/bin/sh\npostgres:x:70:70::/:/bin/sh\n"), 0o644),
-		os.WriteFile(h.volumes+"/init/password", []byte("from a file\n"), 0o600))
+		os.WriteFile(h.volumes+"/init/password", []byte("from a file\r\n"), 0o600))
 	h.env = []string{"PGDATA=" + dataDir + "/18/docker", "POSTGRES_USER=Admin", "POSTGRES_PASSWORD_FILE=/docker-entrypoint-initdb.d/password"}
 	h.start()
 	h.awaitReady()

@@ -600,3 +600,9 @@ func TestADatabaseConsoleIsPublishedOnlyOnRequest(t *testing.T) {
 		equal(t, "published ports", len(app.Services[0].Spec.Network.Ports), want)
 	}
 }
+
+func TestAnEnvFileRefersToItsOwnValuesBeforeEarlierOnes(t *testing.T) {
+	app := mustLoad(t, files{"compose.yaml": "services: {web: {image: shop, env_file: [base.env, prod.env]}}",
+		"base.env": "HOST=dev\nNAME=shop\nFLAGS=-a", "prod.env": "HOST=db\nURL=${HOST}/${NAME}\nFLAGS=${FLAGS} -b"}, Options{})
+	equal(t, "variables", app.Services[0].Env, map[string]string{"HOST": "db", "NAME": "shop", "URL": "db/shop", "FLAGS": "-a -b"})
+}

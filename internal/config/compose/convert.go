@@ -345,11 +345,10 @@ func (s *service) environment() {
 		if value := s.in.Environment[name]; value != nil {
 			return *value, true
 		}
-		value, ok := env[name]
-		return value, ok
+		return "", false
 	}
 	for _, file := range s.in.EnvFiles {
-		maps.Copy(env, s.serviceEnvFile(file, variables))
+		maps.Copy(env, s.serviceEnvFile(file, variables, env))
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.in.Environment)) {
 		if value := s.in.Environment[name]; value != nil {
@@ -370,7 +369,7 @@ func (s *service) environment() {
 // serviceEnvFile returns the variables of an env_file entry. The default .env file is a special case, because it is
 // usually not committed: the project's variables override its values, and if the file is absent, the service gets all
 // of the project's variables.
-func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[string]string {
+func (s *service) serviceEnvFile(file types.EnvFile, variables lookup, earlier map[string]string) map[string]string {
 	name, at := path.Clean(file.Path), s.at("env_file")
 	isDefault := name == s.defaultEnvFile()
 	switch {
@@ -398,7 +397,7 @@ func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[strin
 		s.fail(at, "set format to raw, or remove the format key", "unknown format %q", file.Format)
 		return nil
 	}
-	env, _ := s.envFile(at, name, variables) // the error is already in the list of problems
+	env, _ := s.envFile(at, name, variables, earlier) // the error is already in the list of problems
 	for key := range env {
 		if !isDefault {
 			break

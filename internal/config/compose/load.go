@@ -538,12 +538,12 @@ func (l *loader) inSource(name string) bool {
 }
 
 // envFile parses an env file of the tree.
-func (l *loader) envFile(at origin, name string, variables lookup) (map[string]string, error) {
+func (l *loader) envFile(at origin, name string, variables lookup, earlier map[string]string) (map[string]string, error) {
 	content, err := l.readSecret(at, name)
 	if err != nil {
 		return nil, err
 	}
-	env, err := config.ParseComposeEnvFile(name, content, variables, func(warning string) {
+	env, err := config.ParseComposeEnvFile(name, content, variables, earlier, func(warning string) {
 		if !l.Partial {
 			l.app.Warnings = append(l.app.Warnings, warning)
 		}
@@ -576,7 +576,7 @@ func (l *loader) withEnvFiles(at origin, variables lookup, files []string, dir s
 		return value, ok
 	}
 	for _, name := range files {
-		env, err := l.envFile(at, name, all)
+		env, err := l.envFile(at, name, all, nil)
 		if err != nil {
 			return nil, err
 		}

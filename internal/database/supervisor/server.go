@@ -271,8 +271,8 @@ func (s *supervisor) setUpRoles(ctx context.Context, replicated bool) error {
 		}
 		run("alter role " + quoteName(role) + " " + attributes + " password " + literal(password))
 	}
-	if password := os.Getenv("POSTGRES_PASSWORD"); password != "" {
-		ensure(s.superuser, "login", password)
+	if password, _, _ := strings.Cut(os.Getenv("POSTGRES_PASSWORD"), "\n"); strings.TrimRight(password, "\r") != "" { // as initdb reads it
+		ensure(s.superuser, "login", strings.TrimRight(password, "\r"))
 	}
 	if owner, name := os.Getenv(fsm.DatabaseUserVariable), os.Getenv(fsm.DatabaseNameVariable); owner != "" && name != "" {
 		ensure(owner, "login nosuperuser", os.Getenv(fsm.DatabasePasswordVariable))
