@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -247,7 +248,7 @@ func (t *tx) setJobsStopped(project string, stopped bool, selected func(name str
 // the leader chooses another node; see JobUpdate. A node in engineDown is chosen only if no other node can run the job.
 func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback string) {
 	w := s.Deployment(j.Deployment)
-	if p := s.Project(j.Project); w == nil || s.StoppedForRestore(p) || s.awaitsBackupData(p, w) || s.CheckReplayed(w) != nil {
+	if p := s.Project(j.Project); w == nil || s.StoppedForRestore(p) || s.awaitsBackupData(p, w) || s.CheckReplayed(w) != nil || s.JobWaitsFor(j) != "" {
 		return ""
 	}
 	usual := slices.DeleteFunc(slices.Concat(w.nodes(), w.Targets), func(id string) bool { return !s.staying(id) })
@@ -274,6 +275,25 @@ func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback 
 		}
 	}
 	return fallback
+}
+
+// JobWaitsFor describes the migration that keeps a job from starting, or returns "". Its code would not match the data.
+func (s *State) JobWaitsFor(j *Job) string {
+	w, p := s.Deployment(j.Deployment), s.Project(j.Project)
+	if w == nil || p == nil || !s.Has(feature.JobsAwaitTasks) {
+		return ""
+	}
+	for next := range s.DeploymentsIn(StatusRunning) {
+		if next.Project == j.Project && next.Phase.Order() >= PhaseCopyingFiles.Order() && s.TaskCount(next) > 0 && s.Excludes(next, w) {
+			return fmt.Sprintf("deployment #%d is migrating its volumes", s.Owner(next).Number)
+		}
+	}
+	for _, o := range s.ActiveWorkloads(p) {
+		if o.Stopped && o.Tasks.Done < s.TaskCount(o) && w.IsImage() && o.Artifact.Image.ID == w.Artifact.Image.ID {
+			return "the release commands of its image have not run, because their service is stopped"
+		}
+	}
+	return ""
 }
 
 // JobNeedsUpdate reports whether a JobUpdate would change the job.

@@ -655,3 +655,32 @@ func TestAJobStaysWithTheOriginalData(t *testing.T) {
 	c.lead("0s")
 	c.want("00:00 pending on n2")
 }
+
+func TestAClockThatIsHoursBehindRepeatsNoRun(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{Schedules: []fsm.JobSchedule{{Cron: "0 3 * * *"}}})
+	c.lead("30m", "3h")
+	c.finish(fsm.JobSucceeded)
+	c.lead("-1h", "4h")
+	c.want("03:00 succeeded")
+}
+
+func TestARunWaitsWhileItsVolumeIsMigrated(t *testing.T) {
+	data := fsm.Volume{Name: "data", Path: "/data"}
+	c := newCluster(t, hourly(fsm.JobSchedule{}), data)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	c.lead("30m")
+	live := c.State().Deployment(c.job().Deployment)
+	next := fsm.DeploymentCreate{ID: fsm.NewID(), Project: ref.Project, Spec: live.Spec, Source: live.Source}
+	next.Spec.Container.Release = []fsm.ReleaseCommand{{Command: []string{"migrate"}}}
+	c.Must(t, next)
+	c.Run(t, next.ID, "n1", func(d *fsm.Deployment, _ *fsm.StepReport) {
+		if d.Phase == fsm.PhaseCopyingFiles {
+			c.lead("1h")
+			c.want("01:00 pending")
+		}
+	})
+	c.lead("1h")
+	if c.want("01:00 pending on n1"); c.job().Unfinished().Deployment != next.ID {
+		t.Errorf("the run is %+v", c.job().Unfinished())
+	}
+}

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"slices"
 	"time"
 
 	"kontiki/fsm"
@@ -90,6 +91,13 @@ func trigger(ref fsm.JobRef, j *fsm.Job, now fsm.Time) fsm.JobTrigger {
 		out.To, out.Run, out.Queue = onTime.at, true, onTime.queue
 	case catchUp.at != 0:
 		out.Missed, out.MissedAt, out.Run, out.Queue = out.Missed-1, beforeLast, true, catchUp.queue
+	}
+	// A leader whose clock was behind has moved the cursor back over times that are already recorded.
+	recorded := func(at fsm.Time) bool {
+		return slices.ContainsFunc(j.Runs, func(r fsm.JobRun) bool { return r.ScheduledAt == at && r.StartedAt != 0 })
+	}
+	if recorded(out.To) {
+		out.Run, out.Missed = false, 0
 	}
 	return out
 }

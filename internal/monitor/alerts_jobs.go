@@ -26,10 +26,18 @@ func (o View) jobAlerts() (out []api.Alert) {
 			if r.Status == fsm.JobUnknown {
 				result = "has an unknown result"
 			}
-			add("job_failed", result+": "+r.Message, "view the output with kontiki jobs logs %[1]s, or rerun the job with kontiki jobs run %[1]s")
+			hint := "view the output with kontiki jobs logs %[1]s, or rerun the job with kontiki jobs run %[1]s"
+			if r.NodeLost {
+				hint = "it may still be running, and is reported when its node returns; before you rerun it, check kontiki jobs history %s"
+			}
+			add("job_failed", result+": "+r.Message, hint)
 		}
 		if r := j.Unfinished(); r != nil && r.Node == "" && o.now()-r.CreatedAt > jobStartLimit {
-			add("job_missed", "cannot start: no eligible node", "check the nodes with kontiki peers, or view the job's history with kontiki jobs history %s")
+			cause, hint := "no eligible node", "check the nodes with kontiki peers"
+			if migration := o.State.JobWaitsFor(j); migration != "" {
+				cause, hint = migration, "check the project with kontiki status "+j.Project
+			}
+			add("job_missed", "cannot start: "+cause, hint+", or view the job's history with kontiki jobs history %s")
 		} else if r := missedRun(j); r != nil {
 			add("job_missed", "did not run on schedule: "+r.Message, "view the job's history with kontiki jobs history %[1]s, or run it now with kontiki jobs run %[1]s")
 		}

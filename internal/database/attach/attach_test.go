@@ -509,18 +509,19 @@ func TestAStoppedContainerMigratesWhenItStarts(t *testing.T) {
 	s.apply(b, b.ID)
 	s.add(attach.Options{})
 	s.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web"}})
-	spec.Container.Release = []fsm.ReleaseCommand{{Command: []string{"migrate"}}}
+	spec.Container.Release, spec.Jobs = []fsm.ReleaseCommand{{Command: []string{"migrate"}}}, []fsm.JobSpec{{Name: "report", Command: []string{"report"}}}
 	b = s.createCommand(spec)
 	s.apply(b, b.ID)
-	if app := s.service(""); !app.Stopped || app.Tasks.Done != 0 {
-		t.Fatalf("stopped: %t, after %d migrations", app.Stopped, app.Tasks.Done)
+	jobWaits := func() bool { return s.State().JobNode(s.State().Job("shop", "report"), "") == "" }
+	if app := s.service(""); !app.Stopped || app.Tasks.Done != 0 || !jobWaits() {
+		t.Fatalf("stopped: %t, after %d migrations; the job waits: %t", app.Stopped, app.Tasks.Done, jobWaits())
 	}
 	id := fsm.NewID()
 	s.apply(fsm.DeploymentRollback{ID: id, Project: "shop", Variables: true}, id)
 	id = fsm.NewID()
 	s.apply(fsm.ProjectStart{ID: id, Project: "shop"}, id)
-	if app := s.service(""); app.Stopped || s.State().TaskCount(app) != 1 {
-		t.Errorf("stopped: %t, with %d migrations", app.Stopped, s.State().TaskCount(app))
+	if app := s.service(""); app.Stopped || s.State().TaskCount(app) != 1 || jobWaits() {
+		t.Errorf("stopped: %t, with %d migrations; the job waits: %t", app.Stopped, s.State().TaskCount(app), jobWaits())
 	}
 }
 

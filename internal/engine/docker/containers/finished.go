@@ -93,10 +93,13 @@ func (sv *Supervisor) Finished(ctx context.Context, p daemon.Part, c container.I
 }
 
 // Failure returns why a task that has ended did not succeed, or "" if it did. A task that was sent a signal, as by docker stop,
-// may exit with code 0 before its work is done.
+// may exit with code 0 before its work is done. So may a shell pipeline of which the kernel has killed a part.
 func (sv *Supervisor) Failure(ctx context.Context, c container.InspectResponse) (string, error) {
 	if c.State.ExitCode != 0 {
 		return DescribeExit(strconv.Itoa(c.State.ExitCode), c.State.OOMKilled), nil
+	}
+	if c.State.OOMKilled {
+		return "one of the container's processes was killed because it ran out of memory", nil
 	}
 	died, signaled, err := sv.pastExit(ctx, c)
 	switch {
