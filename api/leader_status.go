@@ -65,6 +65,7 @@ type NodeSummary struct {
 	Containers ContainerStats               `json:"containers"`
 	Zombies    map[inventory.ZombieKind]int `json:"strays,omitempty"`
 	Disk       inventory.Disk               `json:"disk"`
+	DiskFull   bool                         `json:"disk_full,omitempty"`   // the scheduler assigns it no new work until it has more free space
 	Engine     string                       `json:"engine,omitempty"`      // why the Docker engine cannot be used
 	EngineDown fsm.Millis                   `json:"engine_down,omitempty"` // how long the engine has been unusable, as observed by the leader
 	Usage      *fsm.NodeUsage               `json:"usage,omitempty"`       // the resource usage that the scheduler takes into account

@@ -39,7 +39,7 @@ func (l *Leader) status(t *term) api.LeaderStatus {
 		if reported && time.Since(latest.At) < maxAge {
 			sum := api.Summarise(latest.Report)
 			sum.EngineDown = fsm.Millis(s.Hosts[node.ID].Down.Milliseconds())
-			sum.Usage = s.Hosts[node.ID].Usage
+			sum.Usage, sum.DiskFull = s.Hosts[node.ID].Usage, s.Hosts[node.ID].Full()
 			sum.VerifiedAt = fsm.TimeOf(latest.Deep)
 			out.Nodes[node.ID] = sum
 			continue

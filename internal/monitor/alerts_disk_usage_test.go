@@ -36,4 +36,10 @@ func TestLowDiskAlertNamesWhatToPurge(t *testing.T) {
 	n2.Disk.CopyStopped, n2.Disk.LowInodes = false, true
 	o.Leader.Nodes["n2"] = n2
 	want(t, "the alerts with few inodes", kinds(o.Alerts()), "warning disk_low n2")
+
+	n2.Disk, n2.DiskFull = inventory.Disk{Free: 60 << 30, Total: 1000 << 30}, true // it has been below 5%
+	o.Leader.Nodes["n2"] = n2
+	if full := o.Alerts(); len(full) != 1 || !strings.Contains(full[0].Message, "no new deployments until 70") {
+		t.Errorf("the alerts of a node that has not recovered are %+v", full)
+	}
 }

@@ -126,9 +126,10 @@ func (o View) reportAlerts(node string, rules fsm.AlertRules, add func(severity,
 	} else if severity := low(rules, told.Disk); severity != "" {
 		add(severity, "disk_low", freeSpaceHint(o.State, node),
 			"is low on disk space: %s of %s free", bytesize.Format(told.Disk.Free), bytesize.Format(told.Disk.Total))
-	} else if told.Disk.Free >= 1<<30 && (placement.Host{Disk: told.Disk}).Full() { // a large disk is full before it is below the thresholds
+	} else if told.DiskFull { // that can begin before the thresholds are reached, and ends later
 		add(api.SeverityWarning, "disk_low", freeSpaceHint(o.State, node),
-			"is low on disk space, and accepts no new deployments: %s of %s free", bytesize.Format(told.Disk.Free), bytesize.Format(told.Disk.Total))
+			"is low on disk space, and accepts no new deployments until %s is free: %s of %s free",
+			bytesize.Format(placement.Host{Disk: told.Disk, WasFull: true}.MinFree()), bytesize.Format(told.Disk.Free), bytesize.Format(told.Disk.Total))
 	} else if told.Disk.LowInodes {
 		add(api.SeverityWarning, "disk_low", "find the disk with df -i on that node, and the directory with du --inodes; "+freeSpaceHint(o.State, node),
 			"is low on inodes: its data directory or Docker's will soon be unable to create files")

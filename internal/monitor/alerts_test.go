@@ -148,7 +148,7 @@ func TestAlerts(t *testing.T) {
 			told(func(n *api.NodeSummary) { n.Unserved = https })(l, o)
 		}, []string{"warning port_taken n2"}, api.HealthDegraded},
 		{"disk low", told(func(n *api.NodeSummary) { n.Disk = inventory.Disk{Free: 5 << 30, Total: 1 << 40} }), []string{"warning disk_low n2"}, api.HealthDegraded},
-		{"large disk nearly full", told(func(n *api.NodeSummary) { n.Disk = inventory.Disk{Free: 20 << 30, Total: 1 << 40} }), []string{"warning disk_low n2"}, api.HealthDegraded},
+		{"large disk nearly full", told(func(n *api.NodeSummary) { n.Disk, n.DiskFull = inventory.Disk{Free: 20 << 30, Total: 1 << 40}, true }), []string{"warning disk_low n2"}, api.HealthDegraded},
 		{"disk full", told(func(n *api.NodeSummary) { n.Disk = inventory.Disk{Free: 1 << 20, Total: 1 << 40} }), []string{"critical disk_low n2"}, api.HealthCritical},
 		{"a large disk has room enough", told(func(n *api.NodeSummary) { n.Disk = inventory.Disk{Free: 60 << 30, Total: 1 << 40} }), nil, api.HealthOK},
 		{"damaged", told(func(n *api.NodeSummary) { n.Damaged = 1 }), []string{"warning blob_damaged n2"}, api.HealthDegraded},

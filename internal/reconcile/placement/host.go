@@ -46,12 +46,15 @@ func (h Host) EngineDownFor(d time.Duration) bool { return h.Engine != "" && h.D
 
 // Full reports whether the node has too little disk space for new work: less than 5%. A full node needs 7% to recover,
 // so that its status does not flap. A host whose disk space is unknown does not count as full.
-func (h Host) Full() bool {
+func (h Host) Full() bool { return h.Disk.Total > 0 && h.Disk.Free < h.MinFree() }
+
+// MinFree returns the free bytes below which the node is full.
+func (h Host) MinFree() int64 {
 	minFree, percent := int64(1<<30), int64(5)
 	if h.WasFull {
 		minFree, percent = minFree*7/5, 7
 	}
-	return h.Disk.Total > 0 && h.Disk.Free < max(minFree, h.Disk.Total/100*percent)
+	return max(minFree, h.Disk.Total/100*percent)
 }
 
 // DockerFull is like Full for a separate disk with Docker's data. Such a node ranks lower, but stays schedulable.
