@@ -2,6 +2,7 @@ package volume
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -63,6 +64,21 @@ secrets: {password: {file: password.txt}}
 	dir := t.TempDir()
 	file := filepath.Join(dir, "shop.dump")
 
+	// Ctrl-C also ends the producer of a script, whose first part must not be committed.
+	partial, producer, err := os.Pipe()
+	if err == nil {
+		_, err = producer.WriteString("CREATE TABLE partial ();\n")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	shell := deployer.Launch(t, partial, "db shell shop -- -1 -f -").Prints(t, "CREATE TABLE")
+	if err := errors.Join(shell.Process.Signal(os.Interrupt), producer.Close(), partial.Close()); err != nil {
+		t.Fatal(err)
+	}
+	shell.Exits(t, 130, "")
+	want("BEGIN; CREATE TABLE partial (); ROLLBACK", "") // waits for the other transaction, and fails if that commits
+
 	// An empty database needs no confirmation.
 	const orders = "CREATE TABLE orders AS SELECT n, md5(n::text) FROM generate_series(1, 20000) n; ALTER TABLE orders OWNER TO former;"
 	// The script's text and times are read as psql would read them.
@@ -103,11 +119,14 @@ secrets: {password: {file: password.txt}}
 		})
 	}
 	awaitStaging("1")
+	const checkpointer = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"
+	beforeKill := deployer.Launch(t, strings.NewReader(checkpointer), "db shell shop -- -At").Exits(t, 0, "")
 	operator.Launch(t, nil, "db import shop --yes "+file).Exits(t, 1, "another import")
 	if err := interrupted.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	awaitStaging("0")
+	want(checkpointer, strings.TrimSpace(beforeKill)) // the server takes a killed process that it has inherited for a crash
 	harness.Await(t, "the end of the interrupted import", time.Minute, func() error {
 		unconfirmed := operator.Launch(t, nil, "db import shop "+file)
 		if <-unconfirmed.Done; unconfirmed.ProcessState.ExitCode() != 2 {

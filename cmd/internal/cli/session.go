@@ -20,8 +20,21 @@ import (
 	"kontiki/internal/base/iofunc"
 )
 
+// StartFunc runs a command in a container, and returns its exit code.
+type StartFunc func(context.Context, *client.Client, api.ExecCommand, client.Streams) (int, error)
+
 // RunSession connects a command in a container to the standard streams, the terminal and signals. Its error has the command's exit code.
-func (a *App) RunSession(parent context.Context, command api.ExecCommand, start func(context.Context, *client.Client, api.ExecCommand, client.Streams) (int, error)) error {
+func (a *App) RunSession(parent context.Context, command api.ExecCommand, start StartFunc) error {
+	return a.runSession(parent, command, false, start)
+}
+
+// RunClient is like RunSession for a database's client. Without a terminal, SIGINT and SIGTERM disconnect, because psql would read its
+// script to the end, and commit the part that an interrupted pipeline has produced.
+func (a *App) RunClient(parent context.Context, command api.ExecCommand, start StartFunc) error {
+	return a.runSession(parent, command, !command.TTY, start)
+}
+
+func (a *App) runSession(parent context.Context, command api.ExecCommand, disconnectAtOnce bool, start StartFunc) error {
 	var keyboard *os.File
 	if command.TTY && command.Stdin {
 		if a.Mintty {
@@ -44,7 +57,7 @@ func (a *App) RunSession(parent context.Context, command api.ExecCommand, start 
 	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
 	defer cancel()
 	var started atomic.Bool
-	s.Signals = a.forwardSignals(ctx, parent, &started, cancel)
+	s.Signals = a.forwardSignals(ctx, parent, &started, disconnectAtOnce, cancel)
 	if command.TTY {
 		s.Resize = a.watchTerminal(ctx, &command)
 	}
@@ -92,8 +105,8 @@ func (a *App) pipedInput() io.Reader {
 
 // forwardSignals sends the names of the signals that the process receives to the returned channel, until ctx is done.
 // It calls disconnect instead for SIGHUP, for a second SIGINT or SIGTERM, and for any signal that arrives before the
-// command has started or while the channel is full.
-func (a *App) forwardSignals(ctx, parent context.Context, started *atomic.Bool, disconnect func()) <-chan string {
+// command has started or while the channel is full. With atOnce, the first SIGINT or SIGTERM counts as the second.
+func (a *App) forwardSignals(ctx, parent context.Context, started *atomic.Bool, atOnce bool, disconnect func()) <-chan string {
 	names := make(chan string, 8)
 	if a.Notify == nil {
 		context.AfterFunc(parent, disconnect)
@@ -106,7 +119,7 @@ func (a *App) forwardSignals(ctx, parent context.Context, started *atomic.Bool, 
 	}
 	go func() {
 		defer signal.Stop(received)
-		for interrupted := parent.Err() != nil; ; {
+		for interrupted := atOnce || parent.Err() != nil; ; {
 			select {
 			case sig := <-received:
 				ends := sig == syscall.SIGINT || sig == syscall.SIGTERM

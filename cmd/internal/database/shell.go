@@ -35,7 +35,7 @@ program. You can omit the service if the project has only one database. Exits wi
 		RunE: func(c *cobra.Command, args []string) error {
 			command.Stdin, command.TTY = true, a.Terminal && a.Screen
 			s.target.Project, s.target.Service = target(args[:len(args)-len(command.Args)])
-			return a.RunSession(c.Context(), command, func(ctx context.Context, c *client.Client, command api.ExecCommand, streams client.Streams) (int, error) {
+			return a.RunClient(c.Context(), command, func(ctx context.Context, c *client.Client, command api.ExecCommand, streams client.Streams) (int, error) {
 				return c.DatabaseShell(ctx, s.target, s.options, command, streams)
 			})
 		},
