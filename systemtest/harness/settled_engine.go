@@ -42,7 +42,9 @@ func (n *Node) engineTidy(t testing.TB, clusterID string, ds map[string]fsm.Depl
 	}
 	for _, name := range all.Volumes {
 		if !slices.ContainsFunc(values(ds), func(d fsm.Deployment) bool {
-			return len(d.Spec.Container.Volumes) > 0 && strings.HasPrefix(name, "kontiki-"+d.Project+"_data_"+n.Name+"_")
+			return slices.ContainsFunc(d.Spec.Container.Volumes, func(v fsm.Volume) bool {
+				return strings.HasPrefix(name, "kontiki-"+d.Project+"_"+v.Name+"_"+n.Name+"_")
+			})
 		}) {
 			return fmt.Errorf("left over: volume %s", name)
 		}
