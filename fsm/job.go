@@ -288,10 +288,12 @@ func (s *State) JobWaitsFor(j *Job) string {
 			return fmt.Sprintf("deployment #%d is migrating its volumes", s.Owner(next).Number)
 		}
 	}
-	for _, o := range s.ActiveWorkloads(p) {
-		if o.Stopped && o.Tasks.Done < s.TaskCount(o) && w.IsImage() && o.Artifact.Image.ID == w.Artifact.Image.ID {
-			return "the release commands of its image have not run, because their service is stopped"
-		}
+	hasImage := func(o *Deployment) bool {
+		return o.IsImage() && w.IsImage() && o.Artifact.Image.ID == w.Artifact.Image.ID
+	}
+	migrating := slices.DeleteFunc(slices.Clone(s.ActiveWorkloads(p)), func(o *Deployment) bool { return !hasImage(o) || s.TaskCount(o) == 0 })
+	if len(migrating) > 0 && !slices.ContainsFunc(migrating, func(o *Deployment) bool { return !o.Stopped || hasImage(s.LastStarted(o)) }) {
+		return "the release commands of its image have not run, because their service is stopped"
 	}
 	return ""
 }

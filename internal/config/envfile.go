@@ -51,7 +51,7 @@ func parseEnvFile(file string, content []byte, lookup func(name string) (string,
 		return nil, bad(file, 1, "", "use fewer references to other variables", "%v", err)
 	}
 	if err != nil {
-		return nil, badEnvLine(file, content, look, err)
+		return nil, badEnvLine(file, content, look, earlier, err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		if err := checkVariable(name); err != nil && strict {
@@ -87,7 +87,7 @@ func inFile(file string, before []byte, err error) error {
 const maxProbes = 1000
 
 // firstBad returns the first invalid line: the one after the longest prefix that parses.
-func firstBad(content []byte, lookup func(string) (string, bool)) int {
+func firstBad(content []byte, lookup func(string) (string, bool), earlier map[string]string) int {
 	lines := bytes.SplitAfter(content, []byte("\n"))
 	if len(lines) > maxProbes {
 		return 1
@@ -95,7 +95,7 @@ func firstBad(content []byte, lookup func(string) (string, bool)) int {
 	good, end := 0, 0
 	for i, l := range lines {
 		end += len(l)
-		if _, _, err := parseQuietly(append(bytes.Clone(content[:end]), '\n'), lookup, nil); err == nil {
+		if _, _, err := parseQuietly(append(bytes.Clone(content[:end]), '\n'), lookup, earlier); err == nil {
 			good = i + 1
 		}
 	}
@@ -103,7 +103,7 @@ func firstBad(content []byte, lookup func(string) (string, bool)) int {
 }
 
 // badEnvLine rewords a dotenv error, which would quote the line.
-func badEnvLine(file string, content []byte, lookup func(string) (string, bool), err error) error {
+func badEnvLine(file string, content []byte, lookup func(string) (string, bool), earlier map[string]string, err error) error {
 	line, what := 0, "invalid variable assignment"
 	if m := lineOfError.FindStringSubmatch(err.Error()); m != nil {
 		line, _ = strconv.Atoi(m[1]) // the pattern matches only digits
@@ -118,7 +118,7 @@ func badEnvLine(file string, content []byte, lookup func(string) (string, bool),
 		what = "the value refers to a required variable that is not set"
 	}
 	if line == 0 {
-		line = firstBad(content, lookup)
+		line = firstBad(content, lookup, earlier)
 	}
 	return bad(file, line, "", "use NAME=VALUE, or NAME='VALUE' if the value contains quotes, dollar signs or line breaks", "%s", what)
 }

@@ -677,6 +677,7 @@ func TestFeaturesThatWouldSilentlyNotWork(t *testing.T) {
 		"profile photos":  {laravel + files("config/jetstream.php", "  Features::profilePhotos(),"), []string{"/app/storage/app"}},
 		"no photos":       {laravel + files("config/jetstream.php", "  // Features::profilePhotos(),"), []string{"!/app/storage/app"}},
 		"cookie-session":  {expressWith(`app.use(cookieSession({secret: "purple otter"}))`), []string{"can read the secret key"}},
+		"another factory": {files("requirements.txt", "flask", "app.py", "def create_app():\n\ncelery = create_celery_app()"), []string{"app:create_app()"}},
 		"a named factory": {files("requirements.txt", "flask", "app.py", "app = create_full_app()", "app_old.py", "app = create_app()"), []string{" app:app"}},
 	})
 }

@@ -188,7 +188,7 @@ func (w *world) operating() string {
 		return what
 	}
 	for j := range s.Jobs() {
-		if i := slices.IndexFunc(j.Runs, fsm.JobRun.Open); i >= 0 {
+		if i := slices.IndexFunc(j.Runs, fsm.JobRun.Open); i >= 0 && (j.Runs[i].Status != fsm.JobPending || s.JobWaitsFor(j) == "") { // a start ends that wait
 			return fmt.Sprintf("run %+v", j.Runs[i])
 		}
 	}

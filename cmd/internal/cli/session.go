@@ -28,10 +28,10 @@ func (a *App) RunSession(parent context.Context, command api.ExecCommand, start 
 	return a.runSession(parent, command, false, start)
 }
 
-// RunClient is like RunSession for a database's client. Without a terminal, SIGINT and SIGTERM disconnect, because psql would read its
+// RunClient is like RunSession for a database's client. If its input is a pipe, SIGINT and SIGTERM disconnect, because psql would read its
 // script to the end, and commit the part that an interrupted pipeline has produced.
 func (a *App) RunClient(parent context.Context, command api.ExecCommand, start StartFunc) error {
-	return a.runSession(parent, command, !command.TTY, start)
+	return a.runSession(parent, command, a.readsPipe(), start)
 }
 
 func (a *App) runSession(parent context.Context, command api.ExecCommand, disconnectAtOnce bool, start StartFunc) error {
@@ -84,18 +84,24 @@ func (a *App) runSession(parent context.Context, command api.ExecCommand, discon
 // signalDelay is how long a signal may take to be forwarded after the end of the input that it has caused.
 const signalDelay = 100 * time.Millisecond
 
+// readsPipe reports whether another process produces standard input.
+func (a *App) readsPipe() bool {
+	f, ok := a.In.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
+}
+
 // pipedInput returns standard input, and delays the end of a pipe. Ctrl-C interrupts a pipeline's producer too, and the command
 // must receive the signal before it takes the partial input for complete.
 func (a *App) pipedInput() io.Reader {
-	f, ok := a.In.(*os.File)
-	if !ok {
+	if !a.readsPipe() {
 		return a.In
 	}
-	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-		return f
-	}
 	return iofunc.Reader(func(b []byte) (int, error) {
-		n, err := f.Read(b)
+		n, err := a.In.Read(b)
 		if err == io.EOF {
 			time.Sleep(signalDelay)
 		}

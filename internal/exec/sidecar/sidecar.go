@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -69,22 +68,13 @@ const grace = 2 * time.Second
 func terminate(ctx context.Context, container, pid string) error {
 	sessions := map[string]bool{pid: true}
 	killAt := time.Now().Add(grace)
-	hungUp, childrenFirst := map[string]bool{}, false
 	for first := true; ; first = false {
 		all, err := processesOf(container)
 		left := members(all, sessions)
-		childrenFirst = childrenFirst || first && slices.ContainsFunc(all, isPostgresInit)
 		switch {
 		case err != nil || len(left) == 0:
 			return err
-		case first || childrenFirst && time.Now().Before(killAt):
-			if childrenFirst {
-				left = childless(left)
-			}
-			left = slices.DeleteFunc(left, func(p process) bool { return hungUp[p.id] })
-			for _, p := range left {
-				hungUp[p.id] = true
-			}
+		case first:
 			err = errors.Join(kill(left, syscall.SIGHUP), kill(left, syscall.SIGCONT))
 		case time.Since(killAt) > grace:
 			return fmt.Errorf("%d processes did not exit after SIGKILL", len(left))
@@ -95,22 +85,6 @@ func terminate(ctx context.Context, container, pid string) error {
 			return err
 		}
 	}
-}
-
-// isPostgresInit reports whether p is a PostgreSQL server that is its container's init process. It inherits the children of a process
-// that exits. If a signal ends one of those, it assumes a crash, disconnects all clients and starts a recovery.
-func isPostgresInit(p process) bool {
-	status, _ := os.ReadFile("/proc/" + p.id + "/status") // empty if the process has exited
-	return postgresInit.Match(status)
-}
-
-var postgresInit = regexp.MustCompile(`(?ms)\AName:\s+(postgres|postmaster)$.*^NSpid:[\d\t ]*\s1$`)
-
-// childless returns the processes that are not the parent of another.
-func childless(all []process) []process {
-	return slices.DeleteFunc(slices.Clone(all), func(p process) bool {
-		return slices.ContainsFunc(all, func(child process) bool { return child.parent == p.id })
-	})
 }
 
 // process holds the IDs of a process, as text.

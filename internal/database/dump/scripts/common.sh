@@ -1,5 +1,8 @@
 # Each script runs after this one, in the image's sh. Its functions step_<name> are the steps that package dump calls.
 set -e
+# With a trap, the shell outlives its child. A PostgreSQL that is the container's init process would inherit that child, and take its
+# death by a signal for a crash.
+trap 'exit 1' HUP
 
 fail() {
 	printf '%s\n' "$*" >&2
