@@ -215,7 +215,7 @@ func TestABaseIsRequestedBeforeTheOtherNodesEvictItsWAL(t *testing.T) {
 	c.write(1)
 	c.finishSnapshot(base(first, 1, 1))
 	own.sizes[segments(first, 1, 1)[0]] = minLimit // more than half of the other node's limit
-	for _, to := range own.targets { // the limit is known already if the first send has overtaken the check for a primary
+	for _, to := range own.targets {               // the limit is known already if the first send has overtaken the check for a primary
 		to.limit = 0
 	}
 	for _, listed := range []bool{false, true} {
