@@ -94,20 +94,19 @@ func (s *State) ParentsIn(status Status) func(yield func(*Deployment) bool) {
 }
 
 // MaskedEnv returns the sets of variables whose values may appear in a workload's output, starting with its own. A service's values can
-// contain its parent's, as in JAVA_OPTS: -Dpassword=${PASSWORD}.
+// contain its parent's, as in JAVA_OPTS: -Dpassword=${PASSWORD}, and a proxy without variables may log those of other services.
 func (s *State) MaskedEnv(w *Deployment) []map[string]Sealed {
-	if len(w.Spec.Env) == 0 {
-		return nil
-	}
-	all := []map[string]Sealed{w.Spec.Env}
 	parent := s.Deployment(w.Parent)
 	if parent == nil && w.IsChild() { // an unchanged service can outlive the record of its parent
 		parent = s.Owner(w)
 	}
-	if parent != nil && len(parent.Spec.Env) > 0 {
-		all = append(all, parent.Spec.Env)
+	switch {
+	case parent != nil && len(parent.Spec.Env) > 0:
+		return []map[string]Sealed{w.Spec.Env, parent.Spec.Env}
+	case len(w.Spec.Env) > 0:
+		return []map[string]Sealed{w.Spec.Env}
 	}
-	return all
+	return nil
 }
 
 // Owner returns the deployment that workload w currently belongs to. In order of preference, that is the active parent

@@ -129,6 +129,9 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		c.Health, c.Finished, c.Reason = fsm.HealthHealthy, true, fsm.ReasonFinished
 		return c, true
 	}
+	if found != nil && found.LastExit != "" && found.Reason != found.LastExit { // the engine's error may quote the command
+		c.Reason = a.maskedFor(ctx, d, c.Reason, found.LastExit)
+	}
 	if found == nil || !found.Running || found.CutOff {
 		return c, true
 	}
@@ -155,7 +158,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 			return a.appHealth(ctx, d, fresh, spreadUntil)
 		}
 	}
-	c.Reason = errs.ClipTo(a.maskedFor(ctx, d, errs.From(failed).Message), 500)
+	c.Reason = errs.ClipTo(a.maskedFor(ctx, d, errs.From(failed).Message, "health check failed"), 500)
 	period := d.Spec.Health.StartPeriod.Std()
 	if isPending(failed) {
 		period = max(period, a.startLimit())
@@ -230,12 +233,11 @@ func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment, started, spre
 	}
 }
 
-// maskedFor redacts the deployment's variables from a check's output. If they cannot be decrypted, it returns a generic
-// message instead.
-func (a *Agent) maskedFor(ctx context.Context, d *fsm.Deployment, text string) string {
+// maskedFor redacts the deployment's variables from the text. If they cannot be decrypted, it returns fallback.
+func (a *Agent) maskedFor(ctx context.Context, d *fsm.Deployment, text, fallback string) string {
 	log := &stepLog{logger: a.cfg.Logger}
 	if _, err := a.openEnv(ctx, d, log); err != nil {
-		return "health check failed"
+		return fallback
 	}
 	return log.masked(text)
 }

@@ -41,14 +41,13 @@ func (l *Logs) runLines(ctx context.Context, r fsm.JobRun, w *fsm.Deployment, q 
 		names, _ := outputsIn(dir) // the error is ignored here, because outputLines reports it below
 		return len(names) > 0
 	}
-	d := &fsm.Deployment{ID: r.ID, Spec: w.Spec}
-	d.Parent = w.Parent // for masking
+	d := &fsm.Deployment{ID: r.ID}
 	if !saved() && l.cfg.Engine() != nil {
 		// Reading fails while the engine is removing the container. By then the output has been saved, so fall back to
 		// the saved copy.
-		if lines, err := l.outputLines(ctx, d, q, []string{r.Container}); err == nil || !saved() {
+		if lines, err := l.outputLines(ctx, d, w, q, []string{r.Container}); err == nil || !saved() {
 			return lines, err
 		}
 	}
-	return l.outputLines(ctx, d, q, nil)
+	return l.outputLines(ctx, d, w, q, nil)
 }

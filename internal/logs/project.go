@@ -53,7 +53,7 @@ func (l *Logs) own(ctx context.Context, q Query) ([]NodeLine, error) {
 		if !d.IsImage() {
 			continue
 		}
-		lines, err := l.outputLines(ctx, d, q, there[d.ID])
+		lines, err := l.outputLines(ctx, d, d, q, there[d.ID])
 		if err != nil {
 			return nil, err
 		}
@@ -134,7 +134,8 @@ var errEnoughLines = errors.New("enough lines")
 
 // outputLines returns the output of the deployment's containers on this node, both existing and removed. If a container
 // is removed during the call, its output has already been saved.
-func (l *Logs) outputLines(ctx context.Context, d *fsm.Deployment, q Query, there []string) ([]NodeLine, error) {
+// It masks the variables of the workload w.
+func (l *Logs) outputLines(ctx context.Context, d, w *fsm.Deployment, q Query, there []string) ([]NodeLine, error) {
 	dir, err := l.outputs(d.ID)
 	if err != nil {
 		return nil, err
@@ -142,7 +143,7 @@ func (l *Logs) outputLines(ctx context.Context, d *fsm.Deployment, q Query, ther
 	var all []NodeLine
 	live := map[string]bool{}
 	for _, id := range there {
-		mask, err := l.maskFor(ctx, d)
+		mask, err := l.maskFor(ctx, w)
 		if err != nil {
 			return nil, err
 		}

@@ -41,7 +41,7 @@ func TestAServicesOutputMasksTheVariablesWithinItsOwn(t *testing.T) {
 	spec, web := fsm.DefaultSpec(), fsmtest.Service("web", "1")
 	spec.Env = map[string]fsm.Sealed{"PASSWORD": {Key: "k", Box: []byte("tr0ub4dor-and-3")}}
 	web.Spec.Env = map[string]fsm.Sealed{"JAVA_OPTS": {Key: "k", Box: []byte("-Xmx1g -Dpassword=tr0ub4dor-and-3")}}
-	id := log.DeployServices(t, "shop", "n1", spec, web)
+	id := log.DeployServices(t, "shop", "n1", spec, web, fsmtest.Service("proxy", "1"))
 	var masked []string
 	l := &Logs{cfg: Config{State: log.State,
 		Mask: func(values []string) func(string) string { masked = values; return strings.Clone },
@@ -52,7 +52,10 @@ func TestAServicesOutputMasksTheVariablesWithinItsOwn(t *testing.T) {
 			}
 			return env, nil
 		}}}
-	if _, err := l.maskFor(t.Context(), log.State().Deployment(fsm.ChildID(id, "web"))); err != nil || !slices.Contains(masked, "tr0ub4dor-and-3") {
-		t.Errorf("the masked values are %q: %v", masked, err)
+	for _, service := range []string{"web", "proxy"} { // the proxy has no variables
+		masked = nil
+		if _, err := l.maskFor(t.Context(), log.State().Deployment(fsm.ChildID(id, service))); err != nil || !slices.Contains(masked, "tr0ub4dor-and-3") {
+			t.Errorf("the masked values of %s are %q: %v", service, masked, err)
+		}
 	}
 }

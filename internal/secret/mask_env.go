@@ -29,31 +29,32 @@ func SensitiveValues(project string, env map[string]string) []string {
 		}
 		if strings.HasPrefix(name, fsm.PrivateVariable("")) { // an env file, whose secrets may be interpolated into other values
 			for _, m := range assignment.FindAllStringSubmatch(value, -1) {
-				if SensitiveName(m[1]) {
-					out = append(out, SensitiveValues(project, map[string]string{m[1]: m[2] + m[3] + m[4]})...)
+				if assigned := m[2] + m[3] + m[4]; SensitiveName(m[1]) || HasCredentials(assigned) {
+					out = append(out, SensitiveValues(project, map[string]string{m[1]: assigned})...)
 				}
 			}
 		}
 		// Applications print the parts of a connection string. Masking a word such as "postgres" would only reveal it.
-		if password := passwordIn(value); password != "" && !plainValue.MatchString(password) && !simpleWord.MatchString(password) && !strings.EqualFold(password, project) {
-			out = append(out, password)
+		for _, password := range passwordsIn(value) {
+			if !plainValue.MatchString(password) && !simpleWord.MatchString(password) && !strings.EqualFold(password, project) {
+				out = append(out, password)
+			}
 		}
 	}
 	slices.Sort(out)
 	return out
 }
 
-// passwordIn returns the password in a URL or another connection string, or "".
-func passwordIn(value string) string {
-	if u, err := url.Parse(value); err == nil && u.Host != "" {
-		if password, _ := u.User.Password(); password != "" {
-			return password
+// passwordsIn returns the passwords and tokens of the URLs and other connection strings anywhere in a value.
+func passwordsIn(value string) (all []string) {
+	for _, m := range slices.Concat(urlPassword.FindAllStringSubmatch(value, -1), dsnPassword.FindAllStringSubmatch(value, -1)) {
+		password := strings.Join(m[1:], "")
+		all = append(all, password)
+		if decoded, err := url.PathUnescape(password); err == nil && decoded != password {
+			all = append(all, decoded)
 		}
 	}
-	if m := dsnPassword.FindStringSubmatch(value); m != nil {
-		return strings.Join(m[1:], "")
-	}
-	return ""
+	return all
 }
 
 // secretName matches variable names that suggest a secret. plainValue matches small numbers and common setting values,
@@ -63,6 +64,8 @@ var (
 	plainValue = regexp.MustCompile(`(?i)^(?:[0-9]{1,5}|true|false|yes|no|on|off|none|null|auto|enabled|disabled|default|production|staging|` +
 		`development|preview|test|testing|local|localhost|debug|trace|info|notice|warn|warning|error|json|text|utf-8|utc|http|https)$`)
 	credentials = regexp.MustCompile(`(?i)://[^/@\s]+@|://[^/:\s]*:\S+@|:\S+@(?:tcp|unix)\(|(?:^|[?&; ])(?:password|pwd)=`)
+	// urlPassword accepts a password with an unescaped slash, unless it begins like a port. A long user name without a password is a token.
+	urlPassword = regexp.MustCompile(`://(?:[^/:\s]*:(?:([^/?#,\s]+)|((?:[0-9]*[^0-9/?#,@\s]|[0-9]+[,#])[^@\s]*))|([\w.~-]{20,}))@`)
 	dsnPassword = regexp.MustCompile(`(?i)^[^:\s]*:(\S+)@(?:tcp|unix)\(|(?:^|[?&; ])(?:password|pwd)=(?:'([^']+)'|([^&;\s]+))`)
 	simpleWord  = regexp.MustCompile(`^[a-z]{1,12}$`)
 	// assignment matches the name and the value in a line of an env file. Short values are more likely settings than secrets.

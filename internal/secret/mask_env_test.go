@@ -31,7 +31,7 @@ func TestTheProjectsNameAndSettingsAreNotMasked(t *testing.T) {
 
 func TestThePasswordInAURLIsMasked(t *testing.T) {
 	env := map[string]string{"DATABASE_URL": "postgres://app:x7f3k9q2%2Fm1z8@db/app", "CACHE_URL": "redis://default:redis@cache"}
-	want := []string{env["DATABASE_URL"], env["CACHE_URL"], "x7f3k9q2/m1z8"}
+	want := []string{env["DATABASE_URL"], env["CACHE_URL"], "x7f3k9q2%2Fm1z8", "x7f3k9q2/m1z8"}
 	if got := SensitiveValues("shop", env); !slices.Equal(got, want) {
 		t.Errorf("masked values are %q, want %q", got, want)
 	}
@@ -50,11 +50,34 @@ func TestThePasswordInAConnectionStringIsMasked(t *testing.T) {
 		"postgres://app:correct-horse-battery-staple@db/app":    "correct-horse-battery-staple",
 		"jdbc:postgresql://db/app?password=x7f3k9&ssl=true":     "x7f3k9",
 		"app:x7f@3k9@tcp(db)/app":                               "x7f@3k9",
+		"-Xmx1g -Ddb.url=postgres://app:x7f3k9@db/app":          "x7f3k9",
+		"jdbc:mysql://app:x7f3k9@db/app":                        "x7f3k9",
+		"amqp://app:first-1@a,amqp://app:second-2@b":            "second-2",
+		"redis://:x7f/3k9#@cache:6379":                          "x7f/3k9#",
+		"postgres://app:x7f@3k9@db/app":                         "x7f@3k9",
+		"postgres://app:x7f%203k9@db/app":                       "x7f 3k9",
+		"https://x7f3k9x7f3k9x7f3k9x7f3k9@git.example/app":      "x7f3k9x7f3k9x7f3k9x7f3k9",
 		"host=db password='x7f 3k9' dbname=app":                 "x7f 3k9",
 		"Server=db;User Id=app;Password=x7f3k9;Encrypt=enabled": "x7f3k9",
 	} {
 		if got := SensitiveValues("shop", map[string]string{"DATABASE": value}); !slices.Contains(got, password) {
 			t.Errorf("%s: masked values are %q", value, got)
 		}
+	}
+}
+
+func TestAURLWithoutAPasswordIsMaskedOnlyAsAWhole(t *testing.T) {
+	for _, value := range []string{"https://social.example:8443/@shop-news", "postgres://shop_app@db/app", "https://cdn.example/npm/shop@1.2.3"} {
+		if got := SensitiveValues("shop", map[string]string{"LINK": value}); !slices.Equal(got, []string{value}) {
+			t.Errorf("%s: masked values are %q", value, got)
+		}
+	}
+}
+
+func TestAURLInAnEnvFileIsMasked(t *testing.T) {
+	const link = "postgres://app:x7f3k9@db/app"
+	got := SensitiveValues("shop", map[string]string{fsm.SentFileVariable("env"): "DATABASE_URL=" + link + "\n"})
+	if !slices.Contains(got, link) || !slices.Contains(got, "x7f3k9") {
+		t.Errorf("masked values are %q", got)
 	}
 }
