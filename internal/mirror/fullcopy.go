@@ -50,9 +50,15 @@ func (s *session) empty(ctx context.Context) (empty bool, err error) {
 	return empty, s.m.failure("inspect", err)
 }
 
-// fill copies everything into empty tables.
+// fill copies everything into empty tables, including the deleted objects that the cluster has retained for the mirror.
 func (s *session) fill(ctx context.Context, c *changes) (total int, err error) {
+	withEvents := slices.Collect(c.state.Deployments(""))
 	for _, t := range tables {
+		deleted, err := s.markDeleted(ctx, c, t)
+		if err != nil {
+			return total, err
+		}
+		withEvents = append(withEvents, deleted...)
 		next, stop := iter.Pull(iter.Seq[object](t.page(c.state, "")))
 		n, err := s.copy(ctx, t.name, t.columns, func(l *line) bool {
 			o, ok := next()
@@ -70,7 +76,7 @@ func (s *session) fill(ctx context.Context, c *changes) (total int, err error) {
 			return total, err
 		}
 	}
-	n, err := s.copyEvents(ctx, "deployment_events", eventColumns, slices.Collect(c.state.Deployments("")), 0, nil)
+	n, err := s.copyEvents(ctx, "deployment_events", eventColumns, withEvents, 0, nil)
 	if err != nil {
 		return total, err
 	}
@@ -137,8 +143,8 @@ func (s *session) replace(ctx context.Context, c *changes) (total int, err error
 			return total, err
 		}
 	}
-	records, _ := s.records(c.state, 0)
-	if _, err := s.settleAudit(ctx, records, int64(c.after), math.MaxInt64); err != nil {
+	records, from := s.records(c.state, 0) // a restored cluster has advanced beyond its backup, so c.after alone would keep lost records
+	if _, err := s.settleAudit(ctx, records, int64(min(from, c.after)), math.MaxInt64); err != nil {
 		return total, err
 	}
 	return total + len(records), nil

@@ -178,3 +178,20 @@ func TestMirrorsThatStartConcurrently(t *testing.T) {
 		t.Errorf("%s migrations were made, of %d", got, newest)
 	}
 }
+
+func TestTheFirstCopyHasTheHistoryThatWasRetained(t *testing.T) {
+	db := postgrestest.Shared(t).Schema(t)
+	m := newMachine(t)
+	m.ok(fsm.MirrorReport{}) // the mirror is configured, but unreachable
+	m.deploy(1, "shop")
+	m.ok(fsm.ProjectDelete{Name: "shop"})
+	m.deploy(2, "shop")
+	mirror := newMirror(t, m, db.DSN())
+	running(t, mirror, 1)
+	caught(t, mirror, m)
+	_, history := agree(t, m, db.DSN())
+	if events := db.Exec(t, "SELECT count(*) FROM deployment_events WHERE deployment = '"+nth(1)+"'"); len(history["deployments"]) != 1 || events == "0" {
+		t.Errorf("the history has the deployments %v, and %s events of the deleted one", history["deployments"], events)
+	}
+	verified(t, mirror, Verification{})
+}

@@ -162,3 +162,27 @@ func TestSecretsStayOut(t *testing.T) {
 		}
 	}
 }
+
+func TestRebuildDeletesTheAuditRecordsThatARestoreLost(t *testing.T) {
+	db := postgrestest.Shared(t).Schema(t)
+	m := newMachine(t)
+	m.deploy(1, "blog")
+	restored := &machine{t: t, Log: m.Until(m.Applied()), n: 500}
+	for n := 2; n < 6; n++ {
+		m.deploy(n, "shop")
+	}
+	mirror := newMirror(t, m, db.DSN())
+	stop := running(t, mirror, 1)
+	caught(t, mirror, m)
+	stop()
+	for range 3 { // entries without audit records, at indexes that the lost history has too
+		restored.ok(fsm.MirrorReport{})
+	}
+	behind := newMirror(t, restored, db.DSN())
+	running(t, behind, 1)
+	failed(t, behind, errs.MirrorAhead)
+	if _, err := behind.Rebuild(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	verified(t, behind, Verification{})
+}
