@@ -29,7 +29,7 @@ func (n *Node) readyMembers(ctx context.Context, g *fsm.DatabaseGroup) (nodes []
 
 // leadDatabases makes the decisions of replicated databases while this node is the leader.
 func (n *Node) leadDatabases(ctx context.Context, term uint64) {
-	l := &groups.Leader{Node: n.ID(), Replica: n.fsm, Fetch: n.groupLink.Fetch, Propose: n.cluster.Propose, Logger: n.cfg.Logger,
+	l := &groups.Leader{Node: n.ID(), Replica: n.fsm, Fetch: n.groupLink.Fetch, Propose: n.cluster.Propose, Fenced: n.fenced, Logger: n.cfg.Logger,
 		Hosts: func() map[string]placement.Host {
 			if loop := n.leader.Loop(); loop != nil {
 				return loop.Status().Hosts

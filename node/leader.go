@@ -102,7 +102,7 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	}
 	wg.Go(func() {
 		loop := reconcile.NewLoop(reconcile.Config{Node: n.ID(), Term: term, Replica: n.fsm, Proposer: n.cluster, Silence: n.cluster.Silence, Voters: n.cluster.Voters,
-			Inventory: n.inventories.Fetch, Hints: n.hints.Feed(), Booted: bootTime(), EngineHint: n.cfg.EngineHint, Full: n.cfg.FullPass, Passed: n.metrics.Pass, Logger: n.cfg.Logger.With("term", term)})
+			Inventory: n.inventories.Fetch, Hints: n.hints.Feed(), Booted: bootTime(), Fenced: n.fenced, EngineHint: n.cfg.EngineHint, Full: n.cfg.FullPass, Passed: n.metrics.Pass, Logger: n.cfg.Logger.With("term", term)})
 		n.leader.Run(ctx, loop)
 	})
 }

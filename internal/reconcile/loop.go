@@ -41,6 +41,8 @@ type Config struct {
 	Inventory func(ctx context.Context, node string, q inventory.Query) (inventory.Report, error)
 	// Hints delivers change notifications from nodes, each of which triggers an immediate poll. It may be nil.
 	Hints <-chan inventory.Hint
+	// Fenced reports whether a recovered cluster has replaced this one. It may be nil.
+	Fenced func() bool
 	// EngineHint tells users how to add a Docker engine when no node has one. If it is empty, a default is used.
 	EngineHint string
 	// Booted is when this machine started, or zero.
@@ -218,6 +220,7 @@ func (l *Loop) observe(s *fsm.State, now time.Time) (o Observation, everything b
 func (l *Loop) known(w *Watch, s *fsm.State, now time.Time) Observation {
 	o := w.Observe(s, now)
 	o.Silent, o.EngineHint = l.cfg.Silence(), l.cfg.EngineHint
+	o.Fenced = l.cfg.Fenced != nil && l.cfg.Fenced()
 	if l.cfg.Voters != nil {
 		o.Voters = l.cfg.Voters()
 	}

@@ -43,6 +43,8 @@ type Observation struct {
 	InWindow map[string]bool
 	// Failing holds the deployments that failed within their rollback window, with the reason.
 	Failing map[string]string
+	// Fenced is the result of Config.Fenced.
+	Fenced bool
 	// EngineHint is Config.EngineHint.
 	EngineHint string
 	Known

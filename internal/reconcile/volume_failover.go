@@ -21,6 +21,9 @@ const (
 // planVolumeFailovers starts the automatic failovers of projects whose lease has expired. The leader trusts only its own
 // clock for that: it must have seen no renewal for the duration of the lease, plus a margin.
 func (p *planner) planVolumeFailovers() {
+	if p.o.Fenced { // the recovered node still runs its services, with a lease from its own cluster
+		return
+	}
 	for _, n := range p.nodes {
 		lease := p.s.Lease(n.ID)
 		for _, name := range slices.Sorted(maps.Keys(lease.Projects)) {

@@ -54,13 +54,13 @@ func TestVolumeFailoverWaitsForTheLeaseOnTheLeadersClock(t *testing.T) {
 	}
 
 	var w Watch
-	now := time.Now()
+	now, fenced := time.Now(), false
 	// after lets time pass on the leader, and checks whether it starts a failover.
 	after := func(d time.Duration, want bool) (start fsm.FailoverStart) {
 		t.Helper()
 		now = now.Add(d)
 		o := w.Observe(log.State(), now)
-		o.Silent = map[string]time.Duration{"n1": time.Hour, "n2": 0, "n3": 0}
+		o.Silent, o.Fenced = map[string]time.Duration{"n1": time.Hour, "n2": 0, "n3": 0}, fenced
 		for _, b := range Plan(log.State(), o) {
 			if b, ok := b.(fsm.FailoverStart); ok {
 				start = b
@@ -79,6 +79,9 @@ func TestVolumeFailoverWaitsForTheLeaseOnTheLeadersClock(t *testing.T) {
 	renew()
 	after(time.Second, false)
 	after(wait, true)
+	fenced = true // n1 was recovered as a cluster of its own
+	after(wait, false)
+	fenced = false
 
 	w = Watch{} // a new leader starts over, however old the last renewal is
 	after(time.Hour, false)

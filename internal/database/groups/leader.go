@@ -3,6 +3,7 @@ package groups
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +22,7 @@ type Leader struct {
 	Fetch   func(ctx context.Context, node string) (map[string]Observation, error) // see Link.Fetch
 	Propose func(context.Context, fsm.Command) (fsm.Result, error)
 	Hosts   func() map[string]placement.Host
+	Fenced  func() bool // whether a recovered cluster has replaced this one; may be nil
 	Logger  *slog.Logger
 }
 
@@ -66,10 +68,23 @@ func (l *Leader) lead(ctx context.Context, term uint64, group current) {
 				}
 			})
 		}
-		if decision := w.decide(s, g, l.Hosts, time.Now()); decision != nil {
+		if decision := w.decide(s, g, l.Hosts, time.Now()); decision != nil && !l.yields(w, g) {
 			l.propose(ctx, term, g, decision)
 		}
 	}
+}
+
+// yields reports whether this cluster leaves the group alone, because its primary may be running in a recovered cluster.
+func (l *Leader) yields(w *watch, g *fsm.DatabaseGroup) bool {
+	if l.Fenced == nil || !l.Fenced() {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !slices.ContainsFunc(g.Members, func(m fsm.DatabaseMember) bool {
+		_, responds := w.monitor.Report(g, m, time.Now())
+		return m.Name == g.Primary && responds
+	})
 }
 
 // forget keeps the time during which a group is stopped from counting as an absence of its members.

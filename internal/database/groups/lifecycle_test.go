@@ -712,3 +712,18 @@ func TestAStoppedDatabaseIsSnapshottedWhileAStandbyIsDown(t *testing.T) {
 		t.Errorf("a snapshot would have the volumes %v", got)
 	}
 }
+
+func TestAFencedClusterDoesNotReplaceAnUnreachablePrimary(t *testing.T) {
+	g, w, fenced := failedOver(t, 3).Group(), &watch{}, false
+	l := &Leader{Fenced: func() bool { return fenced }}
+	if l.yields(w, g) {
+		t.Error("a cluster that is not fenced makes no decisions")
+	}
+	fenced = true
+	for _, node := range []string{"n1", "n3", "n2"} {
+		w.observe(g, node, map[string]Observation{g.ID: {Report: failover.Report{Group: g.ID, Member: g.MemberOn(node).Name, Epoch: g.Epoch}}}, time.Now().Add(time.Hour))
+		if got := l.yields(w, g); got != (node != g.PrimaryNode()) {
+			t.Errorf("after the report from %s, yields is %t", node, got)
+		}
+	}
+}
