@@ -61,3 +61,27 @@ func TestAForgottenRouteIsRefusedBeforeTheUpload(t *testing.T) {
 		}
 	}
 }
+
+func TestAPlanDoesNotCallAPublishedPortPrivate(t *testing.T) {
+	const private, earlier = "is not published: a database console", "a node with version 0.3.0 may build this deployment and publish the ports 8081"
+	dir := t.TempDir()
+	const file = "services: {web: {image: a, ports: ['80:80']}, adminer: {image: adminer, ports: ['8081:8080']}}"
+	if err := os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(file), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, test := range []struct {
+		level fsm.Level
+		live  []fsm.PublishedPort
+	}{{fsm.Level8, nil}, {fsm.Level9, nil}, {fsm.Level9, []fsm.PublishedPort{{Port: 8081, Target: 8080, Protocol: fsm.TCP}}}} {
+		env := respondingNode(t, func(r *http.Request) any {
+			if r.URL.Path == "/api/me" {
+				return api.Me{Level: test.level}
+			}
+			return api.Plan{Project: "shop", Live: &fsm.Shape{Kind: fsm.ShapeCompose, Ports: test.live}}
+		})
+		code, plan, messages := cmdline{args: []string{"deploy", dir, "-p", "shop", "--dry-run"}, env: env}.run(t)
+		if code != cli.ExitOK || strings.Contains(plan, private) != (test.live == nil) || strings.Contains(messages, earlier) != (test.level == fsm.Level8) {
+			t.Errorf("%+v: exit code %d:\n%s%s", test, code, plan, messages)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -167,15 +168,19 @@ func (d *deployCmd) canEncrypt(ctx context.Context) (bool, error) {
 	return me.Level.Has(feature.CommandSecrets), err
 }
 
-// check validates the content. If it is ambiguous, or its route is a guess that the live deployment contradicts, check repeats that
+// check validates the content. If it is ambiguous, or the live deployment contradicts its guessed route or private ports, check repeats that
 // with the shape of that deployment.
 func (d *deployCmd) check(ctx context.Context, content *upload.Content, in *api.Deploy) error {
 	unchecked, spec := *content, in.Spec
 	spec.Env = maps.Clone(spec.Env)
 	rejected := checkContent(ctx, content, d.project, in)
 	guessed := content.App.GuessedService()
+	var withheld []int
+	if content.App != nil {
+		withheld = content.App.Withheld
+	}
 	var ambiguous *fsm.AmbiguousError
-	if !errors.As(rejected, &ambiguous) && (rejected != nil || guessed == "") {
+	if !errors.As(rejected, &ambiguous) && (rejected != nil || guessed == "" && len(withheld) == 0) {
 		return rejected
 	}
 	c, err := d.app.Client()
@@ -183,10 +188,14 @@ func (d *deployCmd) check(ctx context.Context, content *upload.Content, in *api.
 		return rejected
 	}
 	plan, err := fetchPlan(ctx, c, d.project, in, upload.Content{})
+	if err == nil && len(withheld) > 0 {
+		err = d.warnOfEarlierBuilders(ctx, c, withheld)
+	}
+	published := func(p fsm.PublishedPort) bool { return slices.Contains(withheld, p.Port) }
 	switch {
 	case err != nil:
 		return err
-	case plan.CreateProject, rejected == nil && (plan.Live == nil || !slices.Contains(plan.Live.Unrouted, guessed)):
+	case plan.CreateProject, rejected == nil && (plan.Live == nil || !slices.Contains(plan.Live.Unrouted, guessed) && !slices.ContainsFunc(plan.Live.Ports, published)):
 		return rejected
 	case rejected == nil:
 		in.Spec = spec
@@ -196,6 +205,19 @@ func (d *deployCmd) check(ctx context.Context, content *upload.Content, in *api.
 	*content = unchecked
 	content.Live = *plan.Live
 	return checkContent(ctx, content, d.project, in)
+}
+
+// warnOfEarlierBuilders warns that ports which the plan calls private are published if a node with an earlier version builds the deployment.
+func (d *deployCmd) warnOfEarlierBuilders(ctx context.Context, c *client.Client, ports []int) error {
+	me, err := c.Me(ctx)
+	if err == nil && !me.Level.Has(feature.PrivatePorts) {
+		d.app.Warn(fmt.Sprintf("until the cluster's upgrade is finished, a node with version 0.3.0 may build this deployment and publish the ports %s on every node; "+
+			"to prevent that, remove them or bind them to 127.0.0.1", strings.Trim(fmt.Sprint(ports), "[]")))
+	}
+	if errs.CodeOf(err) == errs.NotFound { // 0.1.0 has no such route, and no Compose applications
+		return nil
+	}
+	return err
 }
 
 // readInherited asks the cluster for the inherited settings that decide the files to upload.

@@ -100,6 +100,8 @@ type App struct {
 	Inputs      Inputs
 	// OnlyImages reports that no service builds an image or mounts code from the source. It may be set even if Load fails.
 	OnlyImages bool `json:"-"`
+	// Withheld lists the ports that are not published only because Options.Live does not have them. Version 0.3.0 publishes them.
+	Withheld []int `json:"-"`
 	// Incomplete reports that Options.Partial caused settings to be skipped.
 	Incomplete bool
 	// Referenced holds the names of the variables that the files refer to. It is nil if a service gets all variables.

@@ -129,9 +129,12 @@ func (s *service) applyNetworkOptions(options types.Options, at origin) {
 		bound := p
 		if bound.HostIP = cmp.Or(p.HostIP, options[defaultHostIP]); !isBound(p) && isBound(bound) && slices.ContainsFunc(s.Live.Ports, live) {
 			s.warn(at, "port %s/%s stays published on every node, although the network binds it to %s. To make it private, remove it from the ports", p.Published, p.Protocol, errs.Clip(bound.HostIP))
-		} else {
-			s.in.Ports[i] = bound
+			continue
 		}
+		if first, err := strconv.Atoi(strings.Split(p.Published, "-")[0]); err == nil && !isBound(p) && isBound(bound) {
+			s.app.Withheld = append(s.app.Withheld, first)
+		}
+		s.in.Ports[i] = bound
 	}
 }
 
@@ -364,8 +367,10 @@ func (s *service) publish() {
 			reason = "database ports are private by default; to publish this port, list it in x-kontiki.publish"
 		case s.isConsole() && !optedIn && !slices.Contains(s.Live.Ports, port):
 			reason = "a database console is private by default; to publish this port, list it in x-kontiki.publish"
+			s.app.Withheld = append(s.app.Withheld, port.Port)
 		case s.spec.Network.Internal() && !optedIn && !slices.Contains(s.Live.Ports, port):
 			reason = "the service is only on internal networks; to publish this port, list it in x-kontiki.publish"
+			s.app.Withheld = append(s.app.Withheld, port.Port)
 		case !slices.Contains(s.spec.Network.Ports, port):
 			if s.spec.Network.Internal() && !optedIn {
 				s.warn(at, "port %s stays published, although the service is only on internal networks. Remove the port, or list it in x-kontiki.publish", port)
