@@ -16,6 +16,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/reconcile"
 )
 
 var ref = fsm.JobRef{Project: "shop", Job: "report"}
@@ -682,5 +683,23 @@ func TestARunWaitsWhileItsVolumeIsMigrated(t *testing.T) {
 	c.lead("1h")
 	if c.want("01:00 pending on n1"); c.job().Unfinished().Deployment != next.ID {
 		t.Errorf("the run is %+v", c.job().Unfinished())
+	}
+}
+
+func TestALeavingNodeStaysUntilItsRunEnds(t *testing.T) {
+	c := newCluster(t, hourly(fsm.JobSchedule{}))
+	c.lead("0h30m", "1h")
+	claim := c.claim()
+	c.Must(t, fsm.NodeRemove{ID: claim.Node}, fsm.NodeStatus{ID: "n2", State: fsm.NodeAway}) // no node can take the replica
+	leaves := func() bool {
+		o := reconcile.Observation{Silent: map[string]time.Duration{"n1": 0, "n2": 10 * time.Second}, Leaving: map[string]time.Duration{claim.Node: time.Hour}}
+		return slices.Contains(reconcile.Plan(c.State(), o), fsm.Body(fsm.NodeLeft{ID: claim.Node}))
+	}
+	if leaves() {
+		t.Error("the node leaves during a run")
+	}
+	c.Must(t, report(claim, fsm.JobSucceeded))
+	if !leaves() {
+		t.Error("the node stays after the run")
 	}
 }

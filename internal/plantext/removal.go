@@ -6,19 +6,20 @@ import (
 	"kontiki/api"
 )
 
-// NodeRemoval returns the warnings about data that does not move with the replicas of a removed node.
+// NodeRemoval returns the warnings about data and work that do not move with the replicas of a removed node.
 func NodeRemoval(has api.PeerRemoval, plan api.DrainPlan) []Line {
 	var b lines
-	warn := func(volumes []string, format string) {
-		if len(volumes) > 0 {
-			b.add(Warning, format, strings.Join(volumes, ", "))
+	warn := func(names []string, format string) {
+		if len(names) > 0 {
+			b.add(Warning, format, strings.Join(names, ", "))
 		}
 	}
-	warn(has.Current, "the current data of these volumes is on this node, and cannot be moved after the removal: %s")
+	warn(has.Current, "the current data of these volumes is on this node, and cannot be moved, snapshotted or backed up once the removal has begun: %s")
 	warn(has.Stale, "these stale volumes can no longer be restored: %s")
 	warn(has.Trash, "these trash entries, and the variables that were deleted with them, can no longer be restored or exported: %s")
 	warn(has.Unmanaged, "these stopped services will start on another node, which must have the data of their host path or driver volume: %s")
 	warn(has.Uncopied, "only one node remains, so the snapshots of these projects will have no copy elsewhere unless you set snapshots_to: %s")
+	warn(plan.Jobs, "a reachable node stays until the runs of these jobs have finished, or you stop them with kontiki jobs cancel: %s")
 	if has.Backups > 0 {
 		b.add(Warning, "this node has written backups to the backup directory. If that is not shared, copy them, and run kontiki backup now after the removal")
 	}

@@ -22,7 +22,7 @@ func (p *planner) planLeaving() {
 }
 
 // canLeave reports whether a leaving node can be removed. The node must not have the only replica of a deployment or the only
-// copy of a blob, snapshot or WAL file, no database may need it, its traffic must have moved, and it must no longer be a voter.
+// copy of a blob, snapshot or WAL file, no database or running job may need it, its traffic must have moved, and it must no longer be a voter.
 // (A cluster of two would otherwise lose the quorum that it needs to demote the node.) An unreachable node can be removed at
 // once or, if a database needs it or only it has such a copy, after node_lost. If no other node is ready, a reachable node's
 // replicas and copies do not delay the removal.
@@ -32,6 +32,11 @@ func (p *planner) canLeave(n *fsm.Node) bool {
 	}
 	if slices.Contains(p.o.Voters, n.ID) || p.o.Leaving[n.ID] < leaveTime || p.databaseNeeds(n.ID) {
 		return false
+	}
+	for j := range p.s.JobsOn(n.ID) {
+		if r := j.Unfinished(); r != nil && r.Status == fsm.JobRunning && r.Node == n.ID {
+			return false
+		}
 	}
 	if !slices.ContainsFunc(p.nodes, func(other *fsm.Node) bool { return p.ready(other.ID) }) {
 		return true

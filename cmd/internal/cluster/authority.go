@@ -76,8 +76,9 @@ func newAuthorityReplace(a *cli.App) *cobra.Command {
 		Long: `Creates a new certificate authority (CA), issues a new certificate to every node and stops trusting the old CA. Use it if the CA key may
 be compromised, for example because a node's disk was stolen. There is no downtime. The command shows a plan and asks for confirmation.
 
-Remove a stolen node first with kontiki peers remove. Its disk also holds the key for all stored secrets: run kontiki secrets rotate, and
-change the secrets themselves at their source.`,
+Remove a stolen node first with kontiki peers remove, and revoke the API tokens on its disk, such as the one that kontiki init stored there. The
+disk also holds the key for all stored secrets: run kontiki secrets rotate, change the secrets themselves at their source, and replace the
+HTTPS certificates.`,
 		Example: "  kontiki peers remove n3\n  kontiki authority replace\n  kontiki secrets rotate",
 		RunE:    a.WithClient(r.run),
 	}
@@ -131,6 +132,7 @@ func renderReplacement(now api.Authority) string {
 	b.WriteString("+ create a new certificate authority and issue a certificate to every node\n")
 	fmt.Fprintf(&b, "- revoke the certificate authority %s…, valid until %s\n", now.Fingerprint[:min(12, len(now.Fingerprint))], dateOf(now.Until))
 	b.WriteString("  afterwards, replace every copy of ca.crt, because clients with an old copy still trust the revoked CA. Until you do, Prometheus may fail to connect; HAProxy and curl keep working\n")
+	b.WriteString("  API tokens stay valid, and an admin token can download the new keys. First revoke those on a stolen disk, such as the one from kontiki init: kontiki token list\n")
 	b.WriteString("  older versions of the kontiki CLI must be configured with the new CA fingerprint\n")
 	for _, n := range now.Nodes {
 		if n.State != fsm.NodeReady {
