@@ -13,6 +13,7 @@ import (
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/feature"
 	"kontiki/internal/errorrate"
+	"kontiki/internal/fence"
 	"kontiki/internal/jobs"
 	"kontiki/internal/leader"
 	"kontiki/internal/member"
@@ -75,11 +76,8 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	}
 	wg.Go(func() { n.cluster.ManageMembers(ctx, n.desiredMembers, n.fsm.Changed) })
 	wg.Go(func() { n.secrets.Lead(ctx, term) })
-	wg.Go(func() { n.certs.Lead(ctx, term) })
 	wg.Go(func() { n.ca.Lead(ctx, term) })
 	wg.Go(func() { n.notify.Lead(ctx, term) })
-	wg.Go(func() { n.backups.Lead(ctx, term) })
-	wg.Go(func() { n.s3.Lead(ctx) })
 	wg.Go(func() { n.group.RaiseLevel(ctx, term) })
 	wg.Go(func() { n.stateCheck.Lead(ctx) })
 	wg.Go(func() { n.clocks.Poll(ctx, n.ID(), n.fsm.State, n.peers()) })
@@ -89,22 +87,26 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	wg.Go(func() { n.errorRates.Lead(ctx, term) })
 	uptime := leader.Uptime{Node: n.ID(), State: n.fsm.State, Propose: n.proposeCommand, Logger: n.cfg.Logger}
 	wg.Go(func() { uptime.Lead(ctx) })
-	scheduler := &jobs.Scheduler{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, EngineDown: n.engineDown,
-		Fenced: n.fenced, Logger: n.cfg.Logger}
-	wg.Go(func() { scheduler.Lead(ctx, term) })
-	previews := &preview.Manager{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, Credential: n.secrets.Credential,
-		Send: n.notify.SendGuarded, Logger: n.cfg.Logger}
-	wg.Go(func() { previews.Lead(ctx, term) })
+	wg.Go(func() { n.fence.Suspend(ctx, term, n.outsideTasks()...) })
 	alerts := &monitor.Recorder{Node: n.ID(), State: n.fsm.State, Propose: n.cluster.Propose, View: n.leaderView, Logger: n.cfg.Logger}
 	wg.Go(func() { alerts.Lead(ctx, term) })
-	if n.mirror != nil {
-		wg.Go(func() { n.mirror.Lead(ctx, term) })
-	}
 	wg.Go(func() {
 		loop := reconcile.NewLoop(reconcile.Config{Node: n.ID(), Term: term, Replica: n.fsm, Proposer: n.cluster, Silence: n.cluster.Silence, Voters: n.cluster.Voters,
 			Inventory: n.inventories.Fetch, Hints: n.hints.Feed(), Booted: bootTime(), Fenced: n.fenced, EngineHint: n.cfg.EngineHint, Full: n.cfg.FullPass, Passed: n.metrics.Pass, Logger: n.cfg.Logger.With("term", term)})
 		n.leader.Run(ctx, loop)
 	})
+}
+
+// outsideTasks returns the leader's tasks that act on what a fenced cluster shares with the recovered one.
+func (n *Node) outsideTasks() []fence.Task {
+	scheduler := &jobs.Scheduler{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, EngineDown: n.engineDown, Logger: n.cfg.Logger}
+	previews := &preview.Manager{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, Credential: n.secrets.Credential,
+		Send: n.notify.SendGuarded, Logger: n.cfg.Logger}
+	tasks := []fence.Task{n.certs.Lead, n.backups.Lead, scheduler.Lead, previews.Lead, func(ctx context.Context, _ uint64) { n.s3.Lead(ctx) }}
+	if n.mirror != nil {
+		tasks = append(tasks, n.mirror.Lead)
+	}
+	return tasks
 }
 
 func (n *Node) desiredMembers() []cluster.DesiredMember {

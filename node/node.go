@@ -226,7 +226,7 @@ func (n *Node) openServers(servers engine.SiteServers) error {
 	store := sites.Store{Sites: n.local}
 	n.agent = agent.New(agent.Config{Node: n.ID(), Replica: n.fsm, Proposer: n.cluster, Blobs: n.blobs, Sites: store, SiteServers: servers,
 		Inspector: store, Prober: in.Prober(n.probeAddr()), Logs: n.logs, Apps: n.agentApps(), Hint: n.hints.Notify, Logger: n.cfg.Logger,
-		ChecksDir: n.cfg.path(checksDir)})
+		Fenced: n.fenced, ChecksDir: n.cfg.path(checksDir)})
 	return nil
 }
 

@@ -21,5 +21,6 @@ func drillCommands(s *fsm.State) (out []fsm.Body) {
 	}
 	settings := s.Settings()
 	settings.BackupEvery, settings.BackupAt, settings.BackupTo, settings.ACMEEmail = 0, "", "", ""
+	settings.APIDomain = "" // it resolves to the original, so links to the dashboard would lead there
 	return append(out, fsm.SettingsPut{From: s.Cluster().ModifyIndex, Settings: settings})
 }

@@ -77,14 +77,14 @@ func TestADrillReportsToNoOutsideService(t *testing.T) {
 		fsm.ProjectHook{Project: "shop", Hook: &fsm.Hook{Secret: sealed, Git: fsm.Git{URL: "https://git.example.org/a/b.git"}, StatusCredential: "forge"}},
 		fsm.ChannelSet{Name: "ops", Type: fsm.ChannelChat, Secrets: map[string]fsm.Sealed{"url": sealed}, Host: "chat.example.org", Events: []string{fsm.EventsAlerts}})
 	settings := log.State().Settings()
-	settings.ACMEEmail = "admin@example.org"
+	settings.ACMEEmail, settings.APIDomain = "admin@example.org", "kontiki.example.org"
 	settings.BackupSettings = fsm.BackupSettings{BackupEvery: 86_400_000, BackupTo: "s3://bucket/backups", BackupCredential: "s3", SnapshotsTo: "s3://bucket/snapshots",
 		BackupRecipients: []string{"age1qqqqqqqqqqqqqqqqqqqqqqqqq"}}
 	log.Must(t, fsm.SettingsPut{From: log.State().Cluster().ModifyIndex, Settings: settings})
 
 	log.Must(t, drillCommands(log.State())...)
 	s := log.State()
-	if got := s.Settings(); s.NextBackup(fsm.Now()) != 0 || got.BackupTo != "" || got.ACMEEmail != "" || got.SnapshotsTo != settings.SnapshotsTo {
+	if got := s.Settings(); s.NextBackup(fsm.Now()) != 0 || got.BackupTo != "" || got.ACMEEmail != "" || got.APIDomain != "" || got.SnapshotsTo != settings.SnapshotsTo {
 		t.Errorf("the settings are %+v", got)
 	}
 	if s.Channel("ops") != nil || s.Project("shop").Hook.StatusCredential != "" {

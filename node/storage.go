@@ -75,5 +75,5 @@ func (n *Node) openBackups() {
 			return term
 		}}
 	n.backups = schedule.New(schedule.Config{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, ReadBarrier: n.Renew, Propose: n.cluster.Propose,
-		Create: n.backupCreator.Create, Remove: n.backupCreator.Remove, Missing: n.backupCreator.Missing, Fenced: n.fenced, Logger: n.cfg.Logger})
+		Create: n.backupCreator.Create, Remove: n.backupCreator.Remove, Missing: n.backupCreator.Missing, Logger: n.cfg.Logger})
 }

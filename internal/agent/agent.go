@@ -33,6 +33,8 @@ type Config struct {
 	// Hint notifies the leader that something on this node has changed in the given project. project is "" for a change
 	// that affects the whole node. Hint may be nil.
 	Hint func(project, what string)
+	// Fenced reports whether a recovered cluster has replaced this one. It may be nil.
+	Fenced func() bool
 	// ChecksDir is the directory in which the agent saves which database containers have passed a health check, for the next
 	// process. If it is "", nothing is saved.
 	ChecksDir string

@@ -19,11 +19,12 @@ import (
 
 // stage is a real state machine with the agent of node n1 over fakes, in virtual time. Commands are applied at once.
 type stage struct {
-	jobs engine.Jobs // nil unless the test runs jobs
-	t    *testing.T
-	f    *fsmtest.Log
-	disk *disk
-	log  journal
+	fenced atomic.Bool
+	jobs   engine.Jobs // nil unless the test runs jobs
+	t      *testing.T
+	f      *fsmtest.Log
+	disk   *disk
+	log    journal
 
 	reports atomic.Int64 // proposals of the agent that took effect
 
@@ -84,7 +85,7 @@ func (s *stage) start() {
 	if s.without {
 		apps.Images, apps.Containers, apps.Output = engine.None{}, engine.None{}, engine.None{}
 	}
-	s.agent = New(Config{Node: "n1", Replica: s.f, Proposer: s, Blobs: store{s.disk}, Sites: s.disk, SiteServers: s.disk, Prober: s.disk, Logs: s.disk, Inspector: s.disk,
+	s.agent = New(Config{Fenced: s.fenced.Load, Node: "n1", Replica: s.f, Proposer: s, Blobs: store{s.disk}, Sites: s.disk, SiteServers: s.disk, Prober: s.disk, Logs: s.disk, Inspector: s.disk,
 		Apps: apps, ChecksDir: s.checksDir,
 		Logger: slog.New(slog.NewTextHandler(&s.log, &slog.HandlerOptions{Level: slog.LevelDebug}))})
 	a := s.agent

@@ -75,6 +75,10 @@ func (a *Agent) awaitTaskLock(ctx context.Context, d *fsm.Deployment, log *stepL
 // started is awaited, not repeated.
 func (a *Agent) runTasksFrom(ctx context.Context, d *fsm.Deployment, first, total int, env map[string]string, log *stepLog) error {
 	for n := first; ; n++ {
+		if n < total && a.cfg.Fenced != nil && a.cfg.Fenced() { // the recovered cluster may have migrated an outside database further
+			return &finalError{errs.New(errs.Fenced, "cannot run the %s: this cluster is read-only (fenced)", d.TaskName(n)).
+				WithHint("deploy to the recovered cluster, or run kontiki fence lift and deploy again")}
+		}
 		if err := fault.Point("agent.task.report.before"); err != nil {
 			return err
 		}

@@ -65,6 +65,16 @@ func TestReleaseCommandsRunInOrderBeforeTheSwitch(t *testing.T) {
 	})
 }
 
+func TestAFencedClusterStartsNoReleaseCommand(t *testing.T) {
+	atLevel8(t, func(s *stage) {
+		s.run(1)
+		s.fenced.Store(true)
+		s.run(2, withRelease(1))
+		s.failed(2, errs.Fenced)
+		s.wantTasks()
+	})
+}
+
 func TestFailedReleaseCommandReportsItsOutput(t *testing.T) {
 	atLevel8(t, func(s *stage) {
 		s.run(1)

@@ -1,7 +1,7 @@
 // Package fence keeps the nodes that `kontiki recover` left behind from operating as a second cluster.
 //
 // The leader of the recovered cluster checks their addresses and orders those that respond to fence themselves. A fenced node refuses
-// changes through the API but otherwise keeps running normally.
+// changes through the API, and leaves shared outside services to the recovered cluster, but keeps its containers running.
 //
 // Both clusters keep a record of recoveries in a file, which each member pushes to the others. The record is
 // deliberately not part of the replicated state: a backup does not contain it, so a restored copy never fences
@@ -57,9 +57,10 @@ type Service struct {
 	record atomic.Pointer[record]
 	saving sync.Mutex // serializes updates of record
 
-	mu     sync.Mutex
-	pushed map[string]*record        // the record that each member last acknowledged
-	seen   map[string]api.FormerNode // results of the leader's last check
+	mu      sync.Mutex
+	changed chan struct{}             // closed when record changes
+	pushed  map[string]*record        // the record that each member last acknowledged
+	seen    map[string]api.FormerNode // results of the leader's last check
 }
 
 // Open reads the node's record. The error is errs.StateCorrupt if the file cannot be decoded.
@@ -68,7 +69,7 @@ func Open(cfg Config) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Service{cfg: cfg, pushed: map[string]*record{}}
+	s := &Service{cfg: cfg, changed: make(chan struct{}), pushed: map[string]*record{}}
 	s.record.Store(&r)
 	return s, nil
 }
@@ -86,6 +87,10 @@ func (s *Service) update(change record) error {
 		return err
 	}
 	s.record.Store(&next)
+	s.mu.Lock()
+	close(s.changed)
+	s.changed = make(chan struct{})
+	s.mu.Unlock()
 	switch now := s.Fence(); {
 	case before == nil && now != nil:
 		s.cfg.Logger.Warn("this node is now read-only (fenced), because kontiki recover created a replacement cluster on another node", "recovered_on", now.RecoveredOn)

@@ -311,3 +311,24 @@ func FuzzRecord(f *testing.F) {
 		}
 	})
 }
+
+func TestTasksAreSuspendedWhileTheNodeIsFenced(t *testing.T) {
+	_, n1, n2, _ := recovered(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	running, done := make(chan bool), make(chan struct{})
+	go func() {
+		defer close(done)
+		n2.service.Load().Suspend(ctx, 1, func(ctx context.Context, _ uint64) {
+			running <- true
+			<-ctx.Done()
+			running <- false
+		})
+	}()
+	lift := func() { must(n2.service.Load().Lift(t.Context())) }
+	for i, step := range []func(){func() {}, func() { n1.states(t) }, lift, cancel} {
+		if step(); <-running != (i%2 == 0) {
+			t.Fatalf("step %d has the wrong effect", i)
+		}
+	}
+	<-done
+}

@@ -597,19 +597,6 @@ func TestNothingIsRepeatedAfterARestore(t *testing.T) {
 	c.want("01:00 unknown, 02:00 cancelled, 06:00 pending on n1")
 }
 
-func TestAFencedClusterStartsNoJobs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // the clock starts at midnight
-		c := newCluster(t, hourly(fsm.JobSchedule{Concurrency: fsm.ConcurrencyQueue}))
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour+time.Millisecond)
-		defer cancel()
-		fencedAt := time.Now().Add(90 * time.Minute)
-		s := Scheduler{Node: "n1", State: c.State, Changed: c.Changed, Propose: c.Propose, EngineDown: func() []string { return nil },
-			Fenced: func() bool { return time.Now().After(fencedAt) }, Logger: slog.New(slog.DiscardHandler)}
-		s.Lead(ctx, 1)
-		c.want("01:00 pending on n1")
-	})
-}
-
 func TestSchedulerRecoversFromFaults(t *testing.T) {
 	for _, point := range []string{"jobs.trigger.before", "jobs.trigger.after"} {
 		dir := t.TempDir()

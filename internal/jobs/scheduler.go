@@ -14,7 +14,7 @@ import (
 	"kontiki/internal/base/loop"
 )
 
-// Scheduler proposes the runs that are due. All exported fields except Fenced are required.
+// Scheduler proposes the runs that are due. All exported fields are required.
 type Scheduler struct {
 	Node    string
 	State   func() *fsm.State
@@ -22,9 +22,7 @@ type Scheduler struct {
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	// EngineDown returns the nodes whose Docker engine is down.
 	EngineDown func() []string
-	// Fenced reports whether a recovered cluster has replaced this one, and runs the same jobs.
-	Fenced func() bool
-	Logger *slog.Logger
+	Logger     *slog.Logger
 }
 
 const (
@@ -38,10 +36,6 @@ const (
 func (s *Scheduler) Lead(ctx context.Context, term uint64) {
 	var plan planner
 	for pace := range (loop.Pace{MinDelay: minDelay, Changed: s.Changed}).Passes(ctx) {
-		if s.Fenced != nil && s.Fenced() {
-			pace.Interval = maxDelay
-			continue
-		}
 		now := fsm.Now()
 		commands, next := plan.pass(s.State(), now, s.EngineDown())
 		pace.Interval = fsm.Millis(next - now).Std()

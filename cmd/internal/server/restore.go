@@ -125,6 +125,7 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 		contextFlag = " --context drill"
 		r.app.Warn("applications and their jobs run with the original variables. Before you start the node, block its access to outside databases and services")
 		r.app.Notice("Once you have set the context as shown below, add --context drill to every command, or it goes to your current cluster.")
+		r.app.Notice("Project URLs, also from kontiki open, still lead to production. Request the copy with: curl --connect-to ::<this machine>: <URL>")
 		r.app.Notice("To end the drill, stop the node, run kontiki node cleanup --data %s --volumes, and delete that directory.", config.ShellQuote(cfg.DataDir))
 	}
 	if drillSnapshots != "" {

@@ -40,9 +40,6 @@ func (s *Schedule) Lead(ctx context.Context, term uint64) {
 }
 
 func (s *Schedule) leadOnce(ctx context.Context, term uint64, watch *watch) error {
-	if s.cfg.Fenced != nil && s.cfg.Fenced() {
-		return nil
-	}
 	state := s.cfg.State()
 	order := Plan(state, fsm.Now(), watch.stalled)
 	if waits := watch.postpones(restoring(state), time.Now()); order == nil || waits && order.ID == "" {

@@ -1,7 +1,6 @@
 package schedule
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -36,22 +35,5 @@ func TestABackupWaitsAnHourForRestoredVolumes(t *testing.T) {
 	var w watch
 	if now := time.Now(); !w.postpones(restoring(log.State()), now) || w.postpones(true, now.Add(maxRestoreWait)) {
 		t.Error("the backup starts at once, or never")
-	}
-}
-
-func TestAFencedClusterOrdersNoBackups(t *testing.T) {
-	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1"})
-	log.Must(t, fsm.ClusterLevel{Level: fsm.Level7})
-	settings := log.State().Settings()
-	settings.BackupEvery, settings.BackupTo, settings.BackupRecipients = 3_600_000, "/backups", []string{"age1qqqqqqqqqqqqqqqqqqqqqqqqq"}
-	log.Must(t, fsm.SettingsPut{From: log.State().Cluster().ModifyIndex, Settings: settings})
-	for _, fenced := range []bool{true, false} {
-		s := New(Config{Node: "n1", State: log.State, Propose: log.Propose, Fenced: func() bool { return fenced }})
-		if err := s.leadOnce(t.Context(), 1, &watch{}); err != nil {
-			t.Fatal(err)
-		}
-		if ordered := len(slices.Collect(log.State().Backups())) > 0; ordered == fenced {
-			t.Errorf("fenced is %t, and ordered is %t", fenced, ordered)
-		}
 	}
 }

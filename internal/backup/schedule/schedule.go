@@ -27,9 +27,7 @@ type Config struct {
 	Remove func(ctx context.Context, b *fsm.Backup) error
 	// Missing reports whether the destination is a bucket and confirms that the backup's file does not exist.
 	Missing func(ctx context.Context, b *fsm.Backup) bool
-	// Fenced reports whether a recovered cluster has replaced this one, and uses the same destination. It may be nil.
-	Fenced func() bool
-	Logger *slog.Logger
+	Logger  *slog.Logger
 }
 
 // Created describes a created backup file.

@@ -778,7 +778,9 @@ func TestAFencedClusterExpiresNoWALInS3(t *testing.T) {
 	c.finishSnapshot(base(first, 1, 2))
 	for pass, want := range []string{"S3: 2", "S3: 1"} {
 		c.nodes["n1"].S3.Fenced = func() bool { return pass == 0 }
-		must(t, c.nodes["n1"].collect(t.Context(), dirName(c.project())))
+		if err := c.nodes["n1"].collect(t.Context(), dirName(c.project())); (errs.CodeOf(err) == errs.Fenced) != (pass == 0) {
+			t.Errorf("pass %d returned %v", pass, err)
+		}
 		c.want("n1", "[{200 201}] gaps [], node n1: 1, "+want)
 	}
 }

@@ -40,6 +40,9 @@ func incidents(m message) (all []message) {
 		default:
 			one.incident = digest("deployment", m.cluster, n.Project, strconv.FormatBool(n.Preview))
 		}
+		if m.fenced { // it must not resolve the recovered cluster's incidents
+			one.incident = digest("fenced", one.incident)
+		}
 		all = append(all, one)
 	}
 	return all

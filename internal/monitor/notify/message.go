@@ -54,6 +54,7 @@ type message struct {
 	more      string // summary of the omitted items; "" for none
 	worst     string // highest severity among the items
 	dashboard string // the dashboard's URL; "" if it is unknown
+	fenced    bool   // see Config.Fenced
 	// Set when an email is resent to some of the channel's addresses.
 	recipients []string
 	// Set for paging services, which get one message per incident.

@@ -36,7 +36,9 @@ type Config struct {
 	// Open decrypts a secret of the given scope.
 	Open     func(ctx context.Context, scope string, sealed fsm.Sealed) (string, error)
 	Distance time.Duration // minimum interval between messages to a channel; 0 means 30 s
-	Logger   *slog.Logger
+	// Fenced reports whether a recovered cluster has replaced this one, and notifies the same channels. It may be nil.
+	Fenced func() bool
+	Logger *slog.Logger
 }
 
 // Notifier sends messages to channels.
@@ -66,6 +68,9 @@ func (n *Notifier) send(ctx context.Context, c *fsm.Channel, m message) error {
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
 	m.dashboard = n.dashboardURL(c)
+	if m.fenced = n.cfg.Fenced != nil && n.cfg.Fenced(); m.fenced {
+		m.cluster += " (fenced)"
+	}
 	switch c.Kind {
 	case fsm.ChannelWebhook:
 		return n.webhook(ctx, c, m)

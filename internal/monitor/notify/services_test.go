@@ -148,6 +148,20 @@ func (p *pager) count() int {
 
 const orchestrationKey = "R0123456789ABCDEFGHIJKLMNOPQRSTU"
 
+func TestAFencedClusterResolvesNoIncidentOfTheRecoveredOne(t *testing.T) {
+	log, n := cluster(t)
+	p, id := &pager{open: map[string]bool{}}, fsm.NewID()
+	mock(t, n, p.ServeHTTP)
+	log.Must(t, channel("ops", fsm.ChannelChat, "pagerduty:///"+orchestrationKey))
+	for i, note := range []fsm.AlertNote{alert(id, "disk_low", "n1"), {ID: id, Over: true}} {
+		n.cfg.Fenced = func() bool { return i > 0 }
+		log.Must(t, fsm.AlertsNote{Alerts: []fsm.AlertNote{note}})
+		if d := flush(t, log, n, "ops"); d.Error != "" || p.count() != 1 {
+			t.Errorf("%d incidents are open: %s", p.count(), d.Error)
+		}
+	}
+}
+
 func TestIncidentsAreResolved(t *testing.T) {
 	for _, target := range []string{"pagerduty:///" + orchestrationKey, chatURLs["opsgenie"]} {
 		log, n := cluster(t)

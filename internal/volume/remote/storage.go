@@ -44,8 +44,8 @@ type Storage struct {
 	State   func() *fsm.State
 	Secrets Secrets
 	Key     layout.ClusterKey
-	// Fenced reports whether a recovered cluster has replaced this one. That cluster still reads this one's files, so none is
-	// removed. It may be nil.
+	// Fenced reports whether a recovered cluster has replaced this one. That cluster still reads this one's files, and a restore
+	// must not take later ones for its data, so nothing is changed. It may be nil.
 	Fenced func() bool
 	// Copied reports whether this node may be a copy, whose original still writes to the state's generation. It may be nil.
 	Copied func(*fsm.State) bool
@@ -81,7 +81,6 @@ func projectDir(p *fsm.Project) string { return fmt.Sprintf("%s.%013d", p.Name, 
 type directory struct {
 	bucket store.Bucket
 	url    string
-	fenced bool // see Storage.Fenced
 	// readOnly is the error for any change, or nil.
 	readOnly error
 }
@@ -106,7 +105,7 @@ func (r *Storage) open(ctx context.Context, url string) (directory, error) {
 	if r.buckets[name] == nil {
 		r.buckets[name], err = store.OpenBucket(store.Destination{Endpoint: s.S3Endpoint(), AccessKey: key.Username, Secret: key.Secret}, name)
 	}
-	return directory{r.buckets[name], url, r.Fenced != nil && r.Fenced(), r.checkWritable(s, url)}, err
+	return directory{r.buckets[name], url, r.checkWritable(s, url)}, err
 }
 
 func (r *Storage) copied(s *fsm.State) bool { return r.Copied != nil && r.Copied(s) }
@@ -114,6 +113,8 @@ func (r *Storage) copied(s *fsm.State) bool { return r.Copied != nil && r.Copied
 // checkWritable returns an error if the directory at url may belong to another cluster. The caller may have derived url from an earlier state.
 func (r *Storage) checkWritable(s *fsm.State, url string) error {
 	switch c := s.Cluster(); {
+	case r.Fenced != nil && r.Fenced():
+		return errs.New(errs.Fenced, "this cluster is read-only (fenced), and leaves S3 to the recovered cluster").WithHint("see kontiki fence")
 	case r.copied(s):
 		return errs.New(errs.Unavailable, "the node was moved or copied to another machine, and does not write to S3 until the leader has confirmed that").
 			WithHint("check that the cluster has a leader")
@@ -178,7 +179,7 @@ func (d directory) putBytes(ctx context.Context, name string, content []byte) er
 }
 
 func (d directory) remove(ctx context.Context, name string) error {
-	if d.fenced || d.readOnly != nil {
+	if d.readOnly != nil {
 		return d.readOnly
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
