@@ -63,6 +63,9 @@ func (s *State) ExportProject(name string) (b ProjectImport, err error) {
 		if generated := s.RecordedGenerated(d); generated != "" {
 			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataGenerated: generated})
 		}
+		if files := s.RecordedComposeFiles(d); files != "" {
+			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataComposeFiles: files})
+		}
 		b.Deployments = append(b.Deployments, c)
 	}
 	for j := range s.JobsOf(name) {
@@ -335,8 +338,10 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 		}
 		if t.has(feature.ImportedOrigins) { // otherwise the next deployment takes the settings for those of the project file
 			d.Inherits = old.Inherits
-			if generated := old.PhaseMetadata[MetadataGenerated]; generated != "" {
-				d.PhaseMetadata = merge(d.PhaseMetadata, map[string]string{MetadataGenerated: generated})
+			for _, key := range []string{MetadataGenerated, MetadataComposeFiles} {
+				if value := old.PhaseMetadata[key]; value != "" {
+					d.PhaseMetadata = merge(d.PhaseMetadata, map[string]string{key: value})
+				}
 			}
 		}
 		d.Tasks.Imported = t.has(feature.CompletedWork) && !old.OneShot && len(old.Spec.Container.Release) > 0 && old.Tasks.Done >= t.state().TaskCount(&old)

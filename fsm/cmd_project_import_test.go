@@ -311,15 +311,18 @@ func TestAnImportedDeploymentRemembersThatItInherits(t *testing.T) {
 	}
 }
 
-func TestAnImportedDeploymentRemembersThatItsBuildWasGenerated(t *testing.T) {
+func TestAnImportedDeploymentRemembersHowItWasBuilt(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
 	l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
 	b := l.exportAndDelete()
-	b.Deployments[0].PhaseMetadata = map[string]string{fsm.MetadataGenerated: "true"}
+	b.Deployments[0].PhaseMetadata = map[string]string{fsm.MetadataGenerated: "true", fsm.MetadataComposeFiles: "a.yaml, b.yaml"}
 	l.Must(t, b)
 	l.Must(t, l.exportAndDelete())
 	if got := l.State().RecordedGenerated(l.State().ActiveOf(l.project())); got != "true" {
 		t.Errorf("after two restores, the record is %q", got)
+	}
+	if got := l.State().RecordedComposeFiles(l.State().ActiveOf(l.project())); got != "a.yaml, b.yaml" {
+		t.Errorf("after two restores, the compose files are %q", got)
 	}
 }
 

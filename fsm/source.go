@@ -137,6 +137,19 @@ func (s *State) RecordedGenerated(d *Deployment) string {
 	return ""
 }
 
+// MetadataComposeFiles is the key of the phase metadata that lists an application's compose files, if it has several.
+const MetadataComposeFiles = "compose_files"
+
+// RecordedComposeFiles returns the MetadataComposeFiles of d, or else of the deployment that it repeats. It returns "" if there is none.
+func (s *State) RecordedComposeFiles(d *Deployment) string {
+	for ; d != nil; d = s.Deployment(d.RollbackOf) {
+		if files := d.PhaseMetadata[MetadataComposeFiles]; files != "" {
+			return files
+		}
+	}
+	return ""
+}
+
 // MetadataPrivateImage is the key in Deployment.PhaseMetadata that marks a deployment that uses a private image without naming a
 // credential. The mark keeps the image private after the deployment that built or pulled the image is pruned.
 const MetadataPrivateImage = "image_private"

@@ -58,3 +58,15 @@ func TestPromotionPrefersTheTargetsCredential(t *testing.T) {
 		})
 	}
 }
+
+func TestAPromotionSaysThatANewProjectGetsNoAccessRules(t *testing.T) {
+	g, id, spec := current(t, 1, nil), fsm.NewID(), fsm.DefaultSpec()
+	spec.Edge.Access.Networks = []string{"10.0.0.0/8"}
+	g.must(t, fsm.DeploymentCreate{ID: id, Project: "staging", Create: true, Spec: spec, Nodes: []string{"n1"},
+		Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "admin:1"}}})
+	g.Run(t, id, "n1", nil)
+	plan, err := g.client(t, adminSecret, 0).PlanPromotion(t.Context(), "shop", api.Promotion{From: "staging"})
+	if err != nil || !slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return c.Warning && strings.Contains(c.Message, "shop will be public") }) {
+		t.Errorf("the plan has %+v: %v", plan.Changes, err)
+	}
+}

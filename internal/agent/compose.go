@@ -29,9 +29,6 @@ type Declaration struct {
 	Warnings     []string
 }
 
-// MetadataComposeFiles is the key of the phase metadata that lists an application's compose files, if it has several.
-const MetadataComposeFiles = "compose_files"
-
 // generatedPrefix is the name prefix of the variables that Declare may generate.
 const generatedPrefix = "SERVICE_"
 
@@ -64,7 +61,7 @@ func (st *step) declareServices(ctx context.Context, declare Declare, report *fs
 	report.VariableUse = app.VariableUse
 	report.Metadata = map[string]string{"kind": "compose", "services": fmt.Sprint(len(app.Services))}
 	if files := strings.Join(app.Files, ", "); len(app.Files) > 1 && len(files) <= 200 && fsm.Printable(files) {
-		report.Metadata[MetadataComposeFiles] = files
+		report.Metadata[fsm.MetadataComposeFiles] = files
 	}
 	return fault.Point("agent.declare.after")
 }

@@ -119,7 +119,7 @@ func (d *disk) tell(progress engine.ProgressFunc) {
 }
 
 // Clone implements Sources.
-func (a apps) Clone(ctx context.Context, _ string, g fsm.Git, c credential.Credential, progress engine.ProgressFunc) (t Tree, err error) {
+func (a apps) Clone(ctx context.Context, _ *fsm.Deployment, g fsm.Git, c credential.Credential, progress engine.ProgressFunc) (t Tree, err error) {
 	d := a.d
 	d.tell(progress)
 	err = d.call(ctx, "Sources.Clone", func() {

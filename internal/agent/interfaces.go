@@ -169,7 +169,7 @@ type Inspection struct {
 // Sources fetches and reads deployment sources.
 type Sources interface {
 	// Clone fetches the tree of a commit. It may return errs.GitFailed, errs.Policy or errs.TooLarge.
-	Clone(ctx context.Context, project string, g fsm.Git, c credential.Credential, progress engine.ProgressFunc) (Tree, error)
+	Clone(ctx context.Context, d *fsm.Deployment, g fsm.Git, c credential.Credential, progress engine.ProgressFunc) (Tree, error)
 	// Inspect determines what to build from a source archive: an image if it has a Dockerfile, a site if it has
 	// index.html or an output directory, or whatever its detected stack produces. Otherwise it returns errs.NoIndex with the names that it searched for.
 	Inspect(ctx context.Context, archive Blob, d *fsm.Deployment) (Inspection, error)

@@ -63,7 +63,7 @@ func (st *step) pullGit(ctx context.Context) (fsm.StepReport, error) {
 	if err := fault.Point("agent.clone.before"); err != nil {
 		return fsm.StepReport{}, err
 	}
-	tree, err := st.a.cfg.Apps.Sources.Clone(ctx, st.d.Project, *src.Git, c, st.log.progress)
+	tree, err := st.a.cfg.Apps.Sources.Clone(ctx, st.d, *src.Git, c, st.log.progress)
 	if err != nil {
 		return fsm.StepReport{}, fmt.Errorf("failed to clone %s: %w", src.Git.URL, err)
 	}

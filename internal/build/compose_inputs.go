@@ -23,19 +23,17 @@ import (
 // checkLostInputs adds a warning to app for each such file that the live deployment has, and this one lacks. It returns an error if the
 // loss publishes a port or route, or if that of .env changes a database, except in a rollback, whose source cannot be corrected.
 func (a application) checkLostInputs(ctx context.Context, state *fsm.State, app *compose.App, options compose.Options, secrets agent.Secrets) error {
+	if a.d.Preview || fsm.IsPreviewName(a.d.Project) {
+		live := a.previous()
+		return a.checkLostFiles(state, live, app, newlyRouted(live, app))
+	}
 	live := state.ActiveOf(state.Project(a.d.Project))
-	if live == nil || a.d.Preview || fsm.IsPreviewName(a.d.Project) {
+	if live == nil {
 		return nil
 	}
 	revealed := a.revealed(state, app)
-	before := slices.DeleteFunc(composeFiles(state, live), func(name string) bool { return strings.Contains(name, "*") }) // masked, because it contains a variable's value
-	if dropped := slices.DeleteFunc(slices.Clone(before), func(name string) bool { return slices.Contains(app.Files, name) }); len(dropped) > 0 && len(dropped) < len(before) {
-		problem := fmt.Sprintf("deployment #%d also used %s, whose settings no longer apply", live.Number, strings.Join(dropped, ", "))
-		if len(revealed) > 0 && len(a.spec.Compose.Files) == 0 && a.d.Reverts == "" {
-			return errs.New(errs.Conflict, "%s, and %s would become public", problem, describeExposures(revealed)).
-				WithHint("deploy with the same files. To deploy without them, name the others: -f %s, or compose.files in %s", strings.Join(app.Files, " -f "), source.ProjectFile)
-		}
-		app.Warnings = append(app.Warnings, problem)
+	if err := a.checkLostFiles(state, live, app, revealed); err != nil {
+		return err
 	}
 	cause, fix := a.envFileChange(state, live, app)
 	if cause == "" {
@@ -69,14 +67,31 @@ func (a application) checkLostInputs(ctx context.Context, state *fsm.State, app 
 	return nil
 }
 
-// composeFiles returns the compose files of a deployment, or of the one that it repeats, if it has several.
-func composeFiles(state *fsm.State, d *fsm.Deployment) []string {
-	for ; d != nil; d = state.Deployment(d.RollbackOf) {
-		if files := d.PhaseMetadata[agent.MetadataComposeFiles]; files != "" {
-			return strings.Split(files, ", ")
+// checkLostFiles is checkLostInputs for the compose files. live may be nil.
+func (a application) checkLostFiles(state *fsm.State, live *fsm.Deployment, app *compose.App, revealed []fsm.Exposure) error {
+	before := slices.DeleteFunc(strings.Split(state.RecordedComposeFiles(live), ", "), func(name string) bool { return strings.Contains(name, "*") }) // masked, because it contains a variable's value
+	dropped := slices.DeleteFunc(slices.Clone(before), func(name string) bool { return slices.Contains(app.Files, name) })
+	if len(dropped) == 0 || len(dropped) == len(before) {
+		return nil
+	}
+	problem := fmt.Sprintf("deployment #%d also used %s, whose settings no longer apply", live.Number, strings.Join(dropped, ", "))
+	if len(revealed) > 0 && len(a.spec.Compose.Files) == 0 && a.d.Reverts == "" {
+		return errs.New(errs.Conflict, "%s, and %s would become public", problem, describeExposures(revealed)).
+			WithHint("deploy with the same files. To deploy without them, name the others: -f %s, or compose.files in %s", strings.Join(app.Files, " -f "), source.ProjectFile)
+	}
+	app.Warnings = append(app.Warnings, problem)
+	return nil
+}
+
+// newlyRouted returns the routes of a preview to services that have none in live, such as one behind an authentication proxy. live may be nil.
+func newlyRouted(live *fsm.Deployment, preview *compose.App) (out []fsm.Exposure) {
+	for _, s := range preview.Services {
+		unrouted := func(m fsm.Member) bool { return m.Name == s.Name && len(m.Routes) == 0 }
+		if live != nil && slices.ContainsFunc(live.AllServices(), unrouted) {
+			out = append(out, s.Exposures()...)
 		}
 	}
-	return nil
+	return out
 }
 
 // envFileChange describes how the deployment loses the live one's .env although nobody has edited that, and how to confirm the loss. It

@@ -12,9 +12,9 @@ func TestADeploymentFromAnotherCheckoutNoticesItsMissingFiles(t *testing.T) {
 	const db = "db: {image: 'mariadb:${TAG:-11.4}', environment: {MARIADB_DATABASE: '${NAME:-app}', TZ: UTC}, volumes: ['data:/var/lib/mysql']}"
 	const file = "services: {web: {image: web, environment: {THEME: '${THEME:-light}'}}, mq: {image: mq, ports: ['${BIND:-0.0.0.0}:1883:1883']}, " + db + "}\nvolumes: {data: {}}"
 	for name, c := range map[string]struct {
-		before, after, variables  map[string]string
-		refused, promoted, pushed bool
-		message                   string
+		before, after, variables           map[string]string
+		refused, promoted, pushed, preview bool
+		message                            string
 	}{
 		"database name":    {before: map[string]string{".env": "NAME=shop\nUNUSED=1"}, refused: true, message: "took NAME, and"},
 		"image":            {before: map[string]string{".env": "TAG=10.11"}, refused: true, message: "took TAG, and"},
@@ -33,6 +33,9 @@ func TestADeploymentFromAnotherCheckoutNoticesItsMissingFiles(t *testing.T) {
 		"port is edited":   {before: map[string]string{".env": "BIND=127.0.0.1"}, after: map[string]string{".env": ""}, message: "newly publishes port 1883/tcp of service mq"},
 		"port of override": {before: map[string]string{"compose.override.yaml": "services: {mq: {ports: !reset []}}"}, refused: true, message: "and port 1883/tcp of service mq would"},
 		"another port":     {before: map[string]string{".env": "THEME=dark"}, after: map[string]string{"compose.yaml": strings.ReplaceAll(file, "1883:", "1884:")}, message: "publishes port 1884/tcp"},
+		"preview":          {before: map[string]string{"compose.override.yaml": "services: {web: {init: true}}"}, preview: true, message: "also used compose.override.yaml"},
+		"preview without its proxy": {before: map[string]string{"compose.override.yaml": "services: {auth: {image: auth, ports: ['80:4180']}}"},
+			after: map[string]string{"compose.yaml": strings.ReplaceAll(file, "image: web,", "image: web, ports: ['80:3000'],")}, preview: true, refused: true, message: "of service web would become public"},
 		"override is kept": {before: map[string]string{"compose.override.yaml": "services: {}"}, after: map[string]string{"compose.override.yaml": "services: {}"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -58,12 +61,13 @@ func TestADeploymentFromAnotherCheckoutNoticesItsMissingFiles(t *testing.T) {
 			live := log.Run(t, create.ID, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
 				if r.Artifact != nil && w.Parent == "" {
 					r.Artifact, r.Services, r.SealedSource, r.Held = nil, first.Services, first.SealedSource, first.Held
-					r.Metadata = map[string]string{agent.MetadataComposeFiles: strings.Join(first.Files, ", ")}
+					r.Metadata = map[string]string{fsm.MetadataComposeFiles: strings.Join(first.Files, ", ")}
 				}
 			})
 			if !live.Live() {
 				t.Fatalf("%+v", live.Failure)
 			}
+			d.Preview = c.preview
 			if c.pushed {
 				d.Source.Type, d.Source.Git = fsm.SourceGit, &fsm.Git{}
 			}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"log/slog"
 	"slices"
@@ -55,15 +56,18 @@ func builtWith(s *fsm.State, project, credential string) bool {
 }
 
 // Clone implements agent.Sources.
-func (s Sources) Clone(ctx context.Context, project string, g fsm.Git, c credential.Credential, progress engine.ProgressFunc) (agent.Tree, error) {
+func (s Sources) Clone(ctx context.Context, d *fsm.Deployment, g fsm.Git, c credential.Credential, progress engine.ProgressFunc) (agent.Tree, error) {
 	rules := s.rules()
 	tree, err := source.Clone(ctx, source.CloneRequest{URL: g.URL, Ref: cmp.Or(g.Commit, g.Ref), Submodules: g.Submodules, LFS: g.LFS,
 		Credential: source.GitCredential{Server: c.Server, Username: c.Username, Secret: c.Secret, KnownHosts: c.KnownHosts},
-		Scope:      s.credentialScope(project, g),
+		Scope:      s.credentialScope(d.Project, g),
 		Rules:      source.GitRules{Local: rules.Local, Private: rules.Private, Limit: rules.Limit},
 		Dir:        s.dir, Progress: func(line string) { progress(line, -1) }, Output: outputOf})
 	if err != nil {
 		return agent.Tree{}, err
+	}
+	if err := checkIgnoredProject(tree.IgnoredProject, d, progress); err != nil {
+		return agent.Tree{}, errors.Join(err, tree.Close())
 	}
 	return agent.Tree{Archive: tree, Format: string(tree.Format), Commit: tree.Commit}, nil
 }
@@ -114,6 +118,7 @@ func (s Sources) Inspect(ctx context.Context, archive agent.Blob, d *fsm.Deploym
 			spec = *found.Spec
 		}
 	}
+	unread := unreadProjectWarnings(survey.Project, d)
 	if len(spec.Watch) > 0 {
 		if found.WatchDigest, err = survey.WatchDigest(spec.Watch); err != nil {
 			return agent.Inspection{}, err
@@ -122,6 +127,7 @@ func (s Sources) Inspect(ctx context.Context, archive agent.Blob, d *fsm.Deploym
 	if found, err = (application{s, archive, survey, d, spec}).inspect(ctx, found); err == nil && len(spec.Watch) > 0 && found.WatchDigest == "" {
 		found.Warnings = append(found.Warnings, `no files match the "watch" patterns, so every push is deployed`)
 	}
+	found.Warnings = append(unread, found.Warnings...)
 	if fsm.IsPreviewName(d.Project) {
 		found.Notes = append(found.Notes, "a pull request preview ignores domains, links, published ports, replicas, snapshots, failover, jobs and build credentials")
 	}
@@ -174,6 +180,9 @@ func (a application) inspect(ctx context.Context, found agent.Inspection) (agent
 		return found, err
 	}
 	site, err := survey.Site(ctx, build.Output)
+	if err == nil {
+		err = checkEnvFiles(survey, site)
+	}
 	if err != nil {
 		return agent.Inspection{}, err
 	}

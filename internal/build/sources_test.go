@@ -204,19 +204,19 @@ func TestCloneFetchesResolvedCommit(t *testing.T) {
 	s := Sources{dir: clones, rules: func() fsm.SourceRules { return rules }}
 	var message []string
 	progress := func(line string, _ int) { message = append(message, line) }
-	if _, err := s.Clone(t.Context(), "app", fsm.Git{URL: dir}, credential.Credential{}, progress); errs.CodeOf(err) != errs.Policy {
+	if _, err := s.Clone(t.Context(), &fsm.Deployment{Project: "app"}, fsm.Git{URL: dir}, credential.Credential{}, progress); errs.CodeOf(err) != errs.Policy {
 		t.Errorf("before it is allowed: %v", err)
 	}
 	rules.Local = true
-	tree, err := s.Clone(t.Context(), "app", fsm.Git{URL: dir, Ref: "gone"}, credential.Credential{}, progress)
+	tree, err := s.Clone(t.Context(), &fsm.Deployment{Project: "app"}, fsm.Git{URL: dir, Ref: "gone"}, credential.Credential{}, progress)
 	if errs.CodeOf(err) != errs.GitFailed {
 		t.Errorf("a missing branch: %v, %v", tree, err)
 	}
-	if tree, err = s.Clone(t.Context(), "app", fsm.Git{URL: dir, Ref: "main"}, credential.Credential{}, progress); err != nil {
+	if tree, err = s.Clone(t.Context(), &fsm.Deployment{Project: "app"}, fsm.Git{URL: dir, Ref: "main"}, credential.Credential{}, progress); err != nil {
 		t.Fatal(err)
 	}
 	// Once resolved, the same commit is fetched regardless of later changes to the branch.
-	again, err := s.Clone(t.Context(), "app", fsm.Git{URL: dir, Ref: "gone", Commit: tree.Commit}, credential.Credential{}, progress)
+	again, err := s.Clone(t.Context(), &fsm.Deployment{Project: "app"}, fsm.Git{URL: dir, Ref: "gone", Commit: tree.Commit}, credential.Credential{}, progress)
 	if err != nil || again.Commit != tree.Commit {
 		t.Fatalf("%+v, %v", again, err)
 	}
@@ -310,6 +310,8 @@ func TestInspectReadsTheProjectFile(t *testing.T) {
 		{name: "unknown environment", environment: "moon", requested: "{}", files: map[string]string{"index.html": "", "kontiki.yaml": file}, code: errs.Invalid},
 		{name: "short name", requested: "{}", files: map[string]string{"index.html": "", "kontiki.yml": "", ".kontikiignore": "!*.yml\n/kontiki.yml\n"}, want: fsm.ArtifactStatic},
 		{name: "published project file", requested: "{}", files: map[string]string{"index.html": "", "kontiki.yml": "", ".kontikiignore": "!*.yml\n"}, code: errs.Invalid},
+		{name: "published env file", requested: "{}", files: map[string]string{"index.html": "", "live.env": "A=1", "kontiki.yaml": "environments: {live: {env_file: ./live.env}}"}, code: errs.Invalid},
+		{name: "ignored env file", requested: "{}", files: map[string]string{"index.html": "", "live.env": "A=1", ".kontikiignore": "*.env", "kontiki.yaml": "environments: {live: {env_file: live.env}}"}, want: fsm.ArtifactStatic},
 		{name: "nothing", requested: "{}", files: map[string]string{"README": "x"}, code: errs.NoIndex},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -333,7 +335,7 @@ func TestCloneUsesCurrentSourceRules(t *testing.T) {
 	rules := fsm.SourceRules{Limit: 1 << 20}
 	s := Sources{dir: filepath.Join(t.TempDir(), "clones"), rules: func() fsm.SourceRules { return rules }}
 	for _, code := range []errs.Code{errs.Policy, errs.GitFailed} {
-		_, err := s.Clone(t.Context(), "app", fsm.Git{URL: filepath.Join(t.TempDir(), "none")}, credential.Credential{}, func(string, int) {})
+		_, err := s.Clone(t.Context(), &fsm.Deployment{Project: "app"}, fsm.Git{URL: filepath.Join(t.TempDir(), "none")}, credential.Credential{}, func(string, int) {})
 		if errs.CodeOf(err) != code {
 			t.Errorf("%v, want %s", err, code)
 		}

@@ -68,6 +68,15 @@ func ReadProject(content []byte, r Reading) (Project, error) {
 	return p, p.check(r.File, root)
 }
 
+// EnvFiles returns Project.EnvFiles, even if the file's other keys are invalid. It omits names that need variables.
+func EnvFiles(content []byte) []string {
+	root, err := parse("", content, ProjectExample)
+	if err != nil {
+		return nil
+	}
+	return envFiles(root, Reading{})
+}
+
 // ProjectName returns the project that a project file names, or "". It ignores all other keys, so their variables and env files
 // need not exist.
 func ProjectName(content []byte, r Reading) (string, error) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -165,12 +166,19 @@ func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error
 	if err != nil {
 		return l, err
 	}
+	text, name := folder.ProjectFile()
+	if isProject := func(f source.File) bool { return f.Path == name }; slices.ContainsFunc(folder.Files, isProject) && !slices.ContainsFunc(chosen.Files, isProject) {
+		return l, errs.New(errs.Invalid, "an ignore file excludes %s, so its settings would not apply", name).
+			WithHint("stop ignoring the file, or run kontiki deploy in the folder")
+	}
+	chosen.Files = slices.DeleteFunc(chosen.Files, func(f source.File) bool {
+		return slices.ContainsFunc(l.file.EnvFiles, func(secret string) bool { return path.Clean(secret) == f.Path })
+	})
 	bytes := int64(0)
 	for _, one := range chosen.Files {
 		bytes += one.Size
 	}
 	l.content.Upload, l.content.Warnings = fmt.Sprintf("%s, %s", count(len(chosen.Files), "file", "files"), bytesize.Format(bytes)), chosen.Warnings
-	text, _ := folder.ProjectFile()
 	l.listed, l.hasFile, l.send = true, text != nil, indexRanges(folder.Files, chosen.Files)
 	l.kind = map[source.Kind]fsm.ArtifactKind{source.KindSite: fsm.ArtifactStatic, source.KindImage: fsm.ArtifactImage, source.KindCompose: fsm.ArtifactImage}[kind]
 	if kind == source.KindSite && detect.Defaults(spec) && current.live.Kind != fsm.ShapeBuilt {

@@ -103,6 +103,10 @@ func (p Promotion) Changes(s *fsm.State) []api.PlanChange {
 	warn(api.ChangeVariable, p.missingVariables(s), "%s has variables that %s does not have: %s")
 	warn(api.ChangeVariable, p.Overridden, "the kontiki.yaml of %s replaces the values that %s has for these variables: %s")
 	warn(api.ChangeSetting, p.missingSettings(), "%s has settings from flags or edits that %s does not get: %s")
+	if p.dropsAccess() && s.ActiveOf(s.Project(p.Next.Project)) == nil { // otherwise it is public already, or the plan shows the removal
+		changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeSetting, Warning: true, Message: fmt.Sprintf(
+			"the access rules of %s are not promoted, so %s will be public; to restrict it, create it with kontiki deploy", p.From.Project, p.Next.Project)})
+	}
 	warn(api.ChangeSetting, p.statefulImages(s), "the images of %s replace those that %s runs on the volumes of these services; back them up if an image may be older: %s")
 	if image := p.Next.Source.Image; image != nil && image.Credential != "" && image.Credential != registryCredential(s, p.Next.Project) {
 		warn(api.ChangeSetting, []string{image.Credential}, "%[2]s has no credential for the image's registry, and will use the credential of %[1]s: %[3]s")
@@ -183,4 +187,9 @@ func (p Promotion) missingSettings() []string {
 		ofEnvironment := key == "domains" || key == "replicas" || key == "network.private" || strings.HasPrefix(key, "access.")
 		return ofEnvironment || !slices.Contains(custom, key) || slices.Contains(own, key)
 	})
+}
+
+// dropsAccess reports whether From has access rules that are not in a stored project file, and the draft has none.
+func (p Promotion) dropsAccess() bool {
+	return p.From.Spec.Edge.Access.Restricted() && !p.FromFile.WithDefaults().Edge.Access.Restricted() && !p.Next.Spec.Edge.Access.Restricted()
 }

@@ -53,7 +53,9 @@ type GitTree struct {
 	Commit string // SHA, 40 hex digits
 	Files  int
 	Bytes  int64 // total unpacked size of all files
-	dir    string
+	// IgnoredProject is the content of the project file, if the ignore file excludes that.
+	IgnoredProject []byte
+	dir            string
 }
 
 // Close closes the archive and removes it.

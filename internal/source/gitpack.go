@@ -42,6 +42,8 @@ type layout struct {
 	dirs  int
 	bytes int64
 
+	ignoredProject []byte // see GitTree
+
 	dangling int
 	followed int // total links followed
 }
@@ -57,7 +59,7 @@ func (c *clone) layout(root *treeNode) (*layout, error) {
 			return nil, err
 		}
 	}
-	if err := l.keepOutput(root); err != nil {
+	if err := l.readProject(root); err != nil {
 		return nil, err
 	}
 	if err := l.directory("", root, []*treeNode{root}); err != nil {
@@ -73,8 +75,8 @@ func (c *clone) layout(root *treeNode) (*layout, error) {
 	return l, nil
 }
 
-// keepOutput drops the ignore rules that would exclude the project's output directory.
-func (l *layout) keepOutput(root *treeNode) error {
+// readProject drops the ignore rules that would exclude the project's output directory, and notes if they exclude the project file.
+func (l *layout) readProject(root *treeNode) error {
 	for _, name := range []string{ProjectFile, ProjectFileShort} {
 		file := l.settings(root, name)
 		if l.clone.Output == nil || file == nil {
@@ -86,6 +88,9 @@ func (l *layout) keepOutput(root *treeNode) error {
 		}
 		if output := l.clone.Output(content); output != "" {
 			l.rules = l.rules.without(output)
+		}
+		if l.rules.match(name, false) && (name == ProjectFile || l.settings(root, ProjectFile) == nil) {
+			l.ignoredProject = content
 		}
 	}
 	return nil
@@ -206,7 +211,7 @@ func (c *clone) pack(root *treeNode) (*GitTree, error) {
 		_ = f.Close()
 		return nil, err
 	}
-	return &GitTree{File: f, Format: format, Files: len(l.files), Bytes: l.bytes}, nil
+	return &GitTree{File: f, Format: format, Files: len(l.files), Bytes: l.bytes, IgnoredProject: l.ignoredProject}, nil
 }
 
 func (l *layout) write(w io.Writer, format Format) error {

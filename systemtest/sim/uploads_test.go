@@ -21,7 +21,7 @@ type uploads struct{ d *disk }
 var errNoSuchSource = errors.New("the simulation deploys uploads only")
 
 // Clone implements agent.Sources.
-func (uploads) Clone(context.Context, string, fsm.Git, credential.Credential, engine.ProgressFunc) (agent.Tree, error) {
+func (uploads) Clone(context.Context, *fsm.Deployment, fsm.Git, credential.Credential, engine.ProgressFunc) (agent.Tree, error) {
 	return agent.Tree{}, errNoSuchSource
 }
 

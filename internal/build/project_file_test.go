@@ -1,0 +1,55 @@
+package build
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
+	"kontiki/internal/secret/credential"
+)
+
+const restrictedProject = "access: {networks: [10.0.0.0/8]}\n"
+
+func TestAnIgnoredProjectFileDoesNotMakeARepositoryPublic(t *testing.T) {
+	testtier.Slow(t)
+	dir := t.TempDir()
+	for name, content := range map[string]string{"index.html": "x", "kontiki.yaml": restrictedProject, ".kontikiignore": "*.yaml\n"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, args := range [][]string{{"init", "-q"}, {"add", "-A"}, {"-c", "user.name=a", "-c", "user.email=a@example.org", "commit", "-q", "-m", "x"}} {
+		if out, err := exec.Command("git", append([]string{"-C", dir}, args...)...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	s := Sources{dir: t.TempDir(), rules: func() fsm.SourceRules { return fsm.SourceRules{Limit: 1 << 20, Local: true} }}
+	for want, inherited := range map[string][]string{"would not get its access rules": nil, "its settings are not applied": {"10.0.0.0/8"}} {
+		d, got := &fsm.Deployment{Project: "app"}, ""
+		d.Requested, d.Spec.Edge.Access.Networks = []byte("{}"), inherited
+		tree, err := s.Clone(t.Context(), d, fsm.Git{URL: dir}, credential.Credential{}, func(line string, _ int) { got += line })
+		if err != nil {
+			got = err.Error()
+		} else {
+			defer tree.Archive.Close()
+		}
+		if (err != nil) != (inherited == nil) || !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestAnUnreadProjectFileInARepositoryIsReported(t *testing.T) {
+	for _, requested := range []string{"", "{}"} {
+		d := &fsm.Deployment{Source: fsm.Source{Type: fsm.SourceGit, Git: &fsm.Git{}, Format: "tar"}, Spec: fsm.DefaultSpec()}
+		d.Requested = []byte(requested)
+		found, err := Sources{}.Inspect(t.Context(), treeOf(t, map[string]string{"index.html": "x", "kontiki.yaml": restrictedProject}), d)
+		if warned := strings.Contains(strings.Join(found.Warnings, "\n"), "does not get the access rules"); err != nil || warned != (requested == "") {
+			t.Errorf("with the request %q, the warnings are %q: %v", requested, found.Warnings, err)
+		}
+	}
+}
