@@ -129,6 +129,14 @@ func keptBecause(s *fsm.State, d, release *fsm.Deployment, open bool) string {
 			return fmt.Sprintf("the automatic rollback #%d did not succeed", newer.Number)
 		}
 	}
+	p := s.Project(d.Project)
+	interrupted := func(w *fsm.Deployment) bool {
+		moved := p.Restore != nil && (p.Restore.Active() || p.Restore.CreatedAt > release.EndedAt()) && slices.Contains(p.Restore.Services, w.Service)
+		return w.RunsDatabase() && (w.Stopped || moved || w.Number > release.Number)
+	}
+	if slices.ContainsFunc(s.ActiveWorkloads(p), interrupted) {
+		return "a database has been stopped or restarted since, which may have caused the errors"
+	}
 	if !open {
 		return "its rollback window has passed"
 	}

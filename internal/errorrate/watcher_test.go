@@ -50,3 +50,15 @@ func TestAnAlertOutlastsTheLossOfTheCounts(t *testing.T) {
 		t.Errorf("after another deployment: %+v", r)
 	}
 }
+
+func TestErrorsWhileADatabaseIsStoppedCauseNoRollback(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 1)
+	d := r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1"))
+	if why := keptBecause(r.State(), d, d, true); why != "" {
+		t.Errorf("with a running database, the deployment is kept because %s", why)
+	}
+	r.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"db"}})
+	if keptBecause(r.State(), d, d, true) == "" {
+		t.Error("the deployment is rolled back")
+	}
+}

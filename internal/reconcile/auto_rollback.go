@@ -144,7 +144,7 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 		if x.over {
 			continue
 		}
-		if stoppedOnPurpose(s, d) {
+		if stoppedOnPurpose(s, d) || lacksDatabase(s, d) {
 			clear(x.unhealthy)
 			clear(x.retrying)
 			clear(x.crashes)
@@ -167,6 +167,15 @@ func (x *window) extension(h fsm.Health) time.Duration {
 func disturbed(s *fsm.State, d *fsm.Deployment) bool {
 	return slices.ContainsFunc(s.ActiveWorkloads(s.Project(d.Project)), func(w *fsm.Deployment) bool {
 		return stoppedOnPurpose(s, w) || w.ID != d.ID && w.RunsDatabase() && (w.Stopped || !w.Health.Status.Serving())
+	})
+}
+
+// lacksDatabase reports whether a database is down, and not because of the deployment that created d. A rollback would not fix that.
+func lacksDatabase(s *fsm.State, d *fsm.Deployment) bool {
+	p := s.Project(d.Project)
+	return slices.ContainsFunc(s.ActiveWorkloads(p), func(w *fsm.Deployment) bool {
+		restored := p.Restore.Active() && slices.Contains(p.Restore.Services, w.Service)
+		return w.ID != d.ID && w.RunsDatabase() && (w.Stopped || restored || w.Number != d.Number && (!w.Health.Status.Serving() || stoppedOnPurpose(s, w)))
 	})
 }
 

@@ -136,6 +136,19 @@ func TestCrashesDoNotCountWhileTheDatabaseIsDown(t *testing.T) {
 	}
 }
 
+func TestHealthChecksDoNotCountWhileTheDatabaseIsStopped(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 1)
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1"))
+	for _, stopped := range []bool{false, true} {
+		if stopped {
+			r.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"db"}})
+		}
+		if got := lacksDatabase(r.State(), r.Workload("web")); got != stopped {
+			t.Errorf("stopped is %t, and lacksDatabase is %t", stopped, got)
+		}
+	}
+}
+
 func TestAppliedVariablesAreRolledBack(t *testing.T) {
 	testtier.Slow(t)
 	inWindow(t, func(s *stage) {
