@@ -21,7 +21,8 @@ type Volumes interface {
 	OpenStaged(ctx context.Context, staged fsm.KeptVolumes) (io.ReadCloser, error)
 }
 
-// sameProjects refuses the volumes of a project that has replaced the one with the same name in the backup's state.
+// sameProjects refuses the volumes of a project that has replaced the one with the same name in the backup's state, or whose
+// database has another image by now. A restore would start the earlier image on them.
 type sameProjects struct {
 	Volumes
 	creator *Creator
@@ -34,11 +35,26 @@ func (v sameProjects) Open(ctx context.Context, node, project string, progress f
 		return nil, nil, err
 	}
 	_ = v.creator.CatchUp(ctx) // without a leader, no project is created
-	if now := v.creator.Replica.State().Project(project); now != nil && now.CreateIndex != v.state.Project(project).CreateIndex {
+	if err := checkSame(v.state.Project(project), v.creator.Replica.State().Project(project)); err != nil {
 		_ = r.Close() // nothing of it is used
-		return nil, nil, errs.New(errs.Conflict, "the project was deleted and created again during the backup")
+		return nil, nil, err
 	}
 	return r, names, nil
+}
+
+func checkSame(before, now *fsm.Project) error {
+	if now == nil {
+		return nil
+	}
+	if now.CreateIndex != before.CreateIndex {
+		return errs.New(errs.Conflict, "the project was deleted and created again during the backup")
+	}
+	for volume, was := range before.VolumeWriters {
+		if is := now.VolumeWriters[volume]; is.Engine != "" && (is.Image != was.Image || is.Major != was.Major) {
+			return errs.New(errs.Conflict, "the database in volume %s got another image during the backup", volume)
+		}
+	}
+	return nil
 }
 
 // AddVolumes copies the data of all volumes from their nodes into hold, the backup's temporary blob store. Data

@@ -100,6 +100,17 @@ func TestAProjectThatIsCreatedAgainDuringABackupIsMissing(t *testing.T) {
 	}
 }
 
+func TestADatabaseThatGetsAnotherImageDuringABackupIsMissing(t *testing.T) {
+	project := func(image string) *fsm.Project {
+		return &fsm.Project{VolumeWriters: map[string]fsm.VolumeWriter{"data": {Engine: fsm.EngineMariaDB, Image: image}}}
+	}
+	for image, changed := range map[string]bool{"mariadb:10.11": false, "mariadb:11.4": true} {
+		if err := checkSame(project("mariadb:10.11"), project(image)); (err != nil) != changed {
+			t.Errorf("%s: %v", image, err)
+		}
+	}
+}
+
 func TestABackupDescribesItsVolumes(t *testing.T) {
 	log := fsmtest.NewReplicated(t, 2)
 	log.DeployReplicas(t, "shop", withVolume("data", 2), "n1", "n2")
