@@ -45,6 +45,8 @@ type UpdateDatabase struct {
 	Image      string `json:"image,omitempty"` // the current image is pulled again
 	Credential string `json:"credential,omitempty"`
 	Replicated *bool  `json:"replicated,omitempty"`
+	// RotatePasswords replaces the generated passwords, and restarts the services with the new URL. It excludes the other fields.
+	RotatePasswords bool `json:"rotate_passwords,omitempty"`
 }
 
 // RemoveDatabase is the body of POST /api/projects/{project}/databases/{service}/remove.

@@ -22,7 +22,7 @@ var databaseRoutes = []Route{
 		Request: of[AddDatabase](), Response: of[DatabasePlan](), Summary: "Returns what adding a database would change. Changes nothing."},
 	{Name: "UpdateDatabase", Method: "PATCH", Path: "/api/projects/:project/databases/:service", Role: fsm.Deployer, Of: OfProject, Write: true,
 		Request: of[UpdateDatabase](), Response: of[DatabaseDeployment](), Commands: []string{"db update"},
-		Summary: "Creates a deployment that changes an added database's image, or turns its replication on or off. The service - is the project's only database."},
+		Summary: "Creates a deployment that changes an added database's image, replication or passwords. The service - is the project's only database."},
 	{Name: "RemoveDatabase", Method: "POST", Path: "/api/projects/:project/databases/:service/remove", Role: fsm.Operator, Of: OfProject, Write: true,
 		Request: of[RemoveDatabase](), Response: of[DatabaseDeployment](), Commands: []string{"db remove"},
 		Summary: "Creates a deployment that stops an added database and moves its volume to the trash. Set confirm to the project's name."},

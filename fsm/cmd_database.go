@@ -16,7 +16,7 @@ type DatabaseChange struct {
 	Engine   DatabaseEngine `cbor:"engine,omitempty"`
 	Variable string         `cbor:"variable,omitempty"` // holds the URL, in Spec.Env
 	Image    *Image         `cbor:"image,omitempty"`    // nil keeps the current image
-	Spec     Spec           `cbor:"spec"`               // an update uses only Container.Postgres
+	Spec     Spec           `cbor:"spec"`               // an update uses only Container.Postgres and Env
 }
 
 // DatabaseAdd queues a deployment that attaches a database to a project. Its result is a DeploymentCreated.
@@ -33,15 +33,17 @@ type DatabaseAdd struct {
 // Kind implements Body.
 func (DatabaseAdd) Kind() Kind { return "database.add" }
 
-// DatabaseUpdate queues a deployment that changes the image or mode of an attached database. Its result is a DeploymentCreated,
+// DatabaseUpdate queues a deployment that changes the image, mode or passwords of an attached database. Its result is a DeploymentCreated,
 // which names the live deployment if nothing changes.
 type DatabaseUpdate struct {
-	ID          string       `cbor:"id"` // ULID of the new deployment, chosen by the proposer
-	Project     string       `cbor:"project"`
-	Service     string       `cbor:"service,omitempty"` // "" for the only database
-	Image       *Image       `cbor:"image,omitempty"`   // nil keeps the image; the current reference is pulled again
-	Mode        PostgresMode `cbor:"mode,omitempty"`    // "" keeps the mode
-	ClusterWide bool         `cbor:"cluster_wide,omitempty"`
+	ID      string       `cbor:"id"` // ULID of the new deployment, chosen by the proposer
+	Project string       `cbor:"project"`
+	Service string       `cbor:"service,omitempty"` // "" for the only database
+	Image   *Image       `cbor:"image,omitempty"`   // nil keeps the image; the current reference is pulled again
+	Mode    PostgresMode `cbor:"mode,omitempty"`    // "" keeps the mode
+	// Env replaces the database's variables, which hold its passwords and URL. It excludes Image and Mode.
+	Env         map[string]Sealed `cbor:"env,omitempty"`
+	ClusterWide bool              `cbor:"cluster_wide,omitempty"`
 }
 
 // Kind implements Body.
@@ -82,6 +84,9 @@ func (b DatabaseUpdate) changes(s *State) (out []string) {
 	if b.Image != nil {
 		out = append(out, transition(w.Service+" image", w.Source.Image.Reference, clip(b.Image.Reference)))
 	}
+	if len(b.Env) > 0 {
+		out = append(out, w.Service+" passwords")
+	}
 	if b.Mode != "" {
 		out = append(out, transition(w.Service+" mode", string(w.Spec.Container.Postgres), clip(string(b.Mode))))
 	}
@@ -120,7 +125,12 @@ func (t *tx) queueDatabaseChange(cmd Command, id string, derive func(*State) (*D
 
 // ChangesDatabase reports whether d adds, updates or removes an attached database. A later deployment does not include that change.
 func (d *Deployment) ChangesDatabase() bool {
-	return d.Operation == OperationAddDatabase || d.Operation == OperationUpdateDatabase || d.Operation == OperationRemoveDatabase
+	return d.issuesURL() || d.Operation == OperationUpdateDatabase || d.Operation == OperationRemoveDatabase
+}
+
+// issuesURL reports whether d is an operation that gives all services a new database URL.
+func (d *Deployment) issuesURL() bool {
+	return d.Operation == OperationAddDatabase || d.Operation == OperationRotatePasswords
 }
 
 // databaseOperation returns a deployment that runs what live does, and applies an operation to a database.
@@ -305,8 +315,17 @@ func (s *State) reuseConflict(p *Project, db DatabaseChange) string {
 	return ""
 }
 
-// attachedDatabase returns the workload of an attached database. service is "" for the project's only database.
+// attachedDatabase is AttachedDatabase for a change, which no deployment may precede.
 func (s *State) attachedDatabase(project, service string) (*Deployment, error) {
+	w, err := s.AttachedDatabase(project, service)
+	if err != nil {
+		return nil, err
+	}
+	return w, s.checkNoDeployment(s.Project(project))
+}
+
+// AttachedDatabase returns the workload of an attached database. service is "" for the project's only database.
+func (s *State) AttachedDatabase(project, service string) (*Deployment, error) {
 	p := s.Project(project)
 	if p == nil {
 		return nil, notFound("project", project)
@@ -320,7 +339,7 @@ func (s *State) attachedDatabase(project, service string) (*Deployment, error) {
 	case !db.Attached:
 		return nil, errs.New(errs.Conflict, "%s was not added with kontiki db add", db.Workload.DisplayName()).WithHint("change it in the project's source, and deploy")
 	}
-	return db.Workload, s.checkNoDeployment(p)
+	return db.Workload, nil
 }
 
 // Derive returns the deployment, not numbered yet, that the command would queue, or the live one if it would change nothing.
@@ -331,6 +350,9 @@ func (b DatabaseUpdate) Derive(s *State) (*Deployment, error) {
 	}
 	live, change := s.ActiveOf(s.Project(b.Project)), DatabaseChange{Service: w.Service, Image: b.Image}
 	change.Spec.Container.Postgres = cmp.Or(b.Mode, w.Spec.Container.Postgres)
+	if len(b.Env) > 0 {
+		return b.rotation(s, live, w, change)
+	}
 	g := s.GroupOf(w)
 	unreplicates := b.Image == nil && w.Replicated() && (g == nil || !s.hasStandby(g)) // replication may refuse restored data
 	switch {
@@ -363,6 +385,23 @@ func (b DatabaseUpdate) Derive(s *State) (*Deployment, error) {
 		return d, nil
 	}
 	return d, s.checkDatabaseMode(b.Mode)
+}
+
+// rotation is Derive for new passwords of the database w. The database applies them when it starts, so a failed deployment restores
+// the previous ones.
+func (b DatabaseUpdate) rotation(s *State, live, w *Deployment, change DatabaseChange) (*Deployment, error) {
+	switch {
+	case b.Image != nil || b.Mode != "":
+		return nil, invalid("rotate_passwords", "the passwords cannot be changed together with the image or replication").WithHint("make one change at a time")
+	case !slices.Equal(sortedKeys(b.Env), sortedKeys(w.Spec.Env)):
+		return nil, errs.New(errs.Conflict, "database %s has changed since the request was received", w.Service).WithHint("try again")
+	case w.Stopped:
+		return nil, stoppedError(w.DisplayName(), w.Project+" "+w.Service)
+	}
+	d := s.databaseOperation(live, b.ID, OperationRotatePasswords, w.Service)
+	change.Engine, change.Variable, change.Spec.Env = w.Attached, w.Variable(), b.Env
+	d.Database, d.ClusterWide = &change, b.ClusterWide
+	return d, nil
 }
 
 // Derive returns the deployment, not numbered yet, that the command would queue.

@@ -122,6 +122,13 @@ func (s *State) checkVolumeIdle(p *Project, name, node string) error {
 			return errs.New(errs.Conflict, "volume %q is in use by job %s", name, s.JobUsing(w).Spec.Name).WithHint("try again when its run has finished")
 		}
 	}
+	for d := range s.DeploymentsIn(StatusQueued) { // a parent has no children until it starts
+		adds := d.Database != nil && slices.ContainsFunc(d.Database.Spec.Container.Volumes, func(v Volume) bool { return v.Name == name })
+		if d.Project == p.Name && (adds || slices.ContainsFunc(s.Workloads(d), func(w *Deployment) bool { return w.mounts(name) })) {
+			return errs.New(errs.Conflict, "volume %q will be used by deployment #%d, which is queued", name, d.Number).
+				WithHint("wait for the deployment to finish, or cancel it: kontiki cancel %s", d.ID)
+		}
+	}
 	for _, j := range s.jobsMounting(p.Name, name, node) {
 		if s.JobEnabled(j) {
 			return errs.New(errs.Conflict, "volume %q is in use by job %s", name, j.Spec.Name).

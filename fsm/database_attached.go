@@ -108,7 +108,11 @@ func (d *Deployment) newDatabase(change DatabaseChange) *Deployment {
 // keepDatabase returns a child that runs the same database as w. Unless d changes it, w keeps running instead.
 func (d *Deployment) keepDatabase(w *Deployment) *Deployment {
 	service := Service{ServiceConfig: ServiceConfig{Name: w.Service}, Spec: w.Spec, Input: w.Input, Scheduling: w.Scheduling}
+	connections := w.Connections
 	if change := d.Database; change != nil && change.Service == w.Service {
+		if d.Operation == OperationRotatePasswords {
+			service.Spec.Env, service.Input, connections = change.Spec.Env, d.ID, map[string]string{change.Variable: d.ID}
+		}
 		service.Image, service.Spec.Container.Postgres = change.Image, change.Spec.Container.Postgres
 		// If only the tag is pulled again, the two images decide whether the database restarts.
 		if service.Spec.Container.Postgres != w.Spec.Container.Postgres || change.Image != nil && change.Image.Reference != w.Source.Image.Reference {
@@ -116,7 +120,7 @@ func (d *Deployment) keepDatabase(w *Deployment) *Deployment {
 		}
 	}
 	c := d.newChild(service)
-	c.Attached, c.Connections, c.Edits = w.Attached, w.Connections, w.Edits
+	c.Attached, c.Connections, c.Edits = w.Attached, connections, w.Edits
 	if service.Image == nil {
 		c.Source, c.Artifact, c.RollbackOf, c.ClusterWide = w.Source, w.Artifact, w.ID, w.ClusterWide
 	}
@@ -159,7 +163,7 @@ func (s *State) keepConnections(old *Deployment, databases []*Deployment) *Deplo
 // reconnects reports whether d updates the database URLs of a service. An operation changes only what it names, so the URL of a
 // removed database stays until the service is next deployed or restarted.
 func (d *Deployment) reconnects(service string) bool {
-	return d.Operation == "" || d.Operation == OperationAddDatabase || d.Operation == OperationRestart && d.Update(service) != nil
+	return d.Operation == "" || d.issuesURL() || d.Operation == OperationRestart && d.Update(service) != nil
 }
 
 // needsURLs reports whether d is a job that parent must prepare again, because it lacks the URLs of the databases.
@@ -234,7 +238,7 @@ func (t *tx) attachToContainer(d *Deployment, credentials DatabaseCredentials) {
 
 	p := s.Project(d.Project)
 	live, untouched := s.ActiveOf(p), d.Operation != "" && d.Update("") == nil
-	if untouched && d.Operation != OperationAddDatabase {
+	if untouched && !d.issuesURL() {
 		d.Member("").Deployment, d.Member("").Replicas = live.Member("").Deployment, live.Member("").Replicas
 		return
 	}

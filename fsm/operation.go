@@ -22,9 +22,10 @@ const (
 	OperationScale   Operation = "scale"   // changes only replica counts
 	OperationUpdate  Operation = "update"  // changes other settings of some services
 
-	OperationAddDatabase    Operation = "add_database"
-	OperationUpdateDatabase Operation = "update_database" // changes an attached database's image or mode
-	OperationRemoveDatabase Operation = "remove_database"
+	OperationAddDatabase     Operation = "add_database"
+	OperationUpdateDatabase  Operation = "update_database" // changes an attached database's image or mode
+	OperationRemoveDatabase  Operation = "remove_database"
+	OperationRotatePasswords Operation = "rotate_passwords" // replaces an attached database's passwords
 )
 
 // ServiceUpdate names a service and the settings to change. A nil field leaves its setting unchanged.

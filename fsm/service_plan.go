@@ -14,7 +14,7 @@ func (s *State) ReplacedServices(d *Deployment) (names []string) {
 			c.setScale(1 + len(d.Member(c.Service).Replicas))
 			children[c.Service] = c
 		}
-	} else if d.Operation == "" || d.Operation == OperationAddDatabase || d.Update("") != nil {
+	} else if d.Operation == "" || d.issuesURL() || d.Update("") != nil {
 		names = append(names, "")
 	}
 	s.addDatabases(d, children, databases)

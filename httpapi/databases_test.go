@@ -58,6 +58,15 @@ func TestDatabasesRespectProjectRoles(t *testing.T) {
 	}
 	_, err = deployer.UpdateDatabase(ctx, "shop", "redis", api.UpdateDatabase{Replicated: new(true)})
 	wantCode(t, err, errs.Invalid)
+	_, err = viewer.UpdateDatabase(ctx, "shop", "db", api.UpdateDatabase{RotatePasswords: true})
+	wantCode(t, err, errs.Forbidden)
+	if created, err = deployer.UpdateDatabase(ctx, "shop", "redis", api.UpdateDatabase{RotatePasswords: true}); err != nil {
+		t.Fatal(err)
+	}
+	if text, _ := json.Marshal(created); strings.Contains(string(text), "requirepass") || !g.Run(t, created.Deployment.ID, "n1", nil).Live() {
+		t.Errorf("the rotation has failed, or its response has a password: %s", text)
+	}
+	g.spread()
 	_, err = deployer.RemoveDatabase(ctx, "shop", "redis")
 	wantCode(t, err, errs.Forbidden)
 	_, err = operator.RemoveDatabase(ctx, "shop", "")

@@ -28,6 +28,8 @@ func DatabaseChanges(s *fsm.State, d *fsm.Deployment, clusterWide bool) []api.Pl
 		if d.Database.Spec.Container.Postgres != fsm.PostgresReplicated {
 			l.releaseStandbys(s, w)
 		}
+	case fsm.OperationRotatePasswords:
+		l.rotatePasswords(s, live, d)
 	case fsm.OperationRemoveDatabase:
 		l.add(api.PlanRemove, true, service, "the database %s will stop, and its volume %s will be moved to the trash", service, w.Spec.Container.NamedVolumes()[0].Name)
 		l.releaseStandbys(s, w)
@@ -112,8 +114,8 @@ func (l *changeList) warnOfAdd(s *fsm.State, p *fsm.Project, live *fsm.Deploymen
 	}
 }
 
-// derivedURLs is the warning for services that were built with the URL of a database that has since been removed.
-const derivedURLs = "values in the compose file that refer to ${%s} keep the removed database's password until you deploy %s again"
+// derivedURLs is the warning for services that were built with the URL of a database that has since been removed, or has new passwords.
+const derivedURLs = "values in the compose file that refer to ${%s} keep an earlier password until you deploy %s again"
 
 func fromComposeFile(w *fsm.Deployment) bool {
 	return w.Service != "" && w.Attached == "" && !w.Spec.Build.Auto
@@ -130,6 +132,20 @@ func staleURLs(s *fsm.State, next *fsm.Deployment) (l changeList) {
 		}
 	}
 	return l
+}
+
+func (l *changeList) rotatePasswords(s *fsm.State, live, d *fsm.Deployment) {
+	db := d.Database
+	l.add(api.PlanUpdate, true, db.Service, "the database %s will restart with new passwords; the application cannot connect to it until it has restarted too", db.Service)
+	for _, name := range s.ReplacedServices(d) {
+		if w := s.Workload(live, name); w != nil && w.Attached == "" && !w.Stopped {
+			l.add(api.PlanUpdate, false, name, "restart %s with the new %s", w.DisplayName(), db.Variable)
+		}
+	}
+	if slices.ContainsFunc(s.Workloads(live), fromComposeFile) && live.Uses(db.Variable) {
+		l.add(api.PlanUpdate, true, "", "if the compose file copies ${%s} to another variable, that keeps the old password: "+
+			"stop those services first, and run kontiki env apply %s before you start them", db.Variable, d.Project)
+	}
 }
 
 func (l *changeList) updateDatabase(w *fsm.Deployment, change *fsm.DatabaseChange) {

@@ -26,7 +26,7 @@ func TestAttachedDatabaseIsReplicatedAndRecovered(t *testing.T) {
 	c.AwaitProtected(t)
 	c.AwaitStatus(t, c.DeployImage(t, project, "kontiki-systemtest/commits", api.Spec{Port: new(8080)}), fsm.StatusActive)
 	writers := c.StartWriters(t, 20*time.Millisecond)
-	for _, flag := range []string{"--replicated=false", "--replicated"} {
+	for _, flag := range []string{"--rotate-passwords", "--replicated=false", "--replicated"} {
 		writers.AwaitWrites(t, time.Now())
 		db("update", project, flag)
 	}

@@ -43,6 +43,21 @@ func (u *user) updateDatabase(s *fsm.State, _ *fsm.Project) bool {
 	return w != nil && u.submit(fsm.DatabaseUpdate{ID: fsm.NewID(), Project: "shop", Service: store, Image: u.storeImage(w.Attached), ClusterWide: true})
 }
 
+func (u *user) rotatePasswords(s *fsm.State, _ *fsm.Project) bool {
+	w := storeOf(s)
+	if w == nil {
+		return false
+	}
+	d, err := attach.Copy(w)
+	if err == nil {
+		d.Spec.Env, err = u.w.engines.secrets.SealEnv(context.Background(), d.Env)
+	}
+	if err != nil {
+		u.w.fatalf("%v", err)
+	}
+	return u.submit(fsm.DatabaseUpdate{ID: fsm.NewID(), Project: "shop", Service: store, Env: d.Spec.Env, ClusterWide: true})
+}
+
 // storeOf returns the live workload of the store, or nil.
 func storeOf(s *fsm.State) *fsm.Deployment { return s.Workload(s.ActiveOf(s.Project("shop")), store) }
 

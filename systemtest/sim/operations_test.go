@@ -82,6 +82,7 @@ var operations = []operation{
 		return s.Level() >= fsm.Level9 && storeOf(s) == nil && u.addDatabase(p, pick(u.rng, fsm.EnginePostgres, fsm.EngineMariaDB, fsm.EngineRedis), false)
 	}},
 	{"db update", 3, (*user).updateDatabase},
+	{"rotate passwords", 2, (*user).rotatePasswords},
 	{"db remove", 2, func(u *user, s *fsm.State, _ *fsm.Project) bool {
 		return storeOf(s) != nil && u.submit(fsm.DatabaseRemove{ID: fsm.NewID(), Project: "shop", Service: store})
 	}},

@@ -37,7 +37,7 @@ func TestSimulationOfReplication(t *testing.T) {
 func replicationOperations() []operation {
 	return append(slices.DeleteFunc(slices.Clone(operations), func(op operation) bool {
 		return !slices.Contains([]string{"deploy", "failing deploy", "preview", "cancel", "rollback", "variables", "restart", "stop and start", "snapshot",
-			"drain", "delete a stale volume", "db update"}, op.name)
+			"drain", "delete a stale volume", "db update", "rotate passwords"}, op.name)
 	}), operation{"switch over", 3, func(u *user, s *fsm.State, _ *fsm.Project) bool {
 		g := s.DatabaseGroup("shop", store)
 		return g != nil && u.submit(fsm.DatabaseSwitchover{Group: g.Ref(), To: pick(u.rng, g.Members...).Name, Reason: "requested"})

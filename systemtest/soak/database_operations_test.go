@@ -3,6 +3,7 @@ package soak
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os/exec"
 	"slices"
 	"strings"
@@ -25,6 +26,7 @@ func replicating(a *application) bool { return running(a) && a.live.replicated()
 // databaseOperations apply to the application with an added database, in addition to the others.
 var databaseOperations = []operation{
 	{name: "change replication", weight: 12, applies: running, run: changeReplication, routes: []string{"PATCH" + databaseRoute}},
+	{name: "rotate the passwords", weight: 8, applies: running, run: rotatePasswords},
 	{name: "switch over", weight: 12, applies: replicating, run: switchOver, routes: []string{"POST" + databaseRoute + "/switchover"}},
 	{name: "lose the primary", weight: 16, applies: replicating, run: losePrimary, ownFault: true},
 	{name: "recover to a time", weight: 16, applies: running, run: recoverToTime, routes: []string{"POST" + databaseRoute + "/recover", restoreRoute}},
@@ -55,6 +57,11 @@ func changeReplication(r *run, a *application) {
 		c.database = fsm.PostgresArchived
 	}
 	r.change(a, c, "db update %s --replicated=%t", a.name, c.replicated())
+}
+
+func rotatePasswords(r *run, a *application) {
+	r.mayStop(a, slices.Sorted(maps.Keys(a.services(a.live)))...)
+	r.change(a, a.live, "db update %s --rotate-passwords", a.name)
 }
 
 func switchOver(r *run, a *application) { r.succeeded(r.kontiki("db switchover %s", a.name)) }

@@ -84,7 +84,17 @@ func testAttachedDatabase(t *testing.T, e attachedEngine) {
 		t.Error("the password is in the database's log or in the status")
 	}
 
+	rejects := func(after, old string) {
+		t.Helper()
+		if wantCounter(after, "1"); a.Command(t, "exec", "shop", "--", "env", "DATABASE_URL="+old, "REDIS_URL="+old, "sh", "/client", e.increment).Run() == nil {
+			t.Errorf("after %s, the database accepts its old password", after)
+		}
+	}
 	before := production(url...)
+	a.CLI(t, "db", "update", "shop", "--rotate-passwords")
+	rejects("a rotation", before)
+
+	before = production(url...)
 	a.CLI(t, "db", "remove", "shop", "--yes")
 	trash, err := c.Client(t).Trash(t.Context(), "shop")
 	if err != nil || len(trash.Items) == 0 {
@@ -94,10 +104,7 @@ func testAttachedDatabase(t *testing.T, e attachedEngine) {
 		a.CLI(t, "volume", "trash", "restore", entry.ID, "--yes")
 	}
 	a.CLI(t, "db", "add", "shop", e.engine, "--reuse-volume")
-	wantCounter("a recovery from the trash", "1")
-	if a.Command(t, "exec", "shop", "--", "env", "DATABASE_URL="+before, "REDIS_URL="+before, "sh", "/client", e.increment).Run() == nil {
-		t.Error("the recovered database accepts its old password")
-	}
+	rejects("a recovery from the trash", before)
 }
 
 func password(url string) string {

@@ -17,6 +17,8 @@ func newUserRemove(a *cli.App) *cobra.Command {
 	u := &userRemoveCmd{app: a}
 	c := &cobra.Command{
 		Use: "remove <user>", Short: "Remove a user and revoke their sessions and tokens", Args: cobra.ExactArgs(1),
+		Long: `Removes a user, and revokes their sessions and personal tokens. Service tokens that they created stay valid. With single sign-on,
+remove the user at the provider too: otherwise their next sign-in creates the user again.`,
 		RunE: func(c *cobra.Command, args []string) error { return u.run(c.Context(), args[0]) },
 	}
 	cli.AddYesFlag(c, &u.yes)

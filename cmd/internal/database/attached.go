@@ -108,18 +108,21 @@ func newUpdate(a *cli.App) *cobra.Command {
 	var in api.UpdateDatabase
 	var replicated, detach bool
 	c := &cobra.Command{
-		Use: "update <project> [service]", Short: "Change a database's image, or turn replication on or off", Args: cobra.RangeArgs(1, 2),
+		Use: "update <project> [service]", Short: "Change a database's image, replication or passwords", Args: cobra.RangeArgs(1, 2),
 		Long: `Changes a database that was added with kontiki db add. The database restarts; the application keeps running, and must reconnect.
 
 If --image is the current image, its tag is pulled again, which installs the newest minor version. A different major version of
-PostgreSQL is refused, because it cannot open the data.`,
-		Example: "  kontiki db update shop --image postgres:17-bookworm\n  kontiki db update shop db --replicated\n  kontiki db update shop db --replicated=false",
+PostgreSQL is refused, because it cannot open the data.
+
+--rotate-passwords replaces the generated passwords. The application restarts with the new URL after the database, and cannot connect until
+then. If the deployment fails, the previous passwords apply again.`,
+		Example: "  kontiki db update shop --rotate-passwords\n  kontiki db update shop --image postgres:17-bookworm\n  kontiki db update shop db --replicated\n  kontiki db update shop db --replicated=false",
 	}
 	c.RunE = a.WithClient(func(ctx context.Context, cl *client.Client, args []string) error {
 		if c.Flags().Changed("replicated") {
 			in.Replicated = &replicated
-		} else if in.Image == "" {
-			return cli.Usage("specify --image, --replicated or --replicated=false", "there is nothing to change")
+		} else if in.Image == "" && !in.RotatePasswords {
+			return cli.Usage("specify --image, --replicated, --replicated=false or --rotate-passwords", "there is nothing to change")
 		}
 		project, service := target(args)
 		created, err := cl.UpdateDatabase(ctx, project, service, in)
@@ -129,6 +132,7 @@ PostgreSQL is refused, because it cannot open the data.`,
 		return follow(ctx, a, cl, created, detach, "Updated the database "+created.Service+"."+nextStep(project, created.Service, replicated))
 	})
 	addImageFlags(c, &in.Image, &in.Credential)
+	c.Flags().BoolVar(&in.RotatePasswords, "rotate-passwords", false, "generate new passwords, and restart the database and the application")
 	c.Flags().BoolVar(&replicated, "replicated", false, "run PostgreSQL on three nodes; --replicated=false returns to one")
 	c.Flags().BoolVar(&detach, "detach", false, "do not wait for the deployment")
 	return c

@@ -134,6 +134,12 @@ func newWebhookShow(a *cli.App) *cobra.Command {
 			if h.StatusCredential != "" {
 				rows = append(rows, []string{"status credential", h.StatusCredential}, []string{"status error", cli.OrDash(h.StatusError)})
 			}
+			if h.Git.Submodules {
+				rows = append(rows, []string{"submodules", "yes"})
+			}
+			if h.Git.LFS {
+				rows = append(rows, []string{"lfs", "yes"})
+			}
 			return a.Table(nil, append(rows, [][]string{{"repository", h.Git.URL}, {"branches", branches},
 				{"environment", cli.OrDash(h.Environment)}, {"credential", cli.OrDash(h.Git.Credential)}, {"key", h.Key}}...))
 		}),

@@ -76,8 +76,8 @@ func clusterWide(c *rest.Call) bool { return c.Rights.Role("").Covers(fsm.Deploy
 func (s *Handlers) UpdateDatabase(c *rest.Call, in api.UpdateDatabase) (err error) {
 	b := fsm.DatabaseUpdate{ID: fsm.NewID(), Project: c.Param("project"), Service: serviceOf(c), ClusterWide: clusterWide(c)}
 	switch {
-	case in.Image == "" && (in.Replicated == nil || in.Credential != ""):
-		return errs.New(errs.Invalid, "the request changes neither the image nor replication").WithField("image").WithHint("specify image, replicated or both; a credential requires an image")
+	case in.Image == "" && (in.Replicated == nil && !in.RotatePasswords || in.Credential != ""):
+		return errs.New(errs.Invalid, "the request changes neither the image nor replication").WithField("image").WithHint("specify image, replicated or both, or rotate_passwords; a credential requires an image")
 	case in.Image != "":
 		if b.Image, err = s.image(in.Image, in.Credential); err != nil {
 			return err
@@ -88,7 +88,28 @@ func (s *Handlers) UpdateDatabase(c *rest.Call, in api.UpdateDatabase) (err erro
 			b.Mode = fsm.PostgresReplicated
 		}
 	}
+	if in.RotatePasswords {
+		if b.Env, err = newPasswords(c, b); err != nil {
+			return err
+		}
+	}
 	return s.commit(c, b)
+}
+
+// newPasswords returns the variables of the database that b updates, with new passwords.
+func newPasswords(c *rest.Call, b fsm.DatabaseUpdate) (map[string]fsm.Sealed, error) {
+	if err := c.CatchUp(); err != nil { // the database may just have been added through another node
+		return nil, err
+	}
+	w, err := c.Replica.State().AttachedDatabase(b.Project, b.Service)
+	if err != nil {
+		return nil, err
+	}
+	d, err := attach.Copy(w)
+	if err != nil {
+		return nil, err
+	}
+	return c.SealEnv(d.Env)
 }
 
 func (s *Handlers) RemoveDatabase(c *rest.Call, in api.RemoveDatabase) error {

@@ -46,7 +46,13 @@ func TestAnyCommandsKeepDatabasesConnected(t *testing.T) {
 // randomCommand returns a command, the services that its build would declare, and whether it may change the named database.
 func (s shop) randomCommand(random *rand.Rand, id, named string, history []string) (b fsm.Body, services []fsm.Service, changes bool) {
 	compose := []fsm.Service{service("web"), service("worker")}
-	switch n := random.IntN(11); n {
+	switch n := random.IntN(12); n {
+	case 11:
+		if db, err := s.State().AttachedDatabase("shop", named); err == nil {
+			rotate := s.rotateCommand(db)
+			rotate.ID = id
+			return rotate, nil, true
+		}
 	case 0, 1:
 		add := s.addCommand(attach.Options{Engine: map[string]fsm.DatabaseEngine{"db": fsm.EngineMariaDB, "redis": fsm.EngineRedis}[named]})
 		add.ID = id
