@@ -104,3 +104,32 @@ func TestReusedVolumeGetsTheImageThatWroteIt(t *testing.T) {
 		}
 	}
 }
+
+func TestARotationIsRefusedWhileAServiceHasACopyOfThePassword(t *testing.T) {
+	g, ctx := current(t, 1, nil), t.Context()
+	c := g.client(t, adminSecret, 0)
+	created, err := c.AddDatabase(ctx, "shop", api.AddDatabase{Engine: fsm.EnginePostgres})
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.Run(t, created.Deployment.ID, "n1", nil)
+	spec := fsm.DefaultSpec()
+	var secrets replica
+	url, err := secrets.OpenSecret(ctx, "env/DATABASE_URL", g.State().AttachedDatabases("shop")[0].Spec.Env["DATABASE_URL"])
+	if err != nil {
+		t.Fatal(err)
+	}
+	spec.Env = map[string]fsm.Sealed{"DSN": {Key: "key-1", Box: append([]byte("box:"), scramble("env/DSN", []byte(url+"&pool=5"))...)}}
+	id := fsm.NewID()
+	g.must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Spec: spec, Nodes: []string{"n1"}, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "shop:1"}}})
+	g.Run(t, id, "n1", nil)
+	g.spread()
+	rotate := api.UpdateDatabase{RotatePasswords: true}
+	if _, err = c.UpdateDatabase(ctx, "shop", "", rotate); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "variable DSN") {
+		t.Fatalf("got %v", err)
+	}
+	g.must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web"}})
+	if _, err = c.UpdateDatabase(ctx, "shop", "", rotate); err != nil {
+		t.Error(err)
+	}
+}

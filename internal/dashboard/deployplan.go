@@ -172,7 +172,8 @@ func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error
 			WithHint("stop ignoring the file, or run kontiki deploy in the folder")
 	}
 	chosen.Files = slices.DeleteFunc(chosen.Files, func(f source.File) bool {
-		return slices.ContainsFunc(l.file.EnvFiles, func(secret string) bool { return path.Clean(secret) == f.Path })
+		// A compose file may read the same file, which the builder then encrypts.
+		return kind != source.KindCompose && slices.ContainsFunc(l.file.EnvFiles, func(secret string) bool { return path.Clean(secret) == f.Path })
 	})
 	bytes := int64(0)
 	for _, one := range chosen.Files {

@@ -142,10 +142,6 @@ func (l *changeList) rotatePasswords(s *fsm.State, live, d *fsm.Deployment) {
 			l.add(api.PlanUpdate, false, name, "restart %s with the new %s", w.DisplayName(), db.Variable)
 		}
 	}
-	if slices.ContainsFunc(s.Workloads(live), fromComposeFile) && live.Uses(db.Variable) {
-		l.add(api.PlanUpdate, true, "", "if the compose file copies ${%s} to another variable, that keeps the old password: "+
-			"stop those services first, and run kontiki env apply %s before you start them", db.Variable, d.Project)
-	}
 }
 
 func (l *changeList) updateDatabase(w *fsm.Deployment, change *fsm.DatabaseChange) {

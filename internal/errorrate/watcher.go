@@ -132,7 +132,7 @@ func keptBecause(s *fsm.State, d, release *fsm.Deployment, open bool) string {
 	p := s.Project(d.Project)
 	interrupted := func(w *fsm.Deployment) bool {
 		moved := p.Restore != nil && (p.Restore.Active() || p.Restore.CreatedAt > release.EndedAt()) && slices.Contains(p.Restore.Services, w.Service)
-		return w.RunsDatabase() && (w.Stopped || moved || w.Number > release.Number)
+		return w.RunsDatabase() && (w.Stopped && w.Health.Since > release.EndedAt() || moved || w.Number > release.Number)
 	}
 	if slices.ContainsFunc(s.ActiveWorkloads(p), interrupted) {
 		return "a database has been stopped or restarted since, which may have caused the errors"

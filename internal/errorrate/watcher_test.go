@@ -3,6 +3,8 @@ package errorrate
 import (
 	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -52,13 +54,20 @@ func TestAnAlertOutlastsTheLossOfTheCounts(t *testing.T) {
 }
 
 func TestErrorsWhileADatabaseIsStoppedCauseNoRollback(t *testing.T) {
-	r := fsmtest.NewReplicated(t, 1)
-	d := r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1"))
-	if why := keptBecause(r.State(), d, d, true); why != "" {
-		t.Errorf("with a running database, the deployment is kept because %s", why)
-	}
-	r.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"db"}})
-	if keptBecause(r.State(), d, d, true) == "" {
-		t.Error("the deployment is rolled back")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := fsmtest.NewReplicated(t, 1)
+		d := r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1"))
+		if why := keptBecause(r.State(), d, d, true); why != "" {
+			t.Errorf("with a running database, the deployment is kept because %s", why)
+		}
+		time.Sleep(time.Second) // on the virtual clock
+		r.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"db"}})
+		if keptBecause(r.State(), d, d, true) == "" {
+			t.Error("the deployment is rolled back")
+		}
+		d = r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "2", "1"))
+		if why := keptBecause(r.State(), d, d, true); why != "" || !r.Workload("db").Stopped {
+			t.Errorf("a deployment after the stop is kept because %s", why)
+		}
+	})
 }

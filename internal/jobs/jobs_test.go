@@ -685,8 +685,9 @@ func TestALeavingNodeStaysUntilItsRunEnds(t *testing.T) {
 	if leaves() {
 		t.Error("the node leaves during a run")
 	}
-	c.Must(t, report(claim, fsm.JobSucceeded))
-	if !leaves() {
-		t.Error("the node stays after the run")
+	for _, end := range []fsm.Body{fsm.JobCancel{JobRef: ref, Number: c.job().Run(claim.ID).Number}, report(claim, fsm.JobSucceeded)} {
+		if c.Must(t, end); !leaves() {
+			t.Errorf("the node stays after %s", end.Kind())
+		}
 	}
 }

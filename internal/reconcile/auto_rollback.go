@@ -40,6 +40,7 @@ type window struct {
 	retrying  map[string]bool // nodes whose container has failed a health check with retries left, and has not recovered
 	loggedAt  map[string]time.Time
 	crashes   map[string]*crashes // by node
+	without   []string            // the databases that were down when the deployment passed its health check
 }
 
 // crashes counts how often a container has exited with an error since it was first reported.
@@ -97,7 +98,7 @@ func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first boo
 	if t.of == nil {
 		t.of = map[string]*window{}
 	}
-	t.of[d.ID] = &window{since: now, retrying: map[string]bool{}, loggedAt: map[string]time.Time{}, crashes: map[string]*crashes{},
+	t.of[d.ID] = &window{since: now, retrying: map[string]bool{}, loggedAt: map[string]time.Time{}, crashes: map[string]*crashes{}, without: databasesDown(s, d),
 		over: first && (s.CurrentTime(fsm.TimeOf(now))-d.FinishedAt > fsm.Time(length) || d.FinishedAt.Ahead(fsm.TimeOf(now)))}
 }
 
@@ -144,7 +145,7 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 		if x.over {
 			continue
 		}
-		if stoppedOnPurpose(s, d) || lacksDatabase(s, d) {
+		if stoppedOnPurpose(s, d) || x.lostDatabase(s, d) {
 			clear(x.unhealthy)
 			clear(x.retrying)
 			clear(x.crashes)
@@ -170,13 +171,21 @@ func disturbed(s *fsm.State, d *fsm.Deployment) bool {
 	})
 }
 
-// lacksDatabase reports whether a database is down, and not because of the deployment that created d. A rollback would not fix that.
-func lacksDatabase(s *fsm.State, d *fsm.Deployment) bool {
+// databasesDown returns the services of the databases that are down, other than because of the deployment that created d.
+func databasesDown(s *fsm.State, d *fsm.Deployment) (names []string) {
 	p := s.Project(d.Project)
-	return slices.ContainsFunc(s.ActiveWorkloads(p), func(w *fsm.Deployment) bool {
+	for _, w := range s.ActiveWorkloads(p) {
 		restored := p.Restore.Active() && slices.Contains(p.Restore.Services, w.Service)
-		return w.ID != d.ID && w.RunsDatabase() && (w.Stopped || restored || w.Number != d.Number && (!w.Health.Status.Serving() || stoppedOnPurpose(s, w)))
-	})
+		if w.ID != d.ID && w.RunsDatabase() && (w.Stopped || restored || w.Number != d.Number && (!w.Health.Status.Serving() || stoppedOnPurpose(s, w))) {
+			names = append(names, w.Service)
+		}
+	}
+	return names
+}
+
+// lostDatabase reports whether a database has gone down since the window opened. A rollback would not fix that.
+func (x *window) lostDatabase(s *fsm.State, d *fsm.Deployment) bool {
+	return slices.ContainsFunc(databasesDown(s, d), func(name string) bool { return !slices.Contains(x.without, name) })
 }
 
 // stoppedOnPurpose reports whether d's container may be down because another deployment needs its volumes, or because it has yet

@@ -136,16 +136,17 @@ func TestCrashesDoNotCountWhileTheDatabaseIsDown(t *testing.T) {
 	}
 }
 
-func TestHealthChecksDoNotCountWhileTheDatabaseIsStopped(t *testing.T) {
+func TestHealthChecksDoNotCountAfterADatabaseIsStopped(t *testing.T) {
 	r := fsmtest.NewReplicated(t, 1)
 	r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1"))
-	for _, stopped := range []bool{false, true} {
-		if stopped {
-			r.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"db"}})
-		}
-		if got := lacksDatabase(r.State(), r.Workload("web")); got != stopped {
-			t.Errorf("stopped is %t, and lacksDatabase is %t", stopped, got)
-		}
+	open := func() *window { return &window{without: databasesDown(r.State(), r.Workload("web"))} }
+	before := open()
+	if before.lostDatabase(r.State(), r.Workload("web")) {
+		t.Error("checks do not count in a healthy project")
+	}
+	r.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"db"}})
+	if !before.lostDatabase(r.State(), r.Workload("web")) || open().lostDatabase(r.State(), r.Workload("web")) {
+		t.Error("the stop excuses a later deployment, or not an earlier one")
 	}
 }
 

@@ -34,7 +34,7 @@ func (p *planner) canLeave(n *fsm.Node) bool {
 		return false
 	}
 	for j := range p.s.JobsOn(n.ID) {
-		if r := j.Unfinished(); r != nil && r.Status == fsm.JobRunning && r.Node == n.ID {
+		if r := j.Unfinished(); r != nil && r.Status == fsm.JobRunning && r.Node == n.ID && !r.Cancelling { // with a broken engine, a cancelled run never ends
 			return false
 		}
 	}

@@ -47,6 +47,14 @@ func SensitiveValues(project string, env map[string]string) []string {
 
 // passwordsIn returns the passwords and tokens of the URLs and other connection strings anywhere in a value.
 func passwordsIn(value string) (all []string) {
+	if u, err := url.Parse(value); err == nil && u.Host != "" { // in a value that is one URL, a comma does not end the password
+		if password, _ := u.User.Password(); password != "" {
+			all = append(all, password)
+		}
+	}
+	for _, m := range urlToken.FindAllStringSubmatch(value, -1) {
+		all = append(all, m[1])
+	}
 	for _, m := range slices.Concat(urlPassword.FindAllStringSubmatch(value, -1), dsnPassword.FindAllStringSubmatch(value, -1)) {
 		password := strings.Join(m[1:], "")
 		all = append(all, password)
@@ -54,7 +62,8 @@ func passwordsIn(value string) (all []string) {
 			all = append(all, decoded)
 		}
 	}
-	return all
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // secretName matches variable names that suggest a secret. plainValue matches small numbers and common setting values,
@@ -64,8 +73,9 @@ var (
 	plainValue = regexp.MustCompile(`(?i)^(?:[0-9]{1,5}|true|false|yes|no|on|off|none|null|auto|enabled|disabled|default|production|staging|` +
 		`development|preview|test|testing|local|localhost|debug|trace|info|notice|warn|warning|error|json|text|utf-8|utc|http|https)$`)
 	credentials = regexp.MustCompile(`(?i)://[^/@\s]+@|://[^/:\s]*:\S+@|:\S+@(?:tcp|unix)\(|(?:^|[?&; ])(?:password|pwd)=`)
-	// urlPassword accepts a password with an unescaped slash, unless it begins like a port. A long user name without a password is a token.
-	urlPassword = regexp.MustCompile(`://(?:[^/:\s]*:(?:([^/?#,\s]+)|((?:[0-9]*[^0-9/?#,@\s]|[0-9]+[,#])[^@\s]*))|([\w.~-]{20,}))@`)
+	// urlPassword accepts a password with an unescaped slash, unless it begins like a port. A long user name is a token.
+	urlPassword = regexp.MustCompile(`://[^/:",\s]*:(?:([^/?#",\s]+)|((?:[0-9]*[^0-9/?#",@\s]|[0-9]+#)[^@"\s]*))@`)
+	urlToken    = regexp.MustCompile(`://([\w.~-]{20,})(?::[^/@\s]*)?@`)
 	dsnPassword = regexp.MustCompile(`(?i)^[^:\s]*:(\S+)@(?:tcp|unix)\(|(?:^|[?&; ])(?:password|pwd)=(?:'([^']+)'|([^&;\s]+))`)
 	simpleWord  = regexp.MustCompile(`^[a-z]{1,12}$`)
 	// assignment matches the name and the value in a line of an env file. Short values are more likely settings than secrets.

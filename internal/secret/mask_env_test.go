@@ -46,19 +46,21 @@ func TestTheSecretsInAnEnvFileAreMasked(t *testing.T) {
 
 func TestThePasswordInAConnectionStringIsMasked(t *testing.T) {
 	for value, password := range map[string]string{
-		"postgres://app:Summer24@db/app":                        "Summer24",
-		"postgres://app:correct-horse-battery-staple@db/app":    "correct-horse-battery-staple",
-		"jdbc:postgresql://db/app?password=x7f3k9&ssl=true":     "x7f3k9",
-		"app:x7f@3k9@tcp(db)/app":                               "x7f@3k9",
-		"-Xmx1g -Ddb.url=postgres://app:x7f3k9@db/app":          "x7f3k9",
-		"jdbc:mysql://app:x7f3k9@db/app":                        "x7f3k9",
-		"amqp://app:first-1@a,amqp://app:second-2@b":            "second-2",
-		"redis://:x7f/3k9#@cache:6379":                          "x7f/3k9#",
-		"postgres://app:x7f@3k9@db/app":                         "x7f@3k9",
-		"postgres://app:x7f%203k9@db/app":                       "x7f 3k9",
-		"https://x7f3k9x7f3k9x7f3k9x7f3k9@git.example/app":      "x7f3k9x7f3k9x7f3k9x7f3k9",
-		"host=db password='x7f 3k9' dbname=app":                 "x7f 3k9",
-		"Server=db;User Id=app;Password=x7f3k9;Encrypt=enabled": "x7f3k9",
+		"postgres://app:Summer24@db/app":                                 "Summer24",
+		"postgres://app:correct-horse-battery-staple@db/app":             "correct-horse-battery-staple",
+		"jdbc:postgresql://db/app?password=x7f3k9&ssl=true":              "x7f3k9",
+		"app:x7f@3k9@tcp(db)/app":                                        "x7f@3k9",
+		"-Xmx1g -Ddb.url=postgres://app:x7f3k9@db/app":                   "x7f3k9",
+		"postgres://app:P@ss,w0rd@db/app":                                "P@ss,w0rd",
+		"https://x7f3k9x7f3k9x7f3k9x7f3k9:x-oauth-basic@git.example/app": "x7f3k9x7f3k9x7f3k9x7f3k9",
+		"jdbc:mysql://app:x7f3k9@db/app":                                 "x7f3k9",
+		"amqp://app:first-1@a,amqp://app:second-2@b":                     "second-2",
+		"redis://:x7f/3k9#@cache:6379":                                   "x7f/3k9#",
+		"postgres://app:x7f@3k9@db/app":                                  "x7f@3k9",
+		"postgres://app:x7f%203k9@db/app":                                "x7f 3k9",
+		"https://x7f3k9x7f3k9x7f3k9x7f3k9@git.example/app":               "x7f3k9x7f3k9x7f3k9x7f3k9",
+		"host=db password='x7f 3k9' dbname=app":                          "x7f 3k9",
+		"Server=db;User Id=app;Password=x7f3k9;Encrypt=enabled":          "x7f3k9",
 	} {
 		if got := SensitiveValues("shop", map[string]string{"DATABASE": value}); !slices.Contains(got, password) {
 			t.Errorf("%s: masked values are %q", value, got)
@@ -67,7 +69,8 @@ func TestThePasswordInAConnectionStringIsMasked(t *testing.T) {
 }
 
 func TestAURLWithoutAPasswordIsMaskedOnlyAsAWhole(t *testing.T) {
-	for _, value := range []string{"https://social.example:8443/@shop-news", "postgres://shop_app@db/app", "https://cdn.example/npm/shop@1.2.3"} {
+	for _, value := range []string{"https://social.example:8443/@shop-news", "postgres://shop_app@db/app", "https://cdn.example/npm/shop@1.2.3",
+		`{"url":"https://example.org","email":"admin@example.org"}`, `{"url":"https://example.org:8443","email":"admin@example.org"}`} {
 		if got := SensitiveValues("shop", map[string]string{"LINK": value}); !slices.Equal(got, []string{value}) {
 			t.Errorf("%s: masked values are %q", value, got)
 		}

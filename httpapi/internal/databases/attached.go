@@ -96,22 +96,6 @@ func (s *Handlers) UpdateDatabase(c *rest.Call, in api.UpdateDatabase) (err erro
 	return s.commit(c, b)
 }
 
-// newPasswords returns the variables of the database that b updates, with new passwords.
-func newPasswords(c *rest.Call, b fsm.DatabaseUpdate) (map[string]fsm.Sealed, error) {
-	if err := c.CatchUp(); err != nil { // the database may just have been added through another node
-		return nil, err
-	}
-	w, err := c.Replica.State().AttachedDatabase(b.Project, b.Service)
-	if err != nil {
-		return nil, err
-	}
-	d, err := attach.Copy(w)
-	if err != nil {
-		return nil, err
-	}
-	return c.SealEnv(d.Env)
-}
-
 func (s *Handlers) RemoveDatabase(c *rest.Call, in api.RemoveDatabase) error {
 	b := fsm.DatabaseRemove{ID: fsm.NewID(), Project: c.Param("project"), Service: serviceOf(c)}
 	if in.Confirm != b.Project {

@@ -35,7 +35,8 @@ func (v sameProjects) Open(ctx context.Context, node, project string, progress f
 		return nil, nil, err
 	}
 	_ = v.creator.CatchUp(ctx) // without a leader, no project is created
-	if err := checkSame(v.state.Project(project), v.creator.Replica.State().Project(project)); err != nil {
+	now := v.creator.Replica.State()
+	if err := cmp.Or(checkSame(v.state.Project(project), now.Project(project)), checkConversions(now, project)); err != nil {
 		_ = r.Close() // nothing of it is used
 		return nil, nil, err
 	}
@@ -52,6 +53,16 @@ func checkSame(before, now *fsm.Project) error {
 	for volume, was := range before.VolumeWriters {
 		if is := now.VolumeWriters[volume]; is.Engine != "" && (is.Image != was.Image || is.Major != was.Major) {
 			return errs.New(errs.Conflict, "the database in volume %s got another image during the backup", volume)
+		}
+	}
+	return nil
+}
+
+// checkConversions returns an error if a deployment in progress may have converted a database's files. Its image is recorded only when it goes live.
+func checkConversions(s *fsm.State, project string) error {
+	for w := range s.DeploymentsIn(fsm.StatusRunning) {
+		if w.Project == project && w.PhaseMetadata[fsm.MetadataConversion] != "" {
+			return errs.New(errs.Conflict, "deployment #%d is opening a database with another image", w.Number)
 		}
 	}
 	return nil

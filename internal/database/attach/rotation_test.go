@@ -46,7 +46,7 @@ func TestAFailedRotationKeepsThePasswords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	requireChanges(t, deploy.DatabaseChanges(s.State(), d, true), "db will restart with new passwords", "restart service web with the new DATABASE_URL", "copies ${DATABASE_URL}")
+	requireChanges(t, deploy.DatabaseChanges(s.State(), d, true), "db will restart with new passwords", "restart service web with the new DATABASE_URL")
 	s.Must(t, b)
 	end := s.Run(t, b.ID, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
 		if w.Service == "web" && w.Phase == fsm.PhaseHealthCheck {
