@@ -179,6 +179,7 @@ func (n *Node) agentApps() agent.Apps {
 		apps.Postgres, apps.SealSecret, apps.ReadyMembers = n.containers, n.secrets.SealSecret, n.readyMembers
 		apps.CheckHostPaths, apps.CoveredHostPath = n.mounts().Check, n.coveredHostPath
 		apps.Snapshot, apps.BeforeStop, apps.LostMemory = n.snapshots.BeforeDeployment, n.snapshots.BeforeStop, n.losses.LostMemory
+		apps.IgnoredKeys = n.snapshots.IgnoredKeys
 		apps.HasProcesses = cgroup.HasProcesses
 	}
 	return apps

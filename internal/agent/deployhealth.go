@@ -43,6 +43,9 @@ func (a *Agent) ensureHealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 	if err := check(ctx, d, log); err != nil {
 		return err
 	}
+	if err := a.checkLoaded(ctx, d); err != nil {
+		return err
+	}
 	if err := a.awaitWorker(ctx, d, log); err != nil {
 		return err
 	}

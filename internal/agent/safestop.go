@@ -34,6 +34,20 @@ func needsPreparedStop(w *fsm.Deployment) bool {
 	return w.DatabaseEngine() == fsm.EngineRedis || w.DatabaseEngine() == fsm.EngineMariaDB
 }
 
+// checkLoaded fails a deployment whose Redis or Valkey has started empty although its volume has data. Only the running server shows
+// that, because appendonly may be in a configuration file.
+func (a *Agent) checkLoaded(ctx context.Context, d *fsm.Deployment) error {
+	if a.cfg.Apps.IgnoredKeys == nil || d.Status != fsm.StatusRunning || d.Preview || !replacesRedis(a.cfg.Replica.State(), d) {
+		return nil
+	}
+	keys := a.cfg.Apps.IgnoredKeys(ctx, d)
+	if keys == 0 {
+		return nil
+	}
+	return &finalError{errs.New(errs.Conflict, "%s has started without the %d keys in its dump file, because appendonly is now on", d.DisplayName(), keys).
+		WithHint("with appendonly off, run CONFIG SET appendonly yes in kontiki db shell, and then deploy again. To start empty instead, run FLUSHALL and SAVE there")}
+}
+
 // checkHidden returns an error if a container that must be the only writer of its volumes still runs, although the engine no longer lists it.
 // That happens with live-restore when Docker's image store, storage driver or data root changes. A workload may be nil.
 func (a *Agent) checkHidden(ctx context.Context, workloads ...*fsm.Deployment) error {

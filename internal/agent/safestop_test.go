@@ -43,6 +43,23 @@ func TestAHiddenContainerIsNeitherReplacedNorReportedAsStopped(t *testing.T) {
 	})
 }
 
+func TestARedisThatHasIgnoredItsDumpDoesNotGoLive(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		s.adjustApps = func(a *Apps) { a.IgnoredKeys = func(context.Context, *fsm.Deployment) int { return 3 } }
+		s.restartWith(func() {})
+		const redis = "docker.io/library/redis:7"
+		_, image := s.version(1, false)
+		s.disk.set(func() { s.disk.registry[redis] = image })
+		s.create(1, "shop", ofImage(redis), appSpec(withVolume))
+		s.want(1, fsm.StatusActive) // it replaces no server
+		s.create(2, "shop", ofImage(redis), appSpec(withVolume))
+		if f := s.failed(2, errs.Conflict); f.Transient || !strings.Contains(f.Message, "without the 3 keys") {
+			t.Errorf("the failure is %+v", f)
+		}
+	})
+}
+
 func TestOnlyAKillAfterAFailedSaveIsALoss(t *testing.T) {
 	full := errors.New("no space")
 	for _, c := range []struct {

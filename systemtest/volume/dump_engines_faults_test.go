@@ -296,6 +296,31 @@ func TestARedisThatRefusesToReplicateIsDumped(t *testing.T) {
 	}
 }
 
+func TestARedisThatIgnoresItsDumpDoesNotOverwriteIt(t *testing.T) {
+	t.Parallel()
+	const ready = "redis-cli ping | grep PONG"
+	s := startDumpServer(t, fsm.EngineRedis, "redis", ready, nil, "sh", "-c", "touch /tmp/conf; exec redis-server /tmp/conf --dir /data")
+	restart := func(appendonly string, ignored int) {
+		t.Helper()
+		s.sh(t, "echo appendonly "+appendonly+" >/tmp/conf")
+		harness.DockerFields(t, "restart", s.container)
+		s.await(t, ready)
+		if got, err := s.IgnoredKeys(t.Context()); got != ignored || err != nil {
+			t.Fatalf("with appendonly %s, %d keys are ignored, want %d: %v", appendonly, got, ignored, err)
+		}
+	}
+	s.ask(t, "SET a 1\nSET b 2")
+	restart("yes", 2)
+	restart("no", 0)
+	s.want(t, "GET a", "1")
+	s.ask(t, "CONFIG SET appendonly yes")
+	s.await(t, "[ $(redis-cli info persistence | grep -cE '^aof_rewrite_(in_progress|scheduled):0') = 2 ]")
+	restart("yes", 0)
+	s.want(t, "GET b", "2")
+	s.ask(t, "FLUSHALL")
+	restart("yes", 0)
+}
+
 func TestMariaDBBesideOtherDatabases(t *testing.T) {
 	t.Parallel()
 	s := startDumpServer(t, fsm.EngineMariaDB, "mariadb", "healthcheck.sh --connect --innodb_initialized",

@@ -47,6 +47,16 @@ func (s Server) SaveRedis(ctx context.Context, maxBytes int) (unsaved bool, err 
 	return err != nil && (out != "" || errors.Is(ctx.Err(), context.DeadlineExceeded) || strings.Contains(err.Error(), "BUSY")), err
 }
 
+// IgnoredKeys returns the number of keys in the dump file of a Redis or Valkey server that has just started without them, as it does if
+// appendonly was turned on while it was stopped. Such a server no longer overwrites that file afterwards.
+func (s Server) IgnoredKeys(ctx context.Context) (keys int, err error) {
+	out, err := s.query(ctx, step{name: "ignored", what: "compare the server with its dump file"})
+	if out = strings.TrimSpace(out); err != nil || out == "" {
+		return 0, err
+	}
+	return strconv.Atoi(out)
+}
+
 var (
 	shellWord     = regexp.MustCompile(`"[^"]*"|'[^']*'|[^\s;]+`)
 	shellVariable = regexp.MustCompile(`^\$\{?([A-Za-z_]\w*)\}?$`)

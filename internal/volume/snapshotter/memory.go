@@ -77,3 +77,17 @@ func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, maxByte
 	}
 	return err
 }
+
+// IgnoredKeys is dump.Server.IgnoredKeys for the new container of w. It returns 0 if it cannot tell, as in an image without a shell.
+func (m *Snapshotter) IgnoredKeys(ctx context.Context, w *fsm.Deployment) (keys int) {
+	limited, cancel := limitPreparation(ctx)
+	defer cancel()
+	server, err := dump.ServerOf(limited, w, m.Engine, io.Discard, m.Secrets.Env)
+	if err == nil {
+		keys, err = server.IgnoredKeys(limited)
+	}
+	if err != nil && ctx.Err() == nil {
+		m.Logger.Warn("cannot check that a database has loaded its data", "project", w.Project, "service", w.Service, "error", err)
+	}
+	return keys
+}

@@ -68,10 +68,24 @@ step_load() {
 	reply=$("$flavor-check-rdb" "$work/dump.rdb" 2>&1) || fail "$(echo "$reply" | sed -n '/ERROR DETECTED/{n;p;}')"
 	case $reply in *"aof-preamble = '1'"* | *"aof-base = '1'"*) fail "the file is the start of an append-only file, and lacks later writes; create a dump with redis-cli --rdb" ;; esac
 	case $reply in *'rdb-version-check relaxed'*) fail "the server does not load this format by default (rdb-version-check)" ;; esac
-	keys=$(echo "$reply" | sed -n 's/^\[info\] \([0-9]*\) keys read.*/\1/p')
-	expired=$(echo "$reply" | sed -n 's/^\[info\] \([0-9]*\) already expired.*/\1/p')
-	keys=$((${keys:?} - ${expired:-0}))
+	keys=$(unexpired "$reply")
 	echo "$keys $keys"
+}
+
+# unexpired <output of check-rdb>: prints the number of keys that a server would load.
+unexpired() {
+	keys=$(echo "$1" | sed -n 's/^\[info\] \([0-9]*\) keys read.*/\1/p')
+	expired=$(echo "$1" | sed -n 's/^\[info\] \([0-9]*\) already expired.*/\1/p')
+	echo $((${keys:?} - ${expired:-0}))
+}
+
+# step_ignored prints the number of keys in the dump file, if the server has started with a new append-only file instead of loading them.
+# It then turns off the saves, which would overwrite them. A new append-only file has only a header.
+step_ignored() {
+	[ "$(info persistence aof_enabled)" = 1 ] && [ "$(info persistence aof_current_size)" -lt 300 ] && [ "$(step_count)" = "0 0" ] || return 0
+	reply=$("$flavor-check-rdb" "$(config dir)/$(config dbfilename)" 2>&1) || return 0
+	keys=$(unexpired "$reply")
+	[ "$keys" = 0 ] || { ok config set save "" && echo "$keys"; }
 }
 
 # step_need prints the size of the loaded dump, and the free space as step_space does.
@@ -162,7 +176,6 @@ step_switch() {
 		: >"$work/exited"
 	} >"$work/log" 2>&1 &
 	trap 'temporary shutdown nosave || true' EXIT
-	trap 'exit 1' HUP
 	await loaded
 	# The server ignores its limit while it replicates, and would evict keys or refuse writes afterwards.
 	required=$(temporary info memory | tr -d '\r' | sed -n 's/^used_memory://p')
