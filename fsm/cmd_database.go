@@ -398,6 +398,10 @@ func (b DatabaseUpdate) rotation(s *State, live, w *Deployment, change DatabaseC
 	case w.Stopped:
 		return nil, stoppedError(w.DisplayName(), w.Project+" "+w.Service)
 	}
+	if g := s.GroupOf(w); g != nil && (s.lost(g.PrimaryNode()) || s.Node(g.PrimaryNode()).State.Unreachable()) { // the deployment would skip it
+		return nil, errs.New(errs.Conflict, "the primary of database %s is on unreachable node %s, and would keep the old passwords", w.Service, g.PrimaryNode()).
+			WithHint("try again when the node is back or a standby has taken over; see kontiki db members %s %s", w.Project, w.Service)
+	}
 	d := s.databaseOperation(live, b.ID, OperationRotatePasswords, w.Service)
 	change.Engine, change.Variable, change.Spec.Env = w.Attached, w.Variable(), b.Env
 	d.Database, d.ClusterWide = &change, b.ClusterWide

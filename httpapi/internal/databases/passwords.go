@@ -55,7 +55,11 @@ func checkCopies(c *rest.Call, state *fsm.State, db *fsm.Deployment) error {
 			if value, err := c.Unseal("env/"+name, own[name]); err != nil {
 				return err
 			} else if strings.Contains(value, password) {
-				return errs.New(errs.Conflict, "%s has the database's password in its variable %s, which would keep the old one", w.DisplayName(), name).
+				where := "its variable " + name
+				if strings.HasPrefix(name, fsm.PrivateVariable("")) {
+					where = "a command, hook or mounted file"
+				}
+				return errs.New(errs.Conflict, "%s has the database's password in %s, which would keep the old one", w.DisplayName(), where).
 					WithHint("stop it first: kontiki stop %[1]s %[2]s. After the rotation, run kontiki env apply %[1]s, and start it", db.Project, cmp.Or(w.Service, "web"))
 			}
 		}

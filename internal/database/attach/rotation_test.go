@@ -5,6 +5,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/database/attach"
 	"kontiki/internal/deploy"
 )
@@ -75,4 +76,14 @@ func TestTheVolumeOfAQueuedDatabaseIsNotDeleted(t *testing.T) {
 	s.remove("")
 	s.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{s.State().Trash()[0].ID}}, s.reuse(attach.Options{}))
 	s.requireRefused(fsm.VolumeDelete{Project: "shop", Name: "db-data"}, errs.Conflict, "which is queued")
+}
+
+func TestARotationRequiresThePrimary(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 3)
+	s := shop{r.Log, t}
+	db := s.add(attach.Options{Replicated: true})
+	s.Must(t, fsm.DatabaseGroupCreate{Project: "shop", Service: "db", Volume: "db-data", Node: "n1", Secret: fsm.Sealed{Key: "k1", Box: []byte("password")}})
+	s.Must(t, fsm.DatabaseAdopt{Group: r.Group().Ref(), SystemID: 7, Platform: "17", Timeline: 1})
+	s.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
+	s.requireRefused(s.rotateCommand(db), errs.Conflict, "would keep the old passwords")
 }
