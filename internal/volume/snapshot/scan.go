@@ -19,10 +19,11 @@ import (
 	"kontiki/internal/volume"
 )
 
+// A first pass over the volumes that takes longer than quickPass is repeated before their containers are paused, to copy
+// what was written meanwhile. Tests change it.
+var quickPass = time.Second
+
 const (
-	// A first pass over the volumes that takes longer than quickPass is repeated before their containers are paused, to copy
-	// what was written meanwhile.
-	quickPass = time.Second
 	// maxDeferred is how much changed data is held in memory, so that it can be compressed and sent after the pause.
 	maxDeferred = 32 << 20
 	readBlocks  = 16
@@ -134,6 +135,7 @@ func inodeOf(st *unix.Stat_t) inode { return inode{uint64(st.Dev), st.Ino} }
 type scannedFile struct {
 	size, ctime int64
 	settled     bool           // whether any later write is certain to change ctime
+	untracked   bool           // whether trackWrites has failed; the kernel reports a write error to it only once
 	partial     bool           // whether blocks lacks those in packs that cannot be shared
 	noXattrs    bool           // whether the file is known to have no extended attributes; setting one changes ctime
 	blocks      []scannedBlock // sorted by index, without holes
@@ -301,8 +303,6 @@ func (s *scanner) read(path string) (*scannedFile, error) {
 	if err := unix.Fstat(int(file.Fd()), &st); err != nil {
 		return nil, err
 	}
-	// A file that has just changed is read again anyway, so its dirty pages need not be written back.
-	tracked := !s.paused && outdated(st.Ctim.Nano(), now) && trackWrites(file)
 	if st.Mode&unix.S_IFMT != unix.S_IFREG {
 		return nil, errors.New("the path is no longer a regular file")
 	}
@@ -310,6 +310,11 @@ func (s *scanner) read(path string) (*scannedFile, error) {
 	if f == nil {
 		f = &scannedFile{}
 		s.files[inodeOf(&st)] = f
+	}
+	// A file that has just changed is read again anyway, so its dirty pages need not be written back.
+	tracked := !s.paused && !f.untracked && outdated(st.Ctim.Nano(), now)
+	if tracked && !trackWrites(file) {
+		tracked, f.untracked = false, true
 	}
 	current := f.sameVersion(&st)
 	f.size, f.ctime, f.noXattrs = st.Size, st.Ctim.Nano(), tracked && hasNoXattrs(file)

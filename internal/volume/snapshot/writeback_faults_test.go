@@ -31,6 +31,9 @@ func TestSnapshotDoesNotHideWriteErrors(t *testing.T) {
 	mount(f.path(""), "-o", "loop,errors=continue", image)
 	f.write("table", 0, random(16<<20))
 	f.settle()
+	usual := quickPass
+	quickPass = 0 // the second pass finds no dirty pages
+	t.Cleanup(func() { quickPass = usual })
 	r := f.create("", func() {})
 	if skipped := f.skipped(r.Root); len(skipped) > 0 {
 		t.Errorf("the next snapshot would skip %q, although the disk has other content", skipped)
