@@ -125,11 +125,19 @@ func TestARotationIsRefusedWhileAServiceHasACopyOfThePassword(t *testing.T) {
 	g.Run(t, id, "n1", nil)
 	g.spread()
 	rotate := api.UpdateDatabase{RotatePasswords: true}
-	if _, err = c.UpdateDatabase(ctx, "shop", "", rotate); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "variable DSN") {
+	if _, err = c.UpdateDatabase(ctx, "shop", "", rotate); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "DSN of web") {
 		t.Fatalf("got %v", err)
 	}
 	g.must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web"}})
-	if _, err = c.UpdateDatabase(ctx, "shop", "", rotate); err != nil {
-		t.Error(err)
+	if created, err = c.UpdateDatabase(ctx, "shop", "", rotate); err != nil {
+		t.Fatal(err)
+	}
+	g.Run(t, created.Deployment.ID, "n1", nil)
+	id = fsm.NewID()
+	g.must(t, fsm.ProjectStart{ID: id, Project: "shop", Services: []string{"web"}})
+	g.Run(t, id, "n1", nil)
+	g.spread()
+	if _, err = c.UpdateDatabase(ctx, "shop", "", rotate); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "DSN of web") {
+		t.Errorf("with a copy of an earlier password: %v", err)
 	}
 }

@@ -126,7 +126,7 @@ func staleURLs(s *fsm.State, next *fsm.Deployment) (l changeList) {
 	for _, db := range s.AttachedDatabases(next.Project) {
 		for _, w := range s.Workloads(s.Deployment(next.RollbackOf)) {
 			if was := w.Connections[db.Variable()]; fromComposeFile(w) && was != "" && was != db.Connections[db.Variable()] {
-				l.add(api.PlanUpdate, true, "", derivedURLs, db.Variable(), next.Project)
+				l.add(api.PlanUpdate, true, "", derivedURLs+", so those services cannot connect; --keep-variables avoids that", db.Variable(), next.Project)
 				break
 			}
 		}

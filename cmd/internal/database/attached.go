@@ -129,7 +129,15 @@ then. If the deployment fails, the previous passwords apply again.`,
 		if err != nil {
 			return err
 		}
-		return follow(ctx, a, cl, created, detach, "Updated the database "+created.Service+"."+nextStep(project, created.Service, replicated))
+		if !in.RotatePasswords {
+			return follow(ctx, a, cl, created, detach, "Updated the database "+created.Service+"."+nextStep(project, created.Service, replicated))
+		}
+		err = follow(ctx, a, cl, created, detach, fmt.Sprintf("The database %s has new passwords.\n  next: if you have stopped services for this, run kontiki env apply %s before you start them",
+			created.Service, project))
+		if cli.ExitCode(err) == cli.ExitDeployment {
+			a.Warn("the previous passwords apply again")
+		}
+		return err
 	})
 	addImageFlags(c, &in.Image, &in.Credential)
 	c.Flags().BoolVar(&in.RotatePasswords, "rotate-passwords", false, "generate new passwords, and restart the database and the application")

@@ -60,6 +60,9 @@ func (k *cancelCmd) run(ctx context.Context, id string) error {
 	if d.Operation == fsm.OperationStart {
 		k.app.Notice("The services that it was starting stay stopped. To start them: kontiki start %s", d.Project)
 	}
+	if d.Operation == fsm.OperationRotatePasswords {
+		k.app.Warn("the database's previous passwords apply again")
+	}
 	return k.app.Result(d, "deployment %s of project %s is %s", d.ID, d.Project, d.Status)
 }
 

@@ -2,8 +2,10 @@ package databases
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -45,24 +47,34 @@ func checkCopies(c *rest.Call, state *fsm.State, db *fsm.Deployment) error {
 		return errs.New(errs.Internal, "the URL of database %s is invalid", db.Service) // err quotes it
 	}
 	password, _ := address.User.Password()
+	// A copy may already have an earlier password.
+	copied := regexp.MustCompile(fmt.Sprintf(`%s|:[a-z2-7]{%d}@%s`, regexp.QuoteMeta(password), len(password), regexp.QuoteMeta(address.Host)))
+	var services, places []string
 	for _, w := range state.Workloads(state.ActiveOf(state.Project(db.Project))) {
 		job := state.Job(db.Project, w.Service)
-		if w.Attached != "" || w.Stopped || w.OneShot && (job == nil || !state.JobEnabled(job)) {
+		if w.Attached != "" || w.Stopped || w.Replica > 0 || w.OneShot && (job == nil || !state.JobEnabled(job)) {
 			continue
 		}
 		own := w.OwnEnv()
 		for _, name := range slices.Sorted(maps.Keys(own)) {
-			if value, err := c.Unseal("env/"+name, own[name]); err != nil {
+			value, err := c.Unseal("env/"+name, own[name])
+			if err != nil {
 				return err
-			} else if strings.Contains(value, password) {
-				where := "its variable " + name
-				if strings.HasPrefix(name, fsm.PrivateVariable("")) {
-					where = "a command, hook or mounted file"
-				}
-				return errs.New(errs.Conflict, "%s has the database's password in %s, which would keep the old one", w.DisplayName(), where).
-					WithHint("stop it first: kontiki stop %[1]s %[2]s. After the rotation, run kontiki env apply %[1]s, and start it", db.Project, cmp.Or(w.Service, "web"))
 			}
+			if !copied.MatchString(value) {
+				continue
+			}
+			if strings.HasPrefix(name, "KONTIKI_") {
+				name = "a command, hook or mounted file"
+			}
+			services = append(services, cmp.Or(w.Service, "web"))
+			places = append(places, name+" of "+services[len(services)-1])
+			break
 		}
 	}
-	return nil
+	if len(services) == 0 {
+		return nil
+	}
+	return errs.New(errs.Conflict, "these values contain the database's password, and would keep the old one: %s", strings.Join(places, "; ")).
+		WithHint("run kontiki stop %[1]s %[2]s, repeat this command, run kontiki env apply %[1]s, and then kontiki start %[1]s %[2]s", db.Project, strings.Join(services, " "))
 }
