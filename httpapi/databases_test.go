@@ -120,15 +120,16 @@ func TestARotationIsRefusedWhileAServiceHasACopyOfThePassword(t *testing.T) {
 		t.Fatal(err)
 	}
 	spec.Env = map[string]fsm.Sealed{"DSN": {Key: "key-1", Box: append([]byte("box:"), scramble("env/DSN", []byte(url+"&pool=5"))...)}}
+	spec.Jobs = []fsm.JobSpec{{Name: "report", Command: []string{"report"}}}
 	id := fsm.NewID()
 	g.must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Spec: spec, Nodes: []string{"n1"}, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "shop:1"}}})
 	g.Run(t, id, "n1", nil)
 	g.spread()
 	rotate := api.UpdateDatabase{RotatePasswords: true}
-	if _, err = c.UpdateDatabase(ctx, "shop", "", rotate); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "DSN of web") {
+	if _, err = c.UpdateDatabase(ctx, "shop", "", rotate); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "DSN of web, report") {
 		t.Fatalf("got %v", err)
 	}
-	g.must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web"}})
+	g.must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web", "report"}})
 	if created, err = c.UpdateDatabase(ctx, "shop", "", rotate); err != nil {
 		t.Fatal(err)
 	}

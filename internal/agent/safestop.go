@@ -37,7 +37,11 @@ func needsPreparedStop(w *fsm.Deployment) bool {
 // checkLoaded fails a deployment whose Redis or Valkey has started empty although its volume has data. Only the running server shows
 // that, because appendonly may be in a configuration file.
 func (a *Agent) checkLoaded(ctx context.Context, d *fsm.Deployment) error {
-	if a.cfg.Apps.IgnoredKeys == nil || d.Status != fsm.StatusRunning || d.Preview || !replacesRedis(a.cfg.Replica.State(), d) {
+	s := a.cfg.Replica.State()
+	if a.cfg.Apps.IgnoredKeys == nil || d.Status != fsm.StatusRunning || d.Preview || !replacesRedis(s, d) {
+		return nil
+	}
+	if s.DataChange(s.LastStarted(s.Predecessor(d)).Keeping(), d.Keeping()) != "" { // checkVolumeChange has allowed that change
 		return nil
 	}
 	keys := a.cfg.Apps.IgnoredKeys(ctx, d)
@@ -45,7 +49,8 @@ func (a *Agent) checkLoaded(ctx context.Context, d *fsm.Deployment) error {
 		return nil
 	}
 	return &finalError{errs.New(errs.Conflict, "%s has started without the %d keys in its dump file, because appendonly is now on", d.DisplayName(), keys).
-		WithHint("with appendonly off, run CONFIG SET appendonly yes in kontiki db shell, and then deploy again. To start empty instead, run FLUSHALL and SAVE there")}
+		WithHint("deploy with appendonly off, start the service if it is stopped, and run CONFIG SET appendonly yes in kontiki db shell; then turn it on again. " +
+			"To start empty instead, run FLUSHALL and SAVE there")}
 }
 
 // checkHidden returns an error if a container that must be the only writer of its volumes still runs, although the engine no longer lists it.

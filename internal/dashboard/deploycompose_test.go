@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -89,4 +90,14 @@ func TestFailedDeploymentListsEveryProblemOfAComposeFile(t *testing.T) {
 		Failure: fsm.Failure{Code: errs.Invalid, Message: "compose.yaml:3: first problem\ncompose.yaml:9: second problem", LogTail: []string{"cloned"}}})
 	_, body := c.get(t, "/deployments/"+d.ID)
 	wantText(t, "the deployment", body, "first problem\ncompose.yaml:9: second problem\n</pre>")
+}
+
+func TestOnlyTheEnvFilesThatAComposeFileReadsAreUploaded(t *testing.T) {
+	c := newServicesCluster(t)
+	const listing = `{"files":[{"path":"compose.yaml","size":1},{"path":"kontiki.yaml","size":1},{"path":"used.env","size":1},{"path":"x.env","size":1}],
+		"texts":{"compose.yaml":"services: {web: {image: a, env_file: [used.env]}}","kontiki.yaml":"project: shop\nenvironments: {live: {env_file: [used.env, x.env]}}"}}`
+	_, body := c.post(t, c.tokenFor(t, fsm.Admin), "/deploy/plan", formField{name: "name", value: "x"}, formField{name: "listing", value: listing})
+	if !strings.Contains(body, `data-send="0-2"`) {
+		t.Errorf("the plan is\n%s", body)
+	}
 }

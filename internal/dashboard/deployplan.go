@@ -172,8 +172,8 @@ func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error
 			WithHint("stop ignoring the file, or run kontiki deploy in the folder")
 	}
 	chosen.Files = slices.DeleteFunc(chosen.Files, func(f source.File) bool {
-		// A compose file may read the same file, which the builder then encrypts.
-		return kind != source.KindCompose && slices.ContainsFunc(l.file.EnvFiles, func(secret string) bool { return path.Clean(secret) == f.Path })
+		isEnvFile := slices.ContainsFunc(l.file.EnvFiles, func(secret string) bool { return path.Clean(secret) == f.Path })
+		return isEnvFile && (kind != source.KindCompose || !composeMayRead(folder, f.Path))
 	})
 	bytes := int64(0)
 	for _, one := range chosen.Files {
@@ -199,6 +199,17 @@ func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error
 		l.missing, err = describeCompose(&l.content, folder.Tree(chosen), f.Project, spec, l.file.Spec.Env, current)
 	}
 	return l, err
+}
+
+// composeMayRead reports whether a compose file in the folder may read an env file, which the builder then encrypts.
+func composeMayRead(folder source.Listing, file string) bool {
+	_, project := folder.ProjectFile()
+	for name, text := range folder.Texts {
+		if name != project && (path.Ext(name) == ".yaml" || path.Ext(name) == ".yml") && strings.Contains(string(text), path.Base(file)) {
+			return true
+		}
+	}
+	return path.Base(file) == ".env"
 }
 
 func (l *listing) folder(name string) source.Listing {

@@ -40,7 +40,6 @@ type window struct {
 	retrying  map[string]bool // nodes whose container has failed a health check with retries left, and has not recovered
 	loggedAt  map[string]time.Time
 	crashes   map[string]*crashes // by node
-	without   []string            // the databases that were down when the deployment passed its health check
 }
 
 // crashes counts how often a container has exited with an error since it was first reported.
@@ -98,7 +97,7 @@ func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first boo
 	if t.of == nil {
 		t.of = map[string]*window{}
 	}
-	t.of[d.ID] = &window{since: now, retrying: map[string]bool{}, loggedAt: map[string]time.Time{}, crashes: map[string]*crashes{}, without: databasesDown(s, d),
+	t.of[d.ID] = &window{since: now, retrying: map[string]bool{}, loggedAt: map[string]time.Time{}, crashes: map[string]*crashes{},
 		over: first && (s.CurrentTime(fsm.TimeOf(now))-d.FinishedAt > fsm.Time(length) || d.FinishedAt.Ahead(fsm.TimeOf(now)))}
 }
 
@@ -145,7 +144,7 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 		if x.over {
 			continue
 		}
-		if stoppedOnPurpose(s, d) || x.lostDatabase(s, d) {
+		if stoppedOnPurpose(s, d) || lostDatabase(s, d) {
 			clear(x.unhealthy)
 			clear(x.retrying)
 			clear(x.crashes)
@@ -171,21 +170,14 @@ func disturbed(s *fsm.State, d *fsm.Deployment) bool {
 	})
 }
 
-// databasesDown returns the services of the databases that are down, other than because of the deployment that created d.
-func databasesDown(s *fsm.State, d *fsm.Deployment) (names []string) {
+// lostDatabase reports whether a database has gone down since d went live, other than because of d's deployment. A rollback would not fix that.
+func lostDatabase(s *fsm.State, d *fsm.Deployment) bool {
 	p := s.Project(d.Project)
-	for _, w := range s.ActiveWorkloads(p) {
+	return slices.ContainsFunc(s.ActiveWorkloads(p), func(w *fsm.Deployment) bool {
 		restored := p.Restore.Active() && slices.Contains(p.Restore.Services, w.Service)
-		if w.ID != d.ID && w.RunsDatabase() && (w.Stopped || restored || w.Number != d.Number && (!w.Health.Status.Serving() || stoppedOnPurpose(s, w))) {
-			names = append(names, w.Service)
-		}
-	}
-	return names
-}
-
-// lostDatabase reports whether a database has gone down since the window opened. A rollback would not fix that.
-func (x *window) lostDatabase(s *fsm.State, d *fsm.Deployment) bool {
-	return slices.ContainsFunc(databasesDown(s, d), func(name string) bool { return !slices.Contains(x.without, name) })
+		down := w.Stopped || w.Number != d.Number && !w.Health.Status.Serving()
+		return w.ID != d.ID && w.RunsDatabase() && (restored || stoppedOnPurpose(s, w) || down && w.Health.Since > d.FinishedAt)
+	})
 }
 
 // stoppedOnPurpose reports whether d's container may be down because another deployment needs its volumes, or because it has yet

@@ -137,17 +137,21 @@ func TestCrashesDoNotCountWhileTheDatabaseIsDown(t *testing.T) {
 }
 
 func TestHealthChecksDoNotCountAfterADatabaseIsStopped(t *testing.T) {
-	r := fsmtest.NewReplicated(t, 1)
-	r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1"))
-	open := func() *window { return &window{without: databasesDown(r.State(), r.Workload("web"))} }
-	before := open()
-	if before.lostDatabase(r.State(), r.Workload("web")) {
-		t.Error("checks do not count in a healthy project")
-	}
-	r.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"db"}})
-	if !before.lostDatabase(r.State(), r.Workload("web")) || open().lostDatabase(r.State(), r.Workload("web")) {
-		t.Error("the stop excuses a later deployment, or not an earlier one")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := fsmtest.NewReplicated(t, 1)
+		want := func(when string, lost bool) {
+			if got := lostDatabase(r.State(), r.Workload("web")); got != lost {
+				t.Errorf("%s, lostDatabase is %t", when, got)
+			}
+			pass(time.Second)
+		}
+		r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1"))
+		want("in a healthy project", false)
+		r.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"db"}})
+		want("after a stop", true)
+		r.Deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "2", "1"))
+		want("after a later deployment", false)
+	})
 }
 
 func TestAppliedVariablesAreRolledBack(t *testing.T) {

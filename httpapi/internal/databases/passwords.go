@@ -51,8 +51,8 @@ func checkCopies(c *rest.Call, state *fsm.State, db *fsm.Deployment) error {
 	copied := regexp.MustCompile(fmt.Sprintf(`%s|:[a-z2-7]{%d}@%s`, regexp.QuoteMeta(password), len(password), regexp.QuoteMeta(address.Host)))
 	var services, places []string
 	for _, w := range state.Workloads(state.ActiveOf(state.Project(db.Project))) {
-		job := state.Job(db.Project, w.Service)
-		if w.Attached != "" || w.Stopped || w.Replica > 0 || w.OneShot && (job == nil || !state.JobEnabled(job)) {
+		running := runningFrom(state, w)
+		if w.Attached != "" || len(running) == 0 {
 			continue
 		}
 		own := w.OwnEnv()
@@ -67,8 +67,7 @@ func checkCopies(c *rest.Call, state *fsm.State, db *fsm.Deployment) error {
 			if strings.HasPrefix(name, "KONTIKI_") {
 				name = "a command, hook or mounted file"
 			}
-			services = append(services, cmp.Or(w.Service, "web"))
-			places = append(places, name+" of "+services[len(services)-1])
+			services, places = append(services, running...), append(places, name+" of "+strings.Join(running, ", "))
 			break
 		}
 	}
@@ -76,5 +75,19 @@ func checkCopies(c *rest.Call, state *fsm.State, db *fsm.Deployment) error {
 		return nil
 	}
 	return errs.New(errs.Conflict, "these values contain the database's password, and would keep the old one: %s", strings.Join(places, "; ")).
-		WithHint("run kontiki stop %[1]s %[2]s, repeat this command, run kontiki env apply %[1]s, and then kontiki start %[1]s %[2]s", db.Project, strings.Join(services, " "))
+		WithHint("run kontiki stop %[1]s %[2]s, repeat this command, update any copy that you made with kontiki env set, "+
+			"run kontiki env apply %[1]s, and then kontiki start %[1]s %[2]s", db.Project, strings.Join(services, " "))
+}
+
+// runningFrom returns the names of the service and the jobs that use the workload's variables, unless they are stopped.
+func runningFrom(state *fsm.State, w *fsm.Deployment) (names []string) {
+	if !w.Stopped && !w.OneShot && w.Replica == 0 {
+		names = append(names, cmp.Or(w.Service, "web"))
+	}
+	for j := range state.JobsOf(w.Project) {
+		if j.Deployment == w.ID && state.JobEnabled(j) {
+			names = append(names, j.Spec.Name)
+		}
+	}
+	return names
 }
