@@ -162,9 +162,12 @@ func applyDeploymentAssign(t *tx, _ Command, b DeploymentAssign) (any, error) {
 	if d.AwaitsPlacement() {
 		return nil, errs.New(errs.StaleReport, "deployment %s is waiting to be placed", d.ID)
 	}
-	// The update of a replicated database may continue with fewer members, and take its primary back.
+	// The update of a replicated database may continue with fewer members, and take its primary or an eligible standby back.
 	g := t.state().GroupOf(d)
-	added := func(n string) bool { return !slices.Contains(d.Targets, n) && (g == nil || n != g.PrimaryNode()) }
+	returns := func(n string) bool {
+		return g != nil && (n == g.PrimaryNode() || g.MemberOn(n) != nil && g.MemberOn(n).State == MemberEligible)
+	}
+	added := func(n string) bool { return !slices.Contains(d.Targets, n) && !returns(n) }
 	if d.Immovable() && (!d.Replicated() || d.awaitsStart() || slices.ContainsFunc(targets, added)) {
 		return nil, errs.New(errs.StaleReport, "service %s of deployment %s cannot be moved to another node in phase %s", d.Service, d.Parent, d.Phase)
 	}

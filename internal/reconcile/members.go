@@ -61,6 +61,10 @@ func (p *planner) dropAbsentMembers(d *fsm.Deployment) bool {
 	case starts && !slices.Contains(d.Targets, primary) && p.ready(primary) && p.o.Hosts[primary].Engine == "":
 		// No other container runs a stopped database's primary, and the standbys may be waiting for it.
 		targets, reason = slices.Sorted(slices.Values(append(targets, primary))), "the node of the database's primary has returned"
+	case p.s.UpdatesInTurn(d) && len(targets) > 0:
+		if node := p.neededMember(d, g, targets); node != "" {
+			targets, reason = slices.Sorted(slices.Values(append(targets, node))), "the database needs its member on node "+node
+		}
 	}
 	if i := slices.IndexFunc(targets, func(node string) bool { return p.blocksStart(d, g, node) }); i >= 0 && len(targets) == fsm.DatabaseGroupSize {
 		targets = slices.Delete(targets, i, i+1)
@@ -74,6 +78,18 @@ func (p *planner) dropAbsentMembers(d *fsm.Deployment) bool {
 	}
 	p.emit(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: targets[0], Targets: targets, Reason: reason})
 	return true
+}
+
+// neededMember returns the node of a member that an update has left out, but cannot finish without: the primary, or a standby if only one
+// member is left. Its container may have stopped, and is not repaired during the update. It returns "" if there is none, or if its node is down.
+func (p *planner) neededMember(d *fsm.Deployment, g *fsm.DatabaseGroup, targets []string) string {
+	for _, m := range g.Members {
+		needed := m.State == fsm.MemberEligible && (m.Name == g.Primary || len(targets) == 1)
+		if needed && !slices.Contains(d.Targets, m.Node) && p.ready(m.Node) && p.o.Hosts[m.Node].Engine == "" {
+			return m.Node
+		}
+	}
+	return ""
 }
 
 // tooFewMembers returns why a stopped database with synchronous commits cannot start on the targets, or nil. lost is set if its

@@ -355,6 +355,31 @@ func TestAnUpdateDoesNotPromoteAMemberThatItSkips(t *testing.T) {
 	c.wantWishes(nil, "{[n2 n3] []}")
 }
 
+func TestAnUpdateTakesBackTheMembersThatItNeeds(t *testing.T) {
+	for _, test := range []struct{ away, returns, targets string }{
+		{"n2", "n2", "n1 n2 n3"}, // the primary
+		{"n3", "n3", "n1 n2"},
+		{"n1 n3", "n3", "n2 n3"},
+	} {
+		c := failedOver(t, 3)
+		id := c.Create()
+		c.Advance(id, replicated("1", "2"), func(w *fsm.Deployment, _ fsm.StepReport) bool { return w.Phase == fsm.PhaseCopyingFiles })
+		set := func(state fsm.NodeState, nodes string) {
+			for node := range strings.FieldsSeq(nodes) {
+				c.Must(t, fsm.NodeStatus{ID: node, State: state})
+			}
+			for _, b := range plan[fsm.DeploymentAssign](c) {
+				c.Must(t, b)
+			}
+		}
+		set(fsm.NodeAway, test.away)
+		set(fsm.NodeReady, test.returns)
+		if got := strings.Join(c.State().Deployment(fsm.ChildID(id, "db")).Targets, " "); got != test.targets || len(plan[fsm.DeploymentAssign](c)) > 0 {
+			t.Errorf("%+v: the targets are %s", test, got)
+		}
+	}
+}
+
 func TestDeploymentsSucceedWhileAMemberIsDown(t *testing.T) {
 	c := failedOver(t, 3)
 	id := c.Create()
