@@ -66,7 +66,8 @@ func (a *Agent) reportStrayVolumes(ctx context.Context, r *fsm.Repair) error {
 		if maker == nil || maker.Preview || !mounts(maker, v) {
 			return false, false
 		}
-		cleaned := maker.Status.InVain() && maker.ID == d.ID && r.Kind == fsm.RepairCleanup // see removeVolumes
+		// See removeVolumes. An earlier failed deployment may have created the volume, which was then kept for d.
+		cleaned := maker.Status.InVain() && d.Status.InVain() && mounts(d, v) && r.Kind == fsm.RepairCleanup
 		return cleaned || maker.Status == fsm.StatusActive || maker.Status == fsm.StatusSuperseded, false
 	})
 }

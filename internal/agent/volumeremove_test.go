@@ -149,6 +149,28 @@ func TestTheVolumeOfALateStartIsReported(t *testing.T) {
 	})
 }
 
+// The volume of one failed deployment may be kept for the next. If that one's cleanup does not remove it, it is reported.
+func TestTheVolumeOfTwoFailedDeploymentsIsReported(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		s.disk.on(hanging("Containers.CheckContainer"))
+		for n := 1; n <= 2; n++ {
+			s.run(n, withVolume)
+			s.must(fsm.DeploymentCancel{ID: id(n)})
+			pass(time.Minute)
+		}
+		left := engine.Volume{Project: "shop", Deployment: id(1), Index: s.get(1).CreateIndex, Name: "data"}
+		s.disk.set(func() { s.disk.volumes = []engine.Volume{left} })
+		if s.f.State().HasVolumeData("shop", "data", "n1", 0) {
+			t.Fatal("the state already lists the volume")
+		}
+		err := s.agent.reportStrayVolumes(t.Context(), &fsm.Repair{Kind: fsm.RepairCleanup, Project: "shop", Deployment: id(2)})
+		if err != nil || !s.f.State().HasVolumeData("shop", "data", "n1", 0) {
+			t.Errorf("the state does not list the volume: %v", err)
+		}
+	})
+}
+
 // After the state was restored, the node finds volumes that later operations had created.
 func TestVolumesThatAreNewerThanTheStateAreRecorded(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
