@@ -108,6 +108,10 @@ func TestRetentionKeepsWhatTheBasesNeed(t *testing.T) {
 		b.Time, b.uptime = days*window/7, fsm.Millis(days*window/7)
 		return b
 	}
+	scheduled := func(b Base, days fsm.Time) Base {
+		b.scheduled = true
+		return at(b, days)
+	}
 	ahead, formerName := base(first, 1, 4), base(first, 1, 1)
 	ahead.Time, formerName.Service = ahead.Time+2*window, "former"
 	files := sorted(segments(first, 1, 1, 2, 3, 4, 5), history(2, 1, size), segments(second, 1, 1, 9))
@@ -115,12 +119,16 @@ func TestRetentionKeepsWhatTheBasesNeed(t *testing.T) {
 		bases []Base
 		want  []spool.File
 	}{
-		"a clock that is ahead": {[]Base{base(first, 1, 1), base(first, 1, 5), ahead}, sorted(segments(first, 1, 1, 2, 3, 4, 5), history(2, 1, size))},
-		"no base":               {},
-		"from the oldest base":  {[]Base{base(first, 1, 3), base(first, 1, 5)}, sorted(segments(first, 1, 3, 4, 5), history(2, 1, size))},
-		"a whole week":          {[]Base{at(base(first, 1, 1), 1), at(base(first, 1, 4), 10), at(base(first, 1, 5), 20)}, sorted(segments(first, 1, 4, 5), history(2, 1, size))},
-		"a renamed service":     {[]Base{at(formerName, 1), at(base(first, 1, 4), 10), at(base(first, 1, 5), 20)}, sorted(segments(first, 1, 4, 5), history(2, 1, size))},
-		"replaced data expires": {[]Base{at(base(first, 1, 1), 1), at(base(second, 1, 8), 10), at(base(second, 1, 9), 20)}, segments(second, 1, 9)},
+		"a clock that is ahead":    {[]Base{base(first, 1, 1), base(first, 1, 5), ahead}, sorted(segments(first, 1, 1, 2, 3, 4, 5), history(2, 1, size))},
+		"no base":                  {},
+		"from the oldest base":     {[]Base{base(first, 1, 3), base(first, 1, 5)}, sorted(segments(first, 1, 3, 4, 5), history(2, 1, size))},
+		"a whole week":             {[]Base{at(base(first, 1, 1), 1), at(base(first, 1, 4), 10), at(base(first, 1, 5), 20)}, sorted(segments(first, 1, 4, 5), history(2, 1, size))},
+		"a renamed service":        {[]Base{at(formerName, 1), at(base(first, 1, 4), 10), at(base(first, 1, 5), 20)}, sorted(segments(first, 1, 4, 5), history(2, 1, size))},
+		"an old manual snapshot":   {[]Base{at(base(first, 1, 1), 1), scheduled(base(first, 1, 4), 394), scheduled(base(first, 1, 5), 400)}, sorted(segments(first, 1, 4, 5), history(2, 1, size))},
+		"a recent manual snapshot": {[]Base{at(base(first, 1, 3), 390), scheduled(base(first, 1, 5), 400)}, sorted(segments(first, 1, 3, 4, 5), history(2, 1, size))},
+		"only manual snapshots":    {[]Base{at(base(first, 1, 3), 1), at(base(first, 1, 5), 400)}, sorted(segments(first, 1, 3, 4, 5), history(2, 1, size))},
+		"a schedule that failed":   {[]Base{scheduled(base(first, 1, 3), 1), at(base(first, 1, 4), 2), scheduled(base(first, 1, 5), 400)}, sorted(segments(first, 1, 3, 4, 5), history(2, 1, size))},
+		"replaced data expires":    {[]Base{at(base(first, 1, 1), 1), at(base(second, 1, 8), 10), at(base(second, 1, 9), 20)}, segments(second, 1, 9)},
 	} {
 		keep := needed(c.bases)
 		if got := slices.DeleteFunc(slices.Clone(files), func(f spool.File) bool { return !keep(f) }); !slices.Equal(got, c.want) {
