@@ -89,9 +89,9 @@ func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 		return errs.New(errs.ImageMissing, "the Docker engine of node %q does not have image %s", a.cfg.Node, img.ID)
 	}
 	var c credential.Credential
-	if src := d.Source.Image; src != nil && src.Credential != "" {
-		if c, err = a.cfg.Apps.Secrets.Credential(ctx, src.Credential); err != nil {
-			return asUnavailable(fmt.Errorf("failed to read the credential %s: %w", src.Credential, err))
+	if src := d.Source.Image; src != nil {
+		if c, err = a.openCredential(ctx, d.Project, src.Credential); err != nil {
+			return asUnavailable(err)
 		}
 	}
 	_, err = a.cfg.Apps.Images.CheckRegistry(ctx, img.Reference, c)

@@ -258,6 +258,9 @@ func TestObtainable(t *testing.T) {
 		if err := s.agent.Obtainable(t.Context(), d); errs.CodeOf(err) != errs.ImageMissing || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("the registry repeats what it was shown: %v", err)
 		}
+		s.must(fsm.ClusterLevel{Level: fsm.Level7})
+		s.must(fsm.CredentialAllow{Name: "reg", Projects: []string{"billing"}})
+		ask("the credential is for another project", errs.Unavailable)
 	})
 }
 

@@ -60,9 +60,18 @@ func (a *Agent) openEnv(ctx context.Context, d *fsm.Deployment, log *stepLog) (m
 	return own, nil
 }
 
-// credential decrypts a stored credential for a project and redacts its secret from the log. It returns the zero value
-// if name is "". Access is checked again, because it may have changed since the deployment was accepted.
+// credential is like openCredential, and also redacts the secret from the log.
 func (a *Agent) credential(ctx context.Context, project, name string, log *stepLog) (credential.Credential, error) {
+	c, err := a.openCredential(ctx, project, name)
+	if c.Secret != "" {
+		log.hide(a.cfg.Apps.Mask, c.Secret)
+	}
+	return c, err
+}
+
+// openCredential decrypts a stored credential for a project. It returns the zero value if name is "". Access is checked again,
+// because it may have changed since the deployment was accepted.
+func (a *Agent) openCredential(ctx context.Context, project, name string) (credential.Credential, error) {
 	if name == "" {
 		return credential.Credential{}, nil
 	}
@@ -74,6 +83,5 @@ func (a *Agent) credential(ctx context.Context, project, name string, log *stepL
 	if err != nil {
 		return credential.Credential{}, fmt.Errorf("failed to read the credential %s: %w", name, err)
 	}
-	log.hide(a.cfg.Apps.Mask, c.Secret)
 	return c, nil
 }
