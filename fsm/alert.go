@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // Alert is a problem that needs attention, from when it fires until it is resolved. The leader commits alerts to the Raft
@@ -54,6 +55,27 @@ func (x *Silence) Covers(a *Alert) bool {
 
 // Alert returns the alert with the given ID, or nil.
 func (s *State) Alert(id string) *Alert { return get[Alert](s, tableAlerts, byID, id) }
+
+// ProjectOfAlert returns the project that owns the alerts of this kind and object. It returns "" for cluster alerts and
+// for an empty object.
+func (s *State) ProjectOfAlert(kind, object string) string {
+	if object == "" {
+		return ""
+	}
+	if a := s.OpenAlert(kind, object); a != nil {
+		return a.Project
+	}
+	if (strings.HasPrefix(kind, "project_") || kind == "restart_loop") && s.Project(object) != nil {
+		return object
+	}
+	project := ""
+	for a := range s.Alerts() { // if several alerts match, use the last
+		if a.Kind == kind && a.Object == object {
+			project = a.Project
+		}
+	}
+	return project
+}
 
 // Alerts iterates over all retained alerts, oldest first.
 func (s *State) Alerts() func(yield func(*Alert) bool) { return all[Alert](s, tableAlerts) }

@@ -114,6 +114,22 @@ func (t *tx) resolveAlert(a Alert) {
 	put(t, tableAlerts, &a, &a.Indexes)
 }
 
+// endAlerts resolves the alerts of a project that is being deleted, and removes its silences, so that a later project of that name
+// inherits neither.
+func (t *tx) endAlerts(project string) {
+	for _, x := range collect(t.state().Silences()) {
+		if t.state().ProjectOfAlert(x.Kind, x.Object) == project {
+			erase(t, tableSilences, x)
+		}
+	}
+	for _, a := range collect(t.state().Alerts()) {
+		if a.Project == project && a.EndedAt == 0 {
+			t.resolveAlert(*a)
+		}
+	}
+	t.pruneAlerts()
+}
+
 // pruneAlerts removes the oldest resolved alerts.
 func (t *tx) pruneAlerts() {
 	var over []*Alert

@@ -109,3 +109,20 @@ func TestAuditRecordsTheSilencedAlert(t *testing.T) {
 		}
 	}
 }
+
+func TestAlertsAndSilencesEndWithTheirProject(t *testing.T) {
+	for level, want := range map[Level]string{Level8: "alert:shop", Level9: "alert:shop alert_over:shop alert:shop"} {
+		m := atLevel(t, level)
+		m.ok(chat("ops", "", EventsAlerts))
+		m.ok(ProjectCreate{Name: "shop"})
+		m.ok(AlertsNote{Alerts: []AlertNote{alert(1, SeverityCritical, "project_unhealthy", "shop")}})
+		m.ok(AlertSilence{Alert: "project_unhealthy", Object: "shop", Until: 1_100_000_000, Reason: "shutting down"})
+		m.ok(AlertSilence{Alert: "disk_low", Object: "shop", Until: 1_100_000_000, Reason: "a node with the project's name"})
+		m.ok(ProjectDelete{Name: "shop"})
+		m.ok(ProjectCreate{Name: "shop"})
+		m.ok(AlertsNote{Alerts: []AlertNote{alert(2, SeverityCritical, "project_unhealthy", "shop"), alert(3, SeverityWarning, "disk_low", "shop")}})
+		if got := m.told("ops"); got != want {
+			t.Errorf("level %d sent %q, want %q", level, got, want)
+		}
+	}
+}

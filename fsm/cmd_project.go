@@ -223,6 +223,9 @@ func (t *tx) deleteProject(p *Project) {
 	p = t.state().Project(p.Name)
 	t.holdLastBackup(p)
 	t.trashProject(p)
+	if t.has(feature.ProjectAlerts) {
+		t.endAlerts(p.Name)
+	}
 	s := t.state()
 	gone := collect(s.DeploymentsOf(p.Name, 0))
 	gone = append(gone, slices.DeleteFunc(collect(s.WorkloadsOf(p.Name)), func(w *Deployment) bool { return !w.IsChild() })...)

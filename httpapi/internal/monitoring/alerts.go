@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -80,32 +79,11 @@ func (s *Handlers) ListAlerts(c *rest.Call, state *fsm.State) error {
 	}
 	out := api.Alerts{Page: p.Part(), Silences: []fsm.Silence{}}
 	for x := range state.Silences() {
-		if x.Until > now && c.CanViewRecord(projectOfAlert(state, x.Kind, x.Object), x.ModifyIndex) {
+		if x.Until > now && c.CanViewRecord(state.ProjectOfAlert(x.Kind, x.Object), x.ModifyIndex) {
 			out.Silences = append(out.Silences, *x)
 		}
 	}
 	return c.Reply(http.StatusOK, out)
-}
-
-// projectOfAlert returns the project that owns the alerts of this kind and object. It returns "" for cluster alerts and
-// for an empty object.
-func projectOfAlert(s *fsm.State, kind, object string) string {
-	if object == "" {
-		return ""
-	}
-	if a := s.OpenAlert(kind, object); a != nil {
-		return a.Project
-	}
-	if (strings.HasPrefix(kind, "project_") || kind == "restart_loop") && s.Project(object) != nil {
-		return object
-	}
-	project := ""
-	for a := range s.Alerts() { // if several alerts match, use the last
-		if a.Kind == kind && a.Object == object {
-			project = a.Project
-		}
-	}
-	return project
 }
 
 // maySilence returns an error if the alert kind is unknown or the caller may not silence it.
@@ -118,7 +96,7 @@ func (s *Handlers) maySilence(c *rest.Call, kind, object string) error {
 		return e.WithHint("list the alerts with: kontiki alerts")
 	}
 	state := c.Replica.State()
-	switch project := projectOfAlert(state, kind, object); {
+	switch project := state.ProjectOfAlert(kind, object); {
 	case project != "" && c.CanView(project):
 		return c.MayIn(project)
 	case !c.CanView("") && object != "" && state.Node(object) == nil: // report another project's alert as not found

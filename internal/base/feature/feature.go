@@ -106,5 +106,6 @@ const (
 	PrivateImages      Feature = 9 // a private image stays private through rollbacks, operations and the restore of its project
 	ImportedOrigins    Feature = 9 // a restored deployment remembers that it inherited its settings, and whether its build was generated
 	CompactImports     Feature = 9 // the import of a project has each variable once, and one spec for all replicas of a service
+	ProjectAlerts      Feature = 9 // a project's alerts and silences end when it is deleted
 	Machines           Feature = 9 // each node's machine is recorded, so that a copy of the cluster starts a new generation in S3
 )
