@@ -227,10 +227,7 @@ func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Projec
 		err = errs.New(errs.NotFound, "the snapshots are no longer in %s", c.Snapshots).
 			WithHint("check the backup_endpoint setting (snapshots are removed seven days after their project is deleted)")
 	}
-	if skipped {
-		warnings = append(warnings, fmt.Sprintf("skipped the snapshots of a different project named %s in S3; to use them, restore a backup of that project", p.Name))
-	}
-	if err != nil || b == nil {
+	if warnings = append(warnings, skipped...); err != nil || b == nil {
 		return nil, warnings, err
 	}
 	if name, earlier := strings.CutPrefix(b.Catalog, c.Earlier+"/"); earlier { // WAL reaches a new location before the snapshots do

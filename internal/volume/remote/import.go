@@ -170,23 +170,27 @@ func notUploaded(s *fsm.State, generation directory, found []fsm.SnapshotsImport
 
 // FindProject returns the command that imports the snapshots of a project from a backup, or nil if there are none. It
 // searches the generations at the given URLs in order. If snapshots_to has changed, a generation has several, and the one with
-// the newest snapshot is used. key is the project's catalog key. skipped reports whether it passed over the snapshots of a
-// different project with the same name.
-func (r *Storage) FindProject(ctx context.Context, p *fsm.Project, key []byte, generations ...string) (found *fsm.SnapshotsImport, skipped bool, _ error) {
+// the newest snapshot is used. key is the project's catalog key. The warnings say what it has skipped.
+func (r *Storage) FindProject(ctx context.Context, p *fsm.Project, key []byte, generations ...string) (found *fsm.SnapshotsImport, warnings []string, _ error) {
 	var generation string
 	for _, url := range generations {
 		if found != nil && path.Base(url) != generation {
 			continue
 		}
 		b, other, err := r.projectIn(ctx, url, p, key)
-		if err != nil && found == nil { // otherwise it is a former location, which may be gone
-			return nil, false, err
-		}
-		if skipped = skipped || other; err == nil && b != nil && (found == nil || lastCreated(b) > lastCreated(found)) {
+		switch {
+		case err != nil && found == nil:
+			return nil, nil, err
+		case err != nil: // a former location may be gone
+			warnings = append(warnings, fmt.Sprintf("cannot read %s, so any newer snapshots there are not restored: %v", url, err))
+		case b != nil && (found == nil || lastCreated(b) > lastCreated(found)):
 			found, generation = b, path.Base(url)
 		}
+		if other {
+			warnings = append(warnings, fmt.Sprintf("skipped the snapshots of a different project named %s in S3; to use them, restore a backup of that project", p.Name))
+		}
 	}
-	return found, skipped, nil
+	return found, slices.Compact(warnings), nil
 }
 
 // projectIn returns importOf for the generation at a URL.

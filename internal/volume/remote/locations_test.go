@@ -2,6 +2,7 @@ package remote
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -81,9 +82,9 @@ func TestABackupFindsTheNewestLocationOfItsGeneration(t *testing.T) {
 	c.moveTo(first)
 	key, err := c.uploader.Key.Project("db")
 	must(t, err)
-	b, _, err := c.uploader.FindProject(t.Context(), c.State().Project("db"), key, append(GenerationsSince(c.State(), second), "s3://gone/"+c.State().Cluster().Generation)...)
-	if err != nil || b == nil || b.Last != 2 {
-		t.Errorf("found %+v: %v", b, err)
+	b, warnings, err := c.uploader.FindProject(t.Context(), c.State().Project("db"), key, append(GenerationsSince(c.State(), second), "s3://gone/"+c.State().Cluster().Generation)...)
+	if err != nil || b == nil || b.Last != 2 || len(warnings) != 1 || !strings.Contains(warnings[0], "cannot read s3://gone/") {
+		t.Errorf("found %+v with warnings %q: %v", b, warnings, err)
 	}
 }
 

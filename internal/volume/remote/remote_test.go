@@ -860,8 +860,8 @@ func TestABackupFindsItsProjectAmongThoseWithItsName(t *testing.T) {
 		must(t, err)
 		next := c.restored(backup)
 		b, skipped, err := next.uploader.FindProject(t.Context(), project, catalogKey, GenerationsSince(next.State(), "")[:2]...)
-		if err != nil || b == nil || (b.Snapshots[0].Root == newer) != restored || skipped == restored {
-			t.Errorf("restored %t: found %+v, skipped %t: %v", restored, b, skipped, err)
+		if err != nil || b == nil || (b.Snapshots[0].Root == newer) != restored || (len(skipped) == 0) != restored {
+			t.Errorf("restored %t: found %+v, skipped %q: %v", restored, b, skipped, err)
 		}
 		imported, err := next.importSnapshots("")
 		if err != nil || (next.State().VolumeSnapshot("db", 1).Root == newer) != restored || (len(imported.Skipped) == 0) != restored {
@@ -908,8 +908,8 @@ func TestABackupFindsTheSnapshotsAfterATrashRestore(t *testing.T) {
 		t.Helper()
 		must(t, c.sync("db"))
 		b, skipped, err := c.uploader.FindProject(t.Context(), project, key, layout.OwnGeneration(c.State()))
-		if err != nil || skipped || b == nil || len(b.Snapshots) == 0 || b.Snapshots[len(b.Snapshots)-1].Number != number {
-			t.Errorf("found %+v, skipped %t, want snapshot %d: %v", b, skipped, number, err)
+		if err != nil || len(skipped) > 0 || b == nil || len(b.Snapshots) == 0 || b.Snapshots[len(b.Snapshots)-1].Number != number {
+			t.Errorf("found %+v, skipped %q, want snapshot %d: %v", b, skipped, number, err)
 		}
 		imported, err := c.restored(backup).importSnapshots("")
 		if err != nil || len(imported.Skipped) > 0 || imported.Projects[0].Volumes[0].Snapshot != number {
