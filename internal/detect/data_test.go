@@ -286,13 +286,14 @@ func TestRailsJobsWithoutAWorkerGetAWarning(t *testing.T) {
 	}
 	job := files("app/jobs/invoice_job.rb", "")
 	checkCases(t, map[string]productionCase{
-		"no worker":      {queue("sidekiq") + job, []string{idle, "worker: bundle exec sidekiq", "!SOLID_QUEUE_IN_PUMA"}},
-		"worker":         {queue("sidekiq") + job + files("Procfile", "web: puma\nworker: sidekiq"), []string{"!" + idle}},
-		"no jobs":        {queue("solid_queue"), []string{"!" + idle}},
-		"in the process": {queue("async") + job, []string{"!" + idle}},
-		"another queue":  {queue("delayed_job") + job + files("config/puma.rb", `plugin :solid_queue if ENV["SOLID_QUEUE_IN_PUMA"]`), []string{idle, "!SOLID_QUEUE_IN_PUMA"}},
-		"Puma's option":  {queue("solid_queue") + job + files("config/puma.rb", `plugin :solid_queue if ENV["SOLID_QUEUE_IN_PUMA"]`), []string{"unless SOLID_QUEUE_IN_PUMA is set"}},
-		"always in Puma": {queue("solid_queue") + job + files("config/puma.rb", "plugin :solid_queue"), []string{"!" + idle}},
+		"no worker":       {queue("sidekiq") + job, []string{idle, "worker: bundle exec sidekiq", "!SOLID_QUEUE_IN_PUMA"}},
+		"worker":          {queue("sidekiq") + job + files("Procfile", "web: puma\nworker: sidekiq"), []string{"!" + idle}},
+		"another process": {queue("sidekiq") + job + files("Procfile", "web: puma\nmail: mailcatcher"), []string{idle}},
+		"no jobs":         {queue("solid_queue"), []string{"!" + idle}},
+		"in the process":  {queue("async") + job, []string{"!" + idle}},
+		"another queue":   {queue("delayed_job") + job + files("config/puma.rb", `plugin :solid_queue if ENV["SOLID_QUEUE_IN_PUMA"]`), []string{idle, "!SOLID_QUEUE_IN_PUMA"}},
+		"Puma's option":   {queue("solid_queue") + job + files("config/puma.rb", `plugin :solid_queue if ENV["SOLID_QUEUE_IN_PUMA"]`), []string{"unless SOLID_QUEUE_IN_PUMA is set"}},
+		"always in Puma":  {queue("solid_queue") + job + files("config/puma.rb", "plugin :solid_queue"), []string{"!" + idle}},
 	})
 }
 

@@ -214,6 +214,14 @@ func (p *project) maven(version string, modules []string, has func(pattern strin
 	if has(`<id>prod</id>`) && p.has(".yo-rc.json") { // JHipster's default profile is for development
 		command += " -Pprod"
 	}
+	if has(`<id>production</id>`) && has(`vaadin-maven-plugin`) { // only that profile builds the front end
+		command += " -Pproduction"
+	}
+	if has(`<executable>\s*(?:npm|npx|node)\s*<`) && p.has("package.json") {
+		p.addNode()
+		_, setup := p.installNode(p)
+		p.buildSetup = append(p.buildSetup, setup...)
+	}
 	p.build = []string{command + " package"}
 }
 

@@ -355,7 +355,8 @@ func (p *project) reportWrittenEnvFile(sources []sourceFile) {
 	for _, s := range sources {
 		if strings.Contains(s.text, ".env") && s.writes(`\.env`) {
 			p.warn("%s writes .env, which is lost when the container is replaced, so an installer would be open to visitors again. "+
-				"After the setup, save the file with kontiki exec and pass it to kontiki deploy with --env-file", s.name)
+				"After the setup, save the file with kontiki exec and pass it to kontiki deploy with --env-file. Remove the installer from the source too, "+
+				"because it may look for that file or a lock file instead of the variables", s.name)
 			return
 		}
 	}
@@ -448,33 +449,45 @@ func (p *project) reportLaravelSchedule() {
 	}
 }
 
-// reportDocumentedCron warns about a script of the source that the README says to run with cron.
+// reportDocumentedCron warns about the scripts of the source that the README says to run with cron, and that no job or process runs.
 func (p *project) reportDocumentedCron() {
 	readme := p.first("README.md", "readme.md", "Readme.md", "README")
-	if len(p.spec.Jobs) > 0 || p.output != "" || find(`(?i)(cron|schedule|\bbeat\b|clock)`, p.manifestText()+p.commands()) != "" {
+	if p.output != "" || find(`(?i)(cron|schedule|\bbeat\b|clock)`, p.manifestText()+p.commands()) != "" {
 		return
 	}
 	for _, timer := range p.glob("*.timer", "*/*.timer", "*/*/*.timer") {
-		if command := find(`^ExecStart=(.+)`, p.read(strings.TrimSuffix(timer, "timer")+"service")); command != "" {
+		if command := find(`^ExecStart=(.+)`, p.read(strings.TrimSuffix(timer, "timer")+"service")); command != "" && len(p.spec.Jobs) == 0 {
 			p.warn("the systemd timer %s does not run. If production needs it, add its command to \"jobs\" in kontiki.yaml: %s", timer, errs.Clip(strings.TrimSpace(command)))
 			return
 		}
 	}
-	lines := findAll(`(?i)^(.*(?:\bcron ?(?:job|tab)|(?:[\d*/,-]+ ){2}\* \* \* ).*)`, p.read(readme))
+	var running string
+	for _, w := range p.workers {
+		running += w.Command + "\n"
+	}
+	for _, j := range p.spec.Jobs {
+		running += strings.Join(j.Command, " ") + "\n"
+	}
+	var idle []string
+	lines := findAll(`(?i)^(.*(?:\bcron ?(?:job|tab)|(?:[\d*/,-]+ +){2}\* +\* +\* ).*)`, p.read(readme))
 	for _, line := range lines[:min(len(lines), 20)] {
 		if find(`(?i)(\b(?:no|without(?: a)?|instead of(?: a)?) cron|github.action|workflow|@reboot)`, line) != "" { // no job is required in production
 			continue
 		}
 		names := findAll(`([\w./-]+\.(?:js|mjs|php|py|rb))\b`, line)
 		for _, name := range names[:min(len(names), 5)] {
-			if script := p.first(path.Join(".", path.Clean("/"+name)), path.Join(path.Base(path.Dir(path.Clean("/"+name))), path.Base(name)), path.Base(name)); script != "" &&
-				!slices.ContainsFunc(p.workers, func(w Process) bool {
-					return strings.Contains(w.Command, strings.TrimSuffix(path.Base(script), path.Ext(script)))
-				}) {
-				p.warn("%s mentions a cron job for %s, which does not run. If production needs it, add its command to \"jobs\" in kontiki.yaml", readme, errs.Clip(script))
-				return
+			script := p.first(path.Join(".", path.Clean("/"+name)), path.Join(path.Base(path.Dir(path.Clean("/"+name))), path.Base(name)), path.Base(name))
+			if script != "" && !slices.Contains(idle, script) && !strings.Contains(running, strings.TrimSuffix(path.Base(script), path.Ext(script))) {
+				idle = append(idle, script)
 			}
 		}
+	}
+	report := p.warn
+	if len(p.spec.Jobs) > 0 { // the user has chosen among them
+		report = p.because
+	}
+	if idle != nil {
+		report("%s mentions cron jobs that do not run: %s. Add those that production needs to \"jobs\" in kontiki.yaml", readme, errs.ClipTo(strings.Join(idle, ", "), 400))
 	}
 }
 
@@ -508,7 +521,10 @@ func (p *project) reportRailsWorker(start string) {
 	config, puma := p.read("config/environments/production.rb")+"\n"+p.read("config/application.rb"), p.read("config/puma.rb")
 	adapter := strings.Trim(find(setting, config), `:"' `)
 	// Another command may start the worker.
-	if railsWorkers[adapter] == "" || len(p.workers) > 0 || p.output != "" || find(`\b(puma|rails s(?:erver)?)\b`, start) == "" || find(`((?:^|[^&])&(?:[^&]|$))`, start) != "" {
+	hasWorker := slices.ContainsFunc(p.workers, func(w Process) bool {
+		return find(`(?i)(job|work|queue|sidekiq|resque|\.sh\b|\.rb\b)`, w.Name+" "+w.Command) != ""
+	})
+	if railsWorkers[adapter] == "" || hasWorker || p.output != "" || find(`\b(puma|rails s(?:erver)?)\b`, start) == "" || find(`((?:^|[^&])&(?:[^&]|$))`, start) != "" {
 		return
 	}
 	embedded, variable := "", ""

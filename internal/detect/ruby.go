@@ -154,6 +154,10 @@ func (p *project) checkRailsSetup(gemfile string) {
 	if find(`^[^#\n]*\b(delivery_method) *= *:sendmail[ \t]*(?:#.*)?$`, p.read("config/environments/production.rb")) != "" && !p.sendsMail() {
 		p.warn("config/environments/production.rb delivers email with sendmail, which the image lacks, so no email is sent. Set delivery_method to :smtp, and read smtp_settings from variables")
 	}
+	if find(`^[ \t]*config\.(public_file_server\.enabled) *= *false\b`, p.read("config/environments/production.rb")) != "" && p.hasDir("app/assets") &&
+		find(`^[^#\n]*(asset_host)`, p.read("config/environments/production.rb")) == "" {
+		p.warn("config/environments/production.rb turns off public_file_server, so nothing serves the assets. Set config.public_file_server.enabled to true")
+	}
 	const server = `^\s*gem\s+["'](puma|thin|unicorn|falcon|webrick|passenger|iodine)["']`
 	if gem := find(server, gemfile); gem != "" && find(server, productionGems(gemfile)) == "" && p.needsStart() {
 		p.warn(developmentGemWarning, gem)

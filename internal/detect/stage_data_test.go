@@ -178,7 +178,7 @@ func TestIgnoredSettingsOfViperAreReported(t *testing.T) {
 }
 
 func TestScheduledTasksThatDoNotRunAreReported(t *testing.T) {
-	const image, cron = "FROM php:8-apache\nCOPY . .\n", "mentions a cron job for bin/poll.js"
+	const image, cron = "FROM php:8-apache\nCOPY . .\n", "cron jobs that do not run: bin/poll.js"
 	schedule := files("routes/console.php", "Schedule::command('remind')->daily();")
 	readme := func(text string) string { return expressWith(listens) + files("README.md", text, "bin/poll.js", "") }
 	checkImages(t, map[string]imageCase{
@@ -188,6 +188,7 @@ func TestScheduledTasksThatDoNotRunAreReported(t *testing.T) {
 	})
 	checkCases(t, map[string]productionCase{
 		"crontab":       {readme("*/5 * * * * node /srv/shop/bin/poll.js"), []string{cron}},
+		"two scripts":   {readme("*/5 * * * * node bin/poll.js\n0    1 * * * node bin/prune.js") + files("bin/prune.js", ""), []string{cron + ", bin/prune.js."}},
 		"another file":  {readme("A cron job can run backup.js."), []string{"!cron job"}},
 		"not needed":    {readme("No cron job is needed: the server calls bin/poll.js itself."), []string{"!cron job"}},
 		"CI":            {readme("A GitHub Actions cron job runs bin/poll.js."), []string{"!cron job"}},

@@ -157,7 +157,7 @@ func (c *converter) warnOfExampleValues() {
 			} else if strings.HasPrefix(value, "http://0.0.0.0") && !listenName.MatchString(name) && !strings.HasSuffix(name, "URLS") { // ASP.NET listens on its URLS
 				local = append(local, name)
 			}
-			published := isSecretName(name) && value != "" && samples[name] == value
+			published := isSecretName(name) && value != "" && value != "null" && samples[name] == value // to Laravel, null is unset
 			if !exempt[value] && (published || (replaceMe.MatchString(value) || (isSecretName(name) || strings.HasSuffix(name, "_PIN")) && exampleSecret.MatchString(value)) && !strings.Contains(value, "/")) &&
 				!slices.ContainsFunc(c.services, func(db *service) bool { return db.hasPassword(name, value) }) {
 				weak = append(weak, name)
