@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"math"
@@ -17,6 +18,7 @@ type DatabaseGroupCreate struct {
 	Node       string `cbor:"node"`
 	Generation uint64 `cbor:"generation,omitempty"`
 	Secret     Sealed `cbor:"secret"`
+	Deployment string `cbor:"deployment,omitempty"` // the workload that is starting on Node; see checkCurrent
 }
 
 // DatabaseAdopt records the data that the first member has found or created. Its timeline becomes the epoch.
@@ -200,7 +202,7 @@ func applyDatabaseGroupCreate(t *tx, cmd Command, b DatabaseGroupCreate) (any, e
 	case s.DatabaseGroup(b.Project, b.Service) != nil:
 		return nil, errs.New(errs.Exists, "service %q is already replicated", b.Service)
 	}
-	if err := b.Secret.check("secret", ""); err != nil {
+	if err := cmp.Or(b.Secret.check("secret", ""), b.checkCurrent(s)); err != nil {
 		return nil, err
 	}
 	sum := sha256.Sum256([]byte(cmd.ID))
@@ -210,6 +212,20 @@ func applyDatabaseGroupCreate(t *tx, cmd Command, b DatabaseGroupCreate) (any, e
 	g.Primary = g.Members[0].Name
 	t.putGroup(g)
 	return nil, nil
+}
+
+// checkCurrent rejects the command of a node that was partitioned while the data moved. Its empty or outdated volume would become the primary's.
+func (b DatabaseGroupCreate) checkCurrent(s *State) error {
+	switch d := s.Deployment(b.Deployment); {
+	case b.Deployment == "":
+		return nil
+	case d == nil || d.Status != StatusRunning && !d.Live():
+		return errs.New(errs.StaleReport, "deployment %s is no longer running or live", clip(b.Deployment))
+	case b.Generation != s.Project(b.Project).VolumeGeneration(b.Volume, b.Node):
+		return errs.New(errs.Conflict, "volume %q on node %s has been replaced", b.Volume, b.Node).WithHint("deploy again")
+	default:
+		return s.CheckVolumePlacement(d, b.Node)
+	}
 }
 
 // newMember returns a member whose name is also valid for a replication slot.

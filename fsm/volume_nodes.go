@@ -16,7 +16,7 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 	if len(d.Spec.Container.Volumes) == 0 || d.Artifact != nil && !d.IsImage() {
 		return nil
 	}
-	if nodes = slices.DeleteFunc(s.lastNodes(d), func(n string) bool { return !s.staying(n) }); len(nodes) == 0 {
+	if nodes = slices.DeleteFunc(s.lastNodes(d), func(n string) bool { return !s.staying(n) || s.givenUp(d, n) }); len(nodes) == 0 {
 		nodes = s.RecordedNodes(d)
 	}
 	if len(nodes) > 0 || !s.Has(feature.Trash) {
@@ -29,6 +29,14 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 		return nodes
 	}
 	return s.cleaningNodes(d)
+}
+
+// givenUp reports whether a node is lost or drained, and d's volumes there have gone to the trash. d need not wait for it.
+func (s *State) givenUp(d *Deployment, node string) bool {
+	p, n := s.Project(d.Project), s.Node(node)
+	return p != nil && (n.State == NodeLost || n.Drain != "") &&
+		!slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Node == node && d.mounts(r.Name) }) &&
+		slices.ContainsFunc(p.VolumeGenerations, func(g VolumeGeneration) bool { return g.Node == node && g.Trashed && d.mounts(g.Name) })
 }
 
 // startingNodes returns the nodes on which another workload is about to create d's volumes, if none of them is recorded. After

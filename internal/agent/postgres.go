@@ -262,7 +262,7 @@ func (a *Agent) claimDatabase(ctx context.Context, d *fsm.Deployment) error {
 	}
 	volume := d.Spec.Container.Volumes[0].Name
 	create := fsm.DatabaseGroupCreate{Project: d.Project, Service: d.Service, Volume: volume, Node: a.cfg.Node,
-		Generation: s.Project(d.Project).VolumeGeneration(volume, a.cfg.Node), Secret: sealed}
+		Generation: s.Project(d.Project).VolumeGeneration(volume, a.cfg.Node), Secret: sealed, Deployment: d.ID}
 	return a.changeGroup(ctx, create, func(s *fsm.State) bool { return s.GroupOf(d) != nil || a.mustNotStart(d) })
 }
 

@@ -337,3 +337,35 @@ func TestRemovingADatabaseWhoseVolumeIsMissingKeepsItsBackup(t *testing.T) {
 		t.Error("the only copy can expire")
 	}
 }
+
+func TestAPartitionedNodeCannotReplicateAnOutdatedVolume(t *testing.T) {
+	s := shop{fsmtest.NewReplicated(t, 3).Log, t}
+	s.deploy()
+	former := s.add(attach.Options{Replicated: true})
+	create := fsm.DatabaseGroupCreate{Project: "shop", Service: "db", Volume: "db-data", Node: "n1", Secret: fsm.Sealed{Key: "k1", Box: []byte("password")}, Deployment: former.ID}
+	s.remove("")
+	db := s.add(attach.Options{Replicated: true})
+	s.requireRefused(create, errs.StaleReport, "no longer running")
+	create.Deployment = db.ID
+	s.requireRefused(create, errs.Conflict, "has been replaced")
+	create.Node = "n2"
+	s.requireRefused(create, errs.Conflict, "is on node n1")
+	create.Node, create.Generation = "n1", s.State().Project("shop").VolumeGeneration("db-data", "n1")
+	s.Must(t, create)
+}
+
+func TestADatabaseIsAddedAgainWithoutItsLostNode(t *testing.T) {
+	s := shop{fsmtest.NewReplicated(t, 3).Log, t}
+	s.deploy()
+	db := s.add(attach.Options{})
+	s.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost})
+	if nodes := s.State().VolumeNodes(db); !slices.Equal(nodes, []string{"n1"}) {
+		t.Fatalf("the data is on %v", nodes)
+	}
+	s.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady})
+	s.remove("")
+	s.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost})
+	if nodes := s.State().VolumeNodes(db); len(nodes) > 0 {
+		t.Errorf("a new database would wait for %v, which has its former data only in the trash", nodes)
+	}
+}
