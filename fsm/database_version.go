@@ -112,11 +112,11 @@ func (s *State) postgresDataOf(w *Deployment) (out []postgresData) {
 }
 
 // MajorVersionChange describes how w would open the data of a live PostgreSQL service with another major version, or returns "".
-// An image that upgrades the data by itself, and a one-shot service that may do so, are exempt.
+// An image that upgrades the data by itself, and a one-shot service that may do so, are exempt. A supervisor skips the entrypoint that would.
 func (s *State) MajorVersionChange(w *Deployment) string {
 	next := w.postgresMajor()
 	for _, data := range s.postgresDataOf(w) {
-		if next != "" && data.major != "" && data.major != next && !(upgradesData(w.Source.Image) && data.major < next) {
+		if next != "" && data.major != "" && data.major != next && !(upgradesData(w.Source.Image) && !w.Supervised() && data.major < next) {
 			return fmt.Sprintf("volume %q holds PostgreSQL %s data, which PostgreSQL %s cannot open", data.volume, data.major, next)
 		}
 	}

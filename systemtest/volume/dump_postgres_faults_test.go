@@ -255,6 +255,10 @@ func TestPostgresWarnsOfWhatADumpOrImportOmits(t *testing.T) {
 	s.imports(t, `CREATE SCHEMA sales; CREATE SCHEMA extensions; CREATE EXTENSION citext SCHEMA extensions;
 		CREATE TABLE sales.orders (); ALTER TABLE sales.orders ENABLE ROW LEVEL SECURITY;`, 1)
 	s.wantWarnings(t, `ALTER DATABASE "the shop" SET search_path = "$user", public, heroku_ext, extensions, sales`, "ALTER TABLE sales.orders FORCE ROW LEVEL SECURITY")
+	s.imports(t, "CREATE SCHEMA _timescaledb_catalog; CREATE TABLE _timescaledb_catalog.hypertable AS SELECT 1 AS id;", 1)
+	s.log.Reset()
+	s.dump(t)
+	s.wantWarnings(t, "cannot load a dump that has hypertables")
 }
 
 // With their indexes and sequences, these tables need more locks than one transaction can hold.

@@ -467,6 +467,10 @@ func TestMajorVersionInComposeFile(t *testing.T) {
 	b = s.createCommand(fsm.DefaultSpec())
 	s.requireFailed(s.try(b, b.ID, service("web"), postgresService("postgres:16")), "PostgreSQL 16 cannot open")
 	s.deploy(service("web"), postgresService("postgres:17"))
+	supervised := postgresService("pgautoupgrade:18")
+	supervised.Spec.Container.Postgres, supervised.Spec.Health.Type = fsm.PostgresArchived, ""
+	b = s.createCommand(fsm.DefaultSpec())
+	s.requireFailed(s.try(b, b.ID, service("web"), supervised), "PostgreSQL 18 cannot open")
 	s.deploy(service("web"), postgresService("pgautoupgrade:18"))
 }
 

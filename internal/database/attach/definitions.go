@@ -135,12 +135,14 @@ func (d *Definition) postgres(password string) string {
 }
 
 // mariaDB lets the image's entrypoint initialize an empty volume. On existing data, which may come from a snapshot or the trash, a
-// file applies the passwords again.
+// file applies the passwords again. An interrupted initialization leaves root accounts for loopback without one.
 func (d *Definition) mariaDB(password string) string {
 	root := newPassword()
 	d.Env = map[string]string{"MARIADB_ROOT_PASSWORD": root, "MARIADB_USER": owner, "MARIADB_PASSWORD": password, "MARIADB_DATABASE": owner}
 	d.storeIn("/var/lib/mysql")
 	file := d.mountFile("init.sql", fmt.Sprintf(`ALTER USER IF EXISTS 'root'@'localhost' IDENTIFIED BY '%[3]s';
+ALTER USER IF EXISTS 'root'@'127.0.0.1' IDENTIFIED BY '%[3]s';
+ALTER USER IF EXISTS 'root'@'::1' IDENTIFIED BY '%[3]s';
 ALTER USER IF EXISTS 'root'@'%%' IDENTIFIED BY '%[3]s';
 CREATE DATABASE IF NOT EXISTS %[1]s;
 CREATE USER IF NOT EXISTS '%[1]s'@'%%' IDENTIFIED BY '%[2]s';
@@ -158,10 +160,10 @@ func (d *Definition) redis(password string) string {
 	d.storeIn("/data")
 	// Given only a configuration file, the entrypoints of Redis and Valkey each start their own server as an unprivileged user.
 	file := d.mountFile("redis.conf", "requirepass "+password+"\nappendonly yes\ndir /data\n")
-	// The server would ignore and overwrite the dump of imported data. A dump is also a valid append-only file, but with that name, the
-	// entrypoint of Redis 8 does not change the directory's owner.
-	d.Spec.Container.Command = []string{"sh", "-c", `cd /data && { [ ! -s dump.rdb ] || [ -e appendonlydir ] || [ -e appendonly.aof ] || ` +
-		`{ chown redis . dump.rdb 2>/dev/null; mv dump.rdb appendonly.aof; }; } && exec docker-entrypoint.sh ` + file}
+	// The server would ignore and overwrite the dump of imported data. A dump is also a valid append-only file. The entrypoint of Redis 8
+	// does not change the owner of a directory that has such a file, or any other that it does not expect.
+	d.Spec.Container.Command = []string{"sh", "-c", `cd /data && { find . ! -user redis -exec chown -h redis {} + 2>/dev/null; ` +
+		`[ ! -s dump.rdb ] || [ -e appendonlydir ] || [ -e appendonly.aof ] || mv dump.rdb appendonly.aof; } && exec docker-entrypoint.sh ` + file}
 	// redis-cli also exits with 0 while the server is loading its data. After CONFIG SET appendonly no, the next start would load an outdated file.
 	d.Spec.Health.Command = []string{"sh", "-c", `export REDISCLI_AUTH="$REDIS_PASSWORD"; [ "$(redis-cli -h 127.0.0.1 ping)" = PONG ] && { redis-cli -h 127.0.0.1 config set appendonly yes >/dev/null || true; }`}
 	return fmt.Sprintf("redis://default:%s@%s", password, d.address())

@@ -56,6 +56,7 @@ func ServerOf(ctx context.Context, w *fsm.Deployment, e Executor, log io.Writer,
 		for i, word := range s.Command {
 			s.Command[i] = fsm.ExpandPrivate(word, env)
 		}
+		s.Command = append(s.Command, strings.Fields(env["VALKEY_EXTRA_FLAGS"])...) // as the image's entrypoint does
 	}
 	return s, nil
 }

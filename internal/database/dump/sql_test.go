@@ -2,6 +2,7 @@ package dump
 
 import (
 	"bufio"
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -161,5 +162,15 @@ func TestTheRedisPasswordIsFoundInTheCommand(t *testing.T) {
 		if got := strings.Join(c.Env[1:], ","); got != want || strings.Contains(strings.Join(c.Args, " "), "s3 cret") {
 			t.Errorf("%q: got the variables %q, or the password as an argument", command, got)
 		}
+	}
+}
+
+func TestTheValkeyPasswordIsFoundInItsExtraFlags(t *testing.T) {
+	w := &fsm.Deployment{Source: fsm.Source{Image: &fsm.Image{Reference: "docker.io/valkey/valkey:8"}}, Spec: fsm.Spec{Env: map[string]fsm.Sealed{"VALKEY_EXTRA_FLAGS": {}}}}
+	s, err := ServerOf(t.Context(), w, nil, nil, func(context.Context, map[string]fsm.Sealed) (map[string]string, error) {
+		return map[string]string{"VALKEY_EXTRA_FLAGS": "--port 7000  --requirepass s3cret"}, nil
+	})
+	if got := strings.Join(s.Shell(api.ExecCommand{}).Env[1:], ","); err != nil || got != "KONTIKI_REDIS_PASSWORD=s3cret,KONTIKI_REDIS_PORT=7000" {
+		t.Errorf("got the variables %q: %v", got, err)
 	}
 }

@@ -43,6 +43,9 @@ step_dump() {
 	if has_cron "$live" 2>/dev/null; then
 		echo 'warning: kontiki db import cannot load a dump that has pg_cron. Save the rows of cron.job, drop the extension, and dump again' >&2
 	fi
+	if [ -n "$(echo 'SELECT 1 FROM _timescaledb_catalog.hypertable LIMIT 1' | sql "$live" 2>/dev/null)" ]; then
+		echo "warning: kontiki db import cannot load a dump that has hypertables. Keep this database until you have restored the dump with TimescaleDB's procedure" >&2
+	fi
 	exec pg_dump --no-password --format=custom
 }
 
