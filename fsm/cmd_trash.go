@@ -172,7 +172,7 @@ func applyVolumeKeep(t *tx, _ Command, b VolumeKeep) (any, error) {
 	if p == nil || d == nil || d.Project != p.Name || !s.staying(b.Node) || CheckVolumeName(b.Name) != nil || p.VolumeGeneration(b.Name, b.Node) != b.Generation {
 		return nil, errs.New(errs.StaleReport, "outdated report: node %q no longer has volume %q of project %q", clip(b.Node), clip(b.Name), clip(b.Project))
 	}
-	if p.volume(b.Name, b.Node) >= 0 {
+	if p.volume(b.Name, b.Node) >= 0 || s.IsStandbyVolume(p.Name, b.Name, b.Node) {
 		return nil, nil
 	}
 	// A retry may have started on another node before this report. Its data must remain the only current data.

@@ -152,7 +152,9 @@ func (t *tx) trashRecord(p *Project, r VolumeRecord, reason string) {
 
 // trashVolume moves a node's data of a volume to the trash. If the node needs the volume again, it uses a new Docker volume.
 func (t *tx) trashVolume(project, name, node, reason string) {
-	t.dissolveGroups(project, name)
+	if g := t.state().GroupOfVolume(project, name); g != nil && (g.MemberOn(node) != nil || t.state().Project(project).volume(name, node) >= 0) {
+		t.dropGroup(g)
+	}
 	p := t.state().Project(project)
 	r := VolumeRecord{Name: name, Node: node}
 	if i := p.volume(name, node); i >= 0 {

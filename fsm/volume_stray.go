@@ -23,6 +23,8 @@ type VolumeStray struct {
 	Untracked bool `cbor:"untracked,omitempty"`
 	// Creator is the ID of the deployment or operation that has created an untracked volume, or "". It says how new the volume is.
 	Creator string `cbor:"creator,omitempty"`
+	// ProjectIndex is the project's CreateIndex, or 0. It keeps a late report from giving the data to a later project of that name.
+	ProjectIndex uint64 `cbor:"project_index,omitempty"`
 }
 
 // staleUntracked begins the reason of a stale volume that a VolumeStray has reported as untracked.
@@ -51,7 +53,7 @@ func init() {
 // IsStray reports whether the state neither lists the volume nor expects to record it.
 func (s *State) IsStray(v VolumeStray) bool {
 	p := s.Project(v.Project)
-	if p == nil || !s.staying(v.Node) || CheckVolumeName(v.Name) != nil || v.Generation > 1<<32 ||
+	if p == nil || v.ProjectIndex != 0 && v.ProjectIndex != p.CreateIndex || !s.staying(v.Node) || CheckVolumeName(v.Name) != nil || v.Generation > 1<<32 ||
 		s.HasVolumeData(v.Project, v.Name, v.Node, v.Generation) {
 		return false
 	}

@@ -18,6 +18,11 @@ func TestAStrayVolumeIsRecordedUnlessOtherDataTakesPrecedence(t *testing.T) {
 
 	m := forTrash(t)
 	m.ok(ProjectCreate{Name: "blog"})
+	late := stray
+	late.ProjectIndex = m.state().Project("blog").CreateIndex
+	m.ok(ProjectDelete{Name: "blog"})
+	m.ok(ProjectCreate{Name: "blog"})
+	m.refuse(errs.StaleReport, late)
 	m.ok(stray)
 	m.wantVolumes("data@n2")
 	m.refuse(errs.StaleReport, stray)

@@ -102,7 +102,7 @@ func (n *Node) outsideTasks() []fence.Task {
 	scheduler := &jobs.Scheduler{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, EngineDown: n.engineDown, Logger: n.cfg.Logger}
 	previews := &preview.Manager{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, Credential: n.secrets.Credential,
 		Send: n.notify.SendGuarded, Logger: n.cfg.Logger}
-	tasks := []fence.Task{n.certs.Lead, n.backups.Lead, scheduler.Lead, previews.Lead, func(ctx context.Context, _ uint64) { n.s3.Lead(ctx) }}
+	tasks := []fence.Task{n.certs.Lead, n.backups.Lead, scheduler.Lead, previews.Lead, n.s3.Lead}
 	if n.mirror != nil {
 		tasks = append(tasks, n.mirror.Lead)
 	}

@@ -81,7 +81,9 @@ func (a *Agent) reportStrays(ctx context.Context, project string, choose func(*f
 	var strays []fsm.VolumeStray
 	err := a.cfg.Apps.Containers.RemoveVolumes(ctx, project, func(v engine.Volume) bool {
 		chosen, untracked := choose(s, v)
-		if stray := (fsm.VolumeStray{Project: project, Name: v.Name, Node: a.cfg.Node, Generation: v.Generation, Untracked: untracked, Creator: v.Creator()}); chosen && s.IsStray(stray) {
+		stray := fsm.VolumeStray{Project: project, ProjectIndex: s.Project(project).CreateIndex, Name: v.Name, Node: a.cfg.Node, Generation: v.Generation,
+			Untracked: untracked, Creator: v.Creator()}
+		if chosen && s.IsStray(stray) {
 			strays = append(strays, stray)
 		}
 		return true

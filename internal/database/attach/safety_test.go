@@ -369,3 +369,19 @@ func TestADatabaseIsAddedAgainWithoutItsLostNode(t *testing.T) {
 		t.Errorf("a new database would wait for %v, which has its former data only in the trash", nodes)
 	}
 }
+
+func TestALateReportOfAFailedDeploymentsVolumeKeepsTheGroup(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 4)
+	s := shop{r.Log, t}
+	failed := s.createCommand(fsm.DefaultSpec())
+	s.Must(t, failed, fsm.DeploymentCancel{ID: failed.ID})
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	r.Protect("n2", "n3")
+	group := r.Group()
+	for _, node := range []string{"n2", "n4"} {
+		s.Must(t, fsm.VolumeKeep{Project: "shop", Deployment: failed.ID, Name: "data", Node: node})
+		if trashed := s.State().TrashEntryOf("shop", "data", node, 0) != nil; r.Group() != group || trashed != (node == "n4") {
+			t.Fatalf("after the report of %s, its volume is in the trash (%t), and the group is %+v", node, trashed, r.Group())
+		}
+	}
+}

@@ -8,19 +8,24 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/propose"
 	"kontiki/internal/reconcile/placement"
 )
 
 // recoverLoop starts the automatic restores of missing volumes. It retries one that fails after maxRetry, and starts the
 // others meanwhile.
-func (u *Uploader) recoverLoop(ctx context.Context) {
+func (u *Uploader) recoverLoop(ctx context.Context, term uint64) {
+	inTerm := func(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
+		cmd.Term = term // below level 9, a deposed leader's restore would overwrite the volume that its successor has restored
+		return u.Propose(ctx, cmd)
+	}
 	tried := map[string]time.Time{}
 	for range u.passes(ctx) {
 		s := u.Replica.State()
 		scheduler := placement.New(s, nil)
 		for p := range s.Projects("") {
 			if b := nextRecovery(scheduler, p, tried, time.Now()); b != nil {
-				if err := u.commit(ctx, b); err != nil && ctx.Err() == nil {
+				if _, err := propose.Report(ctx, inTerm, u.Replica.Wait, u.Node, b); err != nil && ctx.Err() == nil {
 					u.Logger.Warn("failed to start restoring missing volumes", "project", p.Name, "error", err)
 				}
 			}

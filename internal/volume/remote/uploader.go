@@ -84,11 +84,11 @@ func (w *progress) observe(s *fsm.State, p *fsm.Project) {
 }
 
 // Lead works until ctx ends.
-func (u *Uploader) Lead(ctx context.Context) {
+func (u *Uploader) Lead(ctx context.Context, term uint64) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { u.expireLoop(ctx) })
-	wg.Go(func() { u.recoverLoop(ctx) })
+	wg.Go(func() { u.recoverLoop(ctx, term) })
 	slots, projects := make(chan struct{}, maxProjects), map[string]*progress{}
 	for range u.passes(ctx) {
 		if u.copied(u.Replica.State()) {

@@ -65,7 +65,7 @@ func (l Leftovers) SetAsideUntracked(ctx context.Context, project, operation str
 	}
 	var found []fsm.VolumeStray
 	err := l.RemoveVolumes(ctx, project, func(v engine.Volume) bool {
-		stray := fsm.VolumeStray{Project: project, Name: v.Name, Node: l.Node, Generation: v.Generation, Untracked: true, Creator: v.Creator()}
+		stray := fsm.VolumeStray{Project: project, ProjectIndex: p.CreateIndex, Name: v.Name, Node: l.Node, Generation: v.Generation, Untracked: true, Creator: v.Creator()}
 		if slices.Contains(p.Incoming(l.Node), v.Name) && v.Generation == p.VolumeGeneration(v.Name, l.Node) && v.Index >= p.CreateIndex &&
 			v.Deployment != engine.StageOwner+operation && s.Deployment(v.Deployment) == nil && s.IsStray(stray) {
 			found = append(found, stray)
