@@ -30,6 +30,8 @@ type DrainMove struct {
 	Unmanaged bool `json:"unmanaged,omitempty"`
 	// Role is set for a member of a replicated database. A primary first switches over. The member then is replaced on To, or stays if that is empty.
 	Role ReplicationRole `json:"role,omitempty"`
+	// NoPrimary is set while the member's database has no primary. The switchover or failover may need this node.
+	NoPrimary bool `json:"no_primary,omitempty"`
 	// StaysWith names a service that cannot leave the node and shares source files with this one. If volumes are the reason, Volumes is set.
 	StaysWith string `json:"stays_with,omitempty"`
 	// Folders lists the writable mounts from the source. What the replica wrote to them does not move with it.

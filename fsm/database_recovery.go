@@ -119,8 +119,13 @@ func applyDatabaseRecover(t *tx, _ Command, b DatabaseRecover) (any, error) {
 	if err = cmp.Or(err, s.checkRestoreBlocksLive(p)); err != nil {
 		return nil, err
 	}
-	if base, found := s.Base(from, db.Workload); !found || b.Target.Time < base.Time {
+	base, found := s.Base(from, db.Workload)
+	if !found || b.Target.Time < base.Time {
 		return nil, errs.New(errs.Conflict, "snapshot %d cannot be recovered to that time", from.Number).WithHint("see the recoverable range: kontiki db status %s", b.Project)
+	}
+	if was, now := from.WrittenBy[base.Volume].build().major, db.Workload.postgresMajor(); was != "" && now != "" && was != now {
+		return nil, errs.New(errs.Conflict, "the data of that time is from PostgreSQL %s, which PostgreSQL %s cannot open", was, now).
+			WithHint("choose another time, or first return to the database with PostgreSQL %s; a removed one is in kontiki volume trash list %s", was, b.Project)
 	}
 	for _, v := range s.VolumeSnapshots(p.Name) {
 		if v.Recovered != nil && v.Status == SnapshotPending {

@@ -120,3 +120,19 @@ func TestASwitchoverWaitsForAStandbyThatIsBrieflyBehind(t *testing.T) {
 		t.Errorf("got %d %s", w.Code, w.Body)
 	}
 }
+
+func TestADrainPlanSaysWhenADatabaseHasNoPrimary(t *testing.T) {
+	c, get := replicatedAPI(t, httpapi.Operations{})
+	c.Must(t, fsm.TokenCreate{Token: fsm.Token{ID: fsm.NewID(), Name: "all", Hash: hashOf("kt_all"), Role: fsm.TokenLimited, Grants: []fsm.Grant{{Role: fsm.Viewer}}}})
+	want := func(noPrimary bool) {
+		t.Helper()
+		if got := get("all", "/api/cluster/peers/n3/drain"); !strings.Contains(got, `"role":"standby"`) || strings.Contains(got, `"no_primary":true`) != noPrimary {
+			t.Errorf("in phase %s, the plan is %s", c.Group().Phase, got)
+		}
+	}
+	want(false)
+	c.Fence()
+	want(true)
+	c.Promote("n2")
+	want(false)
+}

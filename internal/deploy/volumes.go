@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -70,9 +71,18 @@ func volumesOf(uses []fsm.VolumeUse, service string, fallback fsm.VolumeUserKind
 	return c, kind
 }
 
-// deletedVolumes warns about the volumes that a rollback would create again.
-func deletedVolumes(s *fsm.State, next *fsm.Deployment) (changes []api.PlanChange) {
-	_, deleted := s.EarlierVolumes(next)
+// earlierVolumes warns about the volumes that a rollback would create again, and the former databases that it would bring back.
+func earlierVolumes(s *fsm.State, next *fsm.Deployment) (changes []api.PlanChange) {
+	all, deleted := s.EarlierVolumes(next)
+	for _, w := range s.Workloads(s.Deployment(cmp.Or(next.RollbackOf, next.Reverts))) {
+		for _, v := range w.Spec.Container.Volumes {
+			if w.RunsDatabase() && slices.Contains(all, v.Name) && !slices.Contains(deleted, v.Name) {
+				changes = append(changes, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVolume, Name: v.Name, Warning: true,
+					Message: fmt.Sprintf("start %s on volume %s, which the live deployment does not use. Services that connect to it again lack all later writes, and write to this former database",
+						w.DisplayName(), v.Name)})
+			}
+		}
+	}
 	for _, name := range deleted {
 		changes = append(changes, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVolume, Name: name, Warning: true,
 			Message: "volume " + name + " has been deleted, and starts empty; to restore it first, see kontiki volume trash list " + next.Project})

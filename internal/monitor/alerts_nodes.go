@@ -63,7 +63,7 @@ func (o View) nodeAlerts(p *api.Peer, rules fsm.AlertRules) []api.Alert {
 	case fsm.NodeAway:
 		add(api.SeverityWarning, "node_away", "check that the node is running and reachable from the other nodes", "is away: %s", p.Reason)
 	case fsm.NodeLeaving:
-		add(api.SeverityInfo, "node_leaving", "if this takes long, check that no job is running on it, that the other nodes have free disk space and, for a replicated database, that one can replace its member",
+		add(api.SeverityInfo, "node_leaving", "if this takes long, check that no job is running on it, that the other nodes have free disk space and, for a replicated database, that one can replace its member; to keep a single node, turn replication off",
 			"is leaving the cluster, and will be removed once other nodes have taken over its deployments and copied its data")
 	}
 	switch p.Drain {

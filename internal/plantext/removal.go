@@ -27,6 +27,9 @@ func NodeRemoval(has api.PeerRemoval, plan api.DrainPlan) []Line {
 		b.add(Warning, "node %s has not reported recently, so its containers cannot be checked for data outside volumes, which would be lost", plan.Node)
 	}
 	for _, m := range plan.Moves {
+		if m.Role != "" && len(m.To) == 0 && len(m.Stay) < 2 {
+			b.add(Warning, "a reachable node stays until two other nodes have the replicated database of project %s. To keep one node, first turn replication off", m.Project)
+		}
 		if m.Unmanaged && m.StaysWith == "" {
 			b.add(Warning, "project %s restarts on another node, which must have the data of its host path or driver volume", m.Project)
 		}

@@ -22,7 +22,7 @@ decrypt the backups and gain full access to the cluster.
 Keep two copies of the file outside the cluster. Backups cannot be decrypted without it, and a key that is stored only on the nodes is lost
 with them.`,
 		Example: `  kontiki backup key backup.key
-  kontiki settings set backup_every=24h backup_at=02:30 backup_to=/mnt/backups/kontiki backup_recipients=age1…
+  kontiki settings set backup_every=24h backup_at=02:30 backup_volumes=true backup_to=/mnt/backups/kontiki backup_recipients=age1…
   kontiki backup now`,
 		RunE: func(_ *cobra.Command, args []string) error { return runBackupKey(a, args[0]) },
 	}
@@ -45,7 +45,7 @@ func runBackupKey(a *cli.App, file string) error {
 	if a.JSON {
 		return a.PrintJSON(map[string]string{"public": public, "file": file})
 	}
-	a.Say("the private key is in %s. Keep two copies outside the cluster: backups cannot be decrypted without it\n  next: kontiki settings set backup_recipients=%s backup_every=24h backup_to=…", file, public)
+	a.Say("the private key is in %s. Keep two copies outside the cluster: backups cannot be decrypted without it\n  next: kontiki settings set backup_recipients=%s backup_every=24h backup_volumes=true backup_to=…", file, public)
 	_, err = io.WriteString(a.Out, public+"\n")
 	return err
 }

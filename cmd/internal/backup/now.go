@@ -70,7 +70,9 @@ func (n *backupNowCmd) run(ctx context.Context, c *client.Client, _ []string) er
 	}
 	if !n.detach {
 		n.app.Say("saved %s in %s (written by node %s)", cli.Size(b.Size), backupLocation(b), b.Node)
-		warnIncomplete(n.app, b.Name, b.Lacks)
+		if warnIncomplete(n.app, b.Name, b.Lacks); b.Missing == 0 && b.Lacks != "" {
+			n.app.Say("  to include volume data: kontiki settings set backup_volumes=true")
+		}
 	}
 	return nil
 }

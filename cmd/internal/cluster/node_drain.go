@@ -133,7 +133,9 @@ func renderDrain(plan api.DrainPlan, volumes ...volume.ProjectMove) string {
 		if len(m.Stay) > 0 {
 			stay = "; it also runs on " + strings.Join(m.Stay, ", ")
 		}
-		if m.Role == api.RolePrimary {
+		if m.NoPrimary {
+			fmt.Fprintf(&b, "  ! %s has no primary, and the drain waits until it has one\n", what)
+		} else if m.Role == api.RolePrimary {
 			fmt.Fprintf(&b, "  ~ %s switches over to a standby\n", what)
 		}
 		switch {
@@ -214,7 +216,9 @@ func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPl
 
 // onlyVolumes reports whether replicas remain and all of them are pinned by volumes, so that waiting is pointless.
 func onlyVolumes(moves []api.DrainMove) bool {
-	return len(moves) > 0 && !slices.ContainsFunc(moves, func(m api.DrainMove) bool { return !m.Volumes && (m.Role != api.RoleStandby || len(m.To) > 0) })
+	return len(moves) > 0 && !slices.ContainsFunc(moves, func(m api.DrainMove) bool {
+		return !m.Volumes && (m.Role != api.RoleStandby || len(m.To) > 0 || m.NoPrimary)
+	})
 }
 
 // remaining lists the first few projects or services in moves.

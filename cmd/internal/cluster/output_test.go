@@ -30,3 +30,12 @@ func TestDrainPlanSaysHowToStopARunningJob(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestADrainWaitsWhileADatabaseHasNoPrimary(t *testing.T) {
+	for _, noPrimary := range []bool{false, true} {
+		moves := []api.DrainMove{{Project: "shop", Role: api.RoleStandby, NoPrimary: noPrimary}}
+		if got := renderDrain(api.DrainPlan{Moves: moves}); onlyVolumes(moves) == noPrimary || strings.Contains(got, "has no primary") != noPrimary {
+			t.Errorf("the drain ends (%t) with the plan %s", onlyVolumes(moves), got)
+		}
+	}
+}

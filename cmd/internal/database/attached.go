@@ -36,7 +36,7 @@ Deployments, restarts and rollbacks leave the database running. A preview gets i
 				return err
 			}
 			err = follow(ctx, a, c, created, detach, "Added the database "+created.Service+"."+nextStep(args[0], created.Service, in.Replicated))
-			if cli.ExitCode(err) == cli.ExitDeployment && !in.ReuseVolume {
+			if cli.ExitCode(err) == cli.ExitDeployment && !in.ReuseVolume && errs.CodeOf(err) != errs.ImageMissing {
 				a.Notice("Adding a database runs no migration. If the application requires its tables, run kontiki stop %s, repeat this command with --reuse-volume, and deploy.", args[0])
 			}
 			return err

@@ -60,7 +60,7 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 		m := move(state, d, id)
 		m.To, m.Databases = to[d.ID], known[id].DatabaseFiles[d.ID]
 		if g := state.GroupOf(d); g != nil {
-			m.Volumes, m.Role, m.To = false, api.RoleStandby, nil
+			m.Volumes, m.Role, m.To, m.NoPrimary = false, api.RoleStandby, nil, d.Live() && g.Routed() == nil
 			if d.Live() && g.PrimaryNode() == id {
 				m.Role = api.RolePrimary
 			}

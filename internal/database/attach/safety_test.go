@@ -379,9 +379,38 @@ func TestALateReportOfAFailedDeploymentsVolumeKeepsTheGroup(t *testing.T) {
 	r.Protect("n2", "n3")
 	group := r.Group()
 	for _, node := range []string{"n2", "n4"} {
-		s.Must(t, fsm.VolumeKeep{Project: "shop", Deployment: failed.ID, Name: "data", Node: node})
-		if trashed := s.State().TrashEntryOf("shop", "data", node, 0) != nil; r.Group() != group || trashed != (node == "n4") {
+		generation := s.State().Project("shop").VolumeGeneration("data", node)
+		s.Must(t, fsm.VolumeKeep{Project: "shop", Deployment: failed.ID, Name: "data", Node: node, Generation: generation})
+		if trashed := s.State().TrashEntryOf("shop", "data", node, generation) != nil; r.Group() != group || trashed != (node == "n4") {
 			t.Fatalf("after the report of %s, its volume is in the trash (%t), and the group is %+v", node, trashed, r.Group())
 		}
 	}
+}
+
+func TestARollbackWarnsOfTheFormerDatabase(t *testing.T) {
+	s := newShop(t)
+	both := s.deploy(service("web"), postgresService("postgres:17"))
+	s.add(attach.Options{})
+	for _, want := range []bool{false, true} {
+		if want {
+			s.deploy(service("web"))
+		}
+		next, err := s.State().Redeployment(s.State().Project("shop"), fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", Target: both.ID})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(deploy.Warnings(deploy.Changes(s.State(), next)), "\n"); strings.Contains(got, "write to this former database") != want {
+			t.Errorf("the warnings are %q", got)
+		}
+	}
+}
+
+func TestARecoveryFromAnotherMajorVersionIsRefused(t *testing.T) {
+	s := newShop(t)
+	s.deploy()
+	s.add(attach.Options{Image: "postgres:15-bookworm"})
+	base := s.AddBases(t, "shop", "", fsm.DatabaseBase{Service: "db", Volume: "db-data", Archive: "a", Timeline: 1, Time: 1})
+	s.remove("")
+	s.add(attach.Options{})
+	s.requireRefused(fsm.DatabaseRecover{Project: "shop", Volume: "db-data", Target: fsm.PointInTime{Service: "db", Base: base.Number, Time: 2}}, errs.Conflict, "from PostgreSQL 15")
 }

@@ -47,11 +47,28 @@ func (r *Storage) ImportSnapshots(ctx context.Context, in api.ImportSnapshots, c
 		s := r.State()
 		if p := s.Project(b.Project); p != nil {
 			imported := api.ImportedProjectOf(s, p)
-			imported.Warnings = append(imported.Warnings, unusedSnapshots(s, p, b)...)
+			imported.Warnings = slices.Concat(imported.Warnings, unusedSnapshots(s, p, b), r.deletedSince(ctx, p, b))
 			out.Projects = append(out.Projects, imported)
 		}
 	}
 	return out, nil
+}
+
+// deletedSince warns if the cluster that wrote an import's catalog has deleted p, which a backup has brought back.
+func (r *Storage) deletedSince(ctx context.Context, p *fsm.Project, b fsm.SnapshotsImport) []string {
+	if path.Base(b.Catalog) != projectDir(p) {
+		return nil
+	}
+	dir, err := r.open(ctx, b.Catalog)
+	if err != nil {
+		return nil
+	}
+	marker, _ := deletion(ctx, dir) // the import has succeeded, and must not fail for a warning
+	if marker == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("project %s was deleted at %s, after the backup, and is restored with its domains and jobs. If another project has replaced it, run kontiki stop %[1]s",
+		p.Name, marker.Modified.UTC().Format(time.RFC3339))}
 }
 
 // CheckLevel returns an error if the snapshots have fields that the cluster would drop permanently, because its upgrade is not finished.

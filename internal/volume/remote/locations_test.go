@@ -114,3 +114,20 @@ func TestADeletedProjectThatWasDatedAheadDoesNotHideItsSuccessor(t *testing.T) {
 		t.Errorf("imported %+v: %v", imported, err)
 	}
 }
+
+func TestAnImportWarnsOfAProjectThatWasDeletedAfterTheBackup(t *testing.T) {
+	c := newCluster(t)
+	c.snapshot("db", "pack")
+	must(t, c.sync("db"))
+	backup := c.Applied()
+	for _, deleted := range []bool{false, true} {
+		if deleted {
+			c.Must(t, fsm.ProjectDelete{Name: "db"})
+			must(t, c.uploader.expire(t.Context(), time.Now()))
+		}
+		imported, err := c.restored(backup).importSnapshots("")
+		if err != nil || len(imported.Projects) != 1 || strings.Contains(strings.Join(imported.Projects[0].Warnings, ""), "was deleted at") != deleted {
+			t.Errorf("deleted %t: imported %+v: %v", deleted, imported, err)
+		}
+	}
+}
