@@ -118,7 +118,8 @@ func (t *tx) resolveAlert(a Alert) {
 // inherits neither.
 func (t *tx) endAlerts(project string) {
 	for _, x := range collect(t.state().Silences()) {
-		if t.state().ProjectOfAlert(x.Kind, x.Object) == project {
+		named := x.Object == project && t.state().Node(project) == nil || strings.HasPrefix(x.Object, project+"/") // it may not have fired yet
+		if named || t.state().ProjectOfAlert(x.Kind, x.Object) == project {
 			erase(t, tableSilences, x)
 		}
 	}

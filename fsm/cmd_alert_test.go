@@ -111,16 +111,18 @@ func TestAuditRecordsTheSilencedAlert(t *testing.T) {
 }
 
 func TestAlertsAndSilencesEndWithTheirProject(t *testing.T) {
-	for level, want := range map[Level]string{Level8: "alert:shop", Level9: "alert:shop alert_over:shop alert:shop"} {
+	for level, want := range map[Level]string{Level8: "alert:shop", Level9: "alert:shop alert_over:shop alert:shop alert:shop/data"} {
 		m := atLevel(t, level)
 		m.ok(chat("ops", "", EventsAlerts))
 		m.ok(ProjectCreate{Name: "shop"})
 		m.ok(AlertsNote{Alerts: []AlertNote{alert(1, SeverityCritical, "project_unhealthy", "shop")}})
 		m.ok(AlertSilence{Alert: "project_unhealthy", Object: "shop", Until: 1_100_000_000, Reason: "shutting down"})
-		m.ok(AlertSilence{Alert: "disk_low", Object: "shop", Until: 1_100_000_000, Reason: "a node with the project's name"})
+		m.ok(AlertSilence{Alert: "volume_missing", Object: "shop/data", Until: 1_100_000_000, Reason: "in advance"})
+		m.ok(AlertSilence{Alert: "disk_low", Object: "n1", Until: 1_100_000_000, Reason: "a new disk comes"})
 		m.ok(ProjectDelete{Name: "shop"})
 		m.ok(ProjectCreate{Name: "shop"})
-		m.ok(AlertsNote{Alerts: []AlertNote{alert(2, SeverityCritical, "project_unhealthy", "shop"), alert(3, SeverityWarning, "disk_low", "shop")}})
+		m.ok(AlertsNote{Alerts: []AlertNote{alert(2, SeverityCritical, "project_unhealthy", "shop"), alert(3, SeverityWarning, "disk_low", "n1"),
+			alert(4, SeverityCritical, "volume_missing", "shop/data")}})
 		if got := m.told("ops"); got != want {
 			t.Errorf("level %d sent %q, want %q", level, got, want)
 		}

@@ -135,4 +135,9 @@ func TestADrainPlanSaysWhenADatabaseHasNoPrimary(t *testing.T) {
 	want(true)
 	c.Promote("n2")
 	want(false)
+	c.Must(t, fsm.ProjectStop{Project: "shop"})
+	c.Repair()
+	if got := get("all", "/api/cluster/peers/n2/drain"); !strings.Contains(got, `"stay":["n1","n3"]`) {
+		t.Errorf("for a stopped database, the plan is %s", got)
+	}
 }

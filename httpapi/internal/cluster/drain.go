@@ -61,6 +61,11 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 		m.To, m.Databases = to[d.ID], known[id].DatabaseFiles[d.ID]
 		if g := state.GroupOf(d); g != nil {
 			m.Volumes, m.Role, m.To, m.NoPrimary = false, api.RoleStandby, nil, d.Live() && g.Routed() == nil
+			for _, member := range state.Copies(g) { // a stopped database has no instances
+				if !d.Live() && member.Node != id && !slices.Contains(m.Stay, member.Node) && state.Node(member.Node).TakesWork() {
+					m.Stay = append(m.Stay, member.Node)
+				}
+			}
 			if d.Live() && g.PrimaryNode() == id {
 				m.Role = api.RolePrimary
 			}

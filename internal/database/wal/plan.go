@@ -14,15 +14,17 @@ import (
 type Base struct {
 	Snapshot uint64
 	fsm.DatabaseBase
-	uptime    fsm.Millis // the cluster's, when the snapshot was finished
-	scheduled bool
+	uptime     fsm.Millis // the cluster's, when the snapshot was finished
+	shortLived bool       // it is from a schedule that may keep less than the window
 }
 
 // basesOf returns the bases of a project's snapshots that match, oldest first.
 func basesOf(s *fsm.State, project string, match func(*fsm.VolumeSnapshot) bool) (bases []Base) {
+	policy := s.SnapshotPolicy(s.Project(project))
+	short := policy.KeepWeekly < 3 && policy.KeepDaily < 9 && policy.KeepHourly < 7*24+2
 	for _, v := range s.VolumeSnapshots(project) {
 		for i := 0; i < len(v.Bases) && match(v); i++ {
-			bases = append(bases, Base{v.Number, v.Bases[i], v.Uptime, v.Trigger == fsm.SnapshotSchedule})
+			bases = append(bases, Base{v.Number, v.Bases[i], v.Uptime, short && v.Trigger == fsm.SnapshotSchedule})
 		}
 	}
 	slices.SortStableFunc(bases, func(a, b Base) int { return cmp.Compare(a.Time, b.Time) })
@@ -239,11 +241,11 @@ const window = fsm.Time(7 * 24 * 3_600_000)
 
 // needed returns a function that reports whether a file is needed by the bases within the window, or by the last one before it. The
 // window ends at a database's newest base, so no WAL expires while snapshots fail. It must have passed in the cluster's uptime too, so
-// that a wrong clock expires nothing. A schedule may keep less than the window. Its bases then take the place of a much older one from
-// another trigger, which may never expire.
+// that a wrong clock expires nothing. Short-lived bases take the place of a much older one from another trigger, which may
+// never expire.
 func needed(bases []Base) func(spool.File) bool {
 	from, newest, done := map[string]uint64{}, map[string]fsm.Time{}, map[string]bool{}
-	uptime, latestName, scheduled := map[string]fsm.Millis{}, map[string]string{}, map[string]bool{}
+	uptime, latestName, replaced := map[string]fsm.Millis{}, map[string]string{}, map[string]bool{}
 	for _, b := range slices.SortedFunc(slices.Values(bases), func(a, b Base) int { return cmp.Compare(b.Snapshot, a.Snapshot) }) {
 		b.Service = cmp.Or(latestName[b.Archive], "/"+b.Service) // a renamed service continues its archive
 		if latestName[b.Archive] = b.Service; done[b.Service] {
@@ -251,13 +253,13 @@ func needed(bases []Base) func(spool.File) bool {
 		}
 		newest[b.Service], uptime[b.Service] = max(newest[b.Service], b.Time), max(uptime[b.Service], b.uptime)
 		age := min(newest[b.Service]-b.Time, fsm.Time(uptime[b.Service]-b.uptime))
-		if age >= 2*window && !b.scheduled && scheduled[b.Service] {
+		if age >= 2*window && !b.shortLived && replaced[b.Service] {
 			continue
 		}
 		if position, found := from[b.Archive]; !found || b.Position < position {
 			from[b.Archive] = b.Position
 		}
-		done[b.Service], scheduled[b.Service] = age >= window, scheduled[b.Service] || b.scheduled
+		done[b.Service], replaced[b.Service] = age >= window, replaced[b.Service] || b.shortLived
 	}
 	return func(f spool.File) bool {
 		position, found := from[f.Archive]

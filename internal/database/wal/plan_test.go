@@ -109,7 +109,7 @@ func TestRetentionKeepsWhatTheBasesNeed(t *testing.T) {
 		return b
 	}
 	scheduled := func(b Base, days fsm.Time) Base {
-		b.scheduled = true
+		b.shortLived = true
 		return at(b, days)
 	}
 	ahead, formerName := base(first, 1, 4), base(first, 1, 1)

@@ -63,12 +63,10 @@ func (r *Storage) deletedSince(ctx context.Context, p *fsm.Project, b fsm.Snapsh
 	if err != nil {
 		return nil
 	}
-	marker, _ := deletion(ctx, dir) // the import has succeeded, and must not fail for a warning
-	if marker == nil {
+	if marker, _ := deletion(ctx, dir); marker == nil { // the import has succeeded, and must not fail for a warning
 		return nil
 	}
-	return []string{fmt.Sprintf("project %s was deleted at %s, after the backup, and is restored with its domains and jobs. If another project has replaced it, run kontiki stop %[1]s",
-		p.Name, marker.Modified.UTC().Format(time.RFC3339))}
+	return []string{fmt.Sprintf("project %s was deleted after the backup, and is restored with its domains and jobs. If another project has replaced it, run kontiki stop %[1]s", p.Name)}
 }
 
 // CheckLevel returns an error if the snapshots have fields that the cluster would drop permanently, because its upgrade is not finished.

@@ -126,7 +126,7 @@ func TestAnImportWarnsOfAProjectThatWasDeletedAfterTheBackup(t *testing.T) {
 			must(t, c.uploader.expire(t.Context(), time.Now()))
 		}
 		imported, err := c.restored(backup).importSnapshots("")
-		if err != nil || len(imported.Projects) != 1 || strings.Contains(strings.Join(imported.Projects[0].Warnings, ""), "was deleted at") != deleted {
+		if err != nil || len(imported.Projects) != 1 || strings.Contains(strings.Join(imported.Projects[0].Warnings, ""), "was deleted after") != deleted {
 			t.Errorf("deleted %t: imported %+v: %v", deleted, imported, err)
 		}
 	}
