@@ -184,6 +184,9 @@ func (s *State) Database(p *Project, service string, engines ...DatabaseEngine) 
 			return Database{}, err.WithHint("deploy the service that uses the restored volume %s; see kontiki volume list %s", r.Name, p.Name)
 		}
 	}
+	if others := s.Databases(p); len(others) > 0 {
+		return Database{}, err.WithHint("for %s, use kontiki db dump and kontiki db import, or kontiki volume restore", others[0].Engine)
+	}
 	return Database{}, err.WithHint("add one: kontiki db add %s %s", p.Name, engine)
 }
 

@@ -173,3 +173,24 @@ func TestScalingDownWarnsOfDataOutsideVolumes(t *testing.T) {
 		}
 	}
 }
+
+func TestPlansOmitTheSettingsThatComposeIgnores(t *testing.T) {
+	g := newGroup(t, 1, nil)
+	g.must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	c, spec, web := g.client(t, adminSecret, 0), fsm.DefaultSpec(), fsmtest.Service("web", "1")
+	spec.Container.Volumes = []fsm.Volume{{Name: "uploads", Path: "/uploads"}}
+	web.Spec.Container.Volumes = spec.Container.Volumes
+	g.DeployImage(t, "shop", "n1", spec)
+	request := api.PlanRequest{Services: []string{"web"}, VolumeUses: web.VolumeUses()}
+	request.Complete, request.Spec.Release = true, []string{"migrate"}
+	if plan, err := c.PlanDeploy(t.Context(), "shop", request); err != nil || plan.Release != nil {
+		t.Errorf("the plan runs %v: %v", plan.Release, err)
+	}
+	g.DeployServices(t, "shop", "n1", spec, web)
+	if plan, err := c.PlanDeploy(t.Context(), "shop", request); err != nil || strings.Contains(fmt.Sprint(changeMessages(plan)), "unmount") {
+		t.Errorf("without the ignored volumes, the plan is %q: %v", changeMessages(plan), err)
+	}
+	if plan, err := c.RollbackPlan(t.Context(), "shop", ""); err != nil || !slices.Contains(changeMessages(plan.Plan), "mount volume uploads at /uploads") {
+		t.Errorf("the rollback's plan is %q: %v", changeMessages(plan.Plan), err)
+	}
+}

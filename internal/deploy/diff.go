@@ -38,6 +38,12 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 			after.Replicas = before.Replicas
 		}
 	}
+	if slices.ContainsFunc(s.Workloads(live), fromComposeFile) { // it has ignored the volumes of its project file
+		single := next.ServicesKnown() && !hasNamedServices(next)
+		before.Container.Volumes = slices.DeleteFunc(slices.Clone(before.Container.Volumes), func(v fsm.Volume) bool {
+			return single || !slices.Contains(after.Container.Volumes, v)
+		})
+	}
 	if !project.DefaultSnapshots { // there is no default schedule to turn off
 		before.Snapshots.Off = after.Snapshots.Off
 	}

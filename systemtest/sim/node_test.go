@@ -161,7 +161,7 @@ func (n *node) lead(c *cluster.Cluster, logger *slog.Logger) func(ctx context.Co
 			scheduler := &jobs.Scheduler{Node: n.id, State: f.State, Changed: f.Changed, Propose: decisions.Propose, Logger: logger,
 				EngineDown: func() []string { return enginesDown(loop) }}
 			wg.Go(func() { scheduler.Lead(ctx, term) })
-			wg.Go(func() { n.recovery.Lead(ctx) })
+			wg.Go(func() { n.recovery.Lead(ctx, term) })
 			databases := &groups.Leader{Node: n.id, Replica: f, Fetch: n.groupLink.Fetch, Propose: decisions.Propose, Logger: logger,
 				Hosts: func() map[string]placement.Host { return loop.Status().Hosts }}
 			wg.Go(func() { databases.Lead(ctx, term) })

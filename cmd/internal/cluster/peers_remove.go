@@ -104,7 +104,7 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 	}
 	next := "kontiki peers"
 	if len(has.Current) > 0 {
-		next = "its volumes do not fail over automatically; to start their services from snapshots, run: kontiki node failover " + id
+		next = "its volumes do not fail over automatically; to start their services from snapshots, run: kontiki node failover " + id + "\n  for volumes that no service uses, see: kontiki volume list"
 	}
 	p.app.Say("%s  next: %s", describeLeftovers(has), next)
 	return nil

@@ -153,7 +153,9 @@ func showSnapshots(a *cli.App, project string, all api.Snapshots) error {
 	var discarded []string
 	for _, s := range all.Items {
 		if s.Status == fsm.SnapshotComplete && len(s.Discarded) > 0 && s.Recovered == nil {
-			discarded = append(discarded, strconv.FormatUint(s.Number, 10))
+			if discarded = append(discarded, strconv.FormatUint(s.Number, 10)); len(s.Discarded) < len(s.Volumes) {
+				discarded[len(discarded)-1] += " (only " + strings.Join(s.Discarded, " and ") + ")"
+			}
 		}
 	}
 	if len(discarded) > 0 {

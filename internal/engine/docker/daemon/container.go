@@ -138,9 +138,10 @@ func (cli *Client) StartContainer(ctx context.Context, id string) error {
 const maxPortAttempts = 10
 
 // choseUsedPort reports whether the engine has given up its search for a free port, because other processes use the few that it
-// tried. The next start continues with the following ports.
+// tried. The next start continues with the following ports. The errors of older engines do not say who chose the port.
 func choseUsedPort(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "host port for 127.0.0.1::") && strings.HasSuffix(err.Error(), "address already in use")
+	return err != nil && strings.HasSuffix(err.Error(), "address already in use") &&
+		(strings.Contains(err.Error(), "host port for 127.0.0.1::") || strings.Contains(err.Error(), "listen tcp4 127.0.0.1:"))
 }
 
 // admit returns an error if the container needs a lease to start, and the node has no valid one.

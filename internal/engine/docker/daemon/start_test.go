@@ -12,13 +12,19 @@ import (
 
 func TestAStartIsRetriedOnlyIfTheEngineChoseAUsedPort(t *testing.T) {
 	for _, c := range []struct {
-		port             string
+		message          string
 		failures, starts int32
-	}{{"", 2, 3}, {"", 100, maxPortAttempts}, {"8080", 2, 1}} {
+	}{
+		{"failed to bind host port for 127.0.0.1::172.17.0.2:80/tcp", 2, 3},
+		{"failed to bind host port for 127.0.0.1::172.17.0.2:80/tcp", 100, maxPortAttempts},
+		{"failed to bind host port for 127.0.0.1:8080:172.17.0.2:80/tcp", 2, 1},
+		{"Error starting userland proxy: listen tcp4 127.0.0.1:32965: bind", 2, 3},
+		{"Error starting userland proxy: listen tcp4 0.0.0.0:8080: bind", 2, 1},
+	} {
 		var starts atomic.Int32
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasSuffix(r.URL.Path, "/start") && starts.Add(1) <= c.failures {
-				http.Error(w, "failed to bind host port for 127.0.0.1:"+c.port+":172.17.0.2:80/tcp: address already in use", http.StatusInternalServerError)
+				http.Error(w, c.message+": address already in use", http.StatusInternalServerError)
 			}
 		}))
 		defer server.Close()
