@@ -118,8 +118,9 @@ func (t *tx) resolveAlert(a Alert) {
 // inherits neither.
 func (t *tx) endAlerts(project string) {
 	for _, x := range collect(t.state().Silences()) {
-		named := x.Object == project && t.state().Node(project) == nil || strings.HasPrefix(x.Object, project+"/") // it may not have fired yet
-		if named || t.state().ProjectOfAlert(x.Kind, x.Object) == project {
+		// An alert that has not fired yet is recognized by its object, unless a node or channel has that name too.
+		named := x.Object == project && t.state().Node(project) == nil && x.Kind != AlertChannelFailing || strings.HasPrefix(x.Object, project+"/")
+		if named && t.state().OpenAlert(x.Kind, x.Object) == nil || t.state().ProjectOfAlert(x.Kind, x.Object) == project {
 			erase(t, tableSilences, x)
 		}
 	}

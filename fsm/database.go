@@ -185,7 +185,7 @@ func (s *State) Database(p *Project, service string, engines ...DatabaseEngine) 
 		}
 	}
 	if others := s.Databases(p); len(others) > 0 {
-		return Database{}, err.WithHint("for %s, use kontiki db dump and kontiki db import, or kontiki volume restore", others[0].Engine)
+		return Database{}, err.WithHint("this operation does not support %s; to copy or restore its data, use kontiki db dump or kontiki volume restore", others[0].Engine)
 	}
 	return Database{}, err.WithHint("add one: kontiki db add %s %s", p.Name, engine)
 }

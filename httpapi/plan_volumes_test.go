@@ -183,8 +183,8 @@ func TestPlansOmitTheSettingsThatComposeIgnores(t *testing.T) {
 	g.DeployImage(t, "shop", "n1", spec)
 	request := api.PlanRequest{Services: []string{"web"}, VolumeUses: web.VolumeUses()}
 	request.Complete, request.Spec.Release = true, []string{"migrate"}
-	if plan, err := c.PlanDeploy(t.Context(), "shop", request); err != nil || plan.Release != nil {
-		t.Errorf("the plan runs %v: %v", plan.Release, err)
+	if plan, err := c.PlanDeploy(t.Context(), "shop", request); err != nil || plan.Release != nil || strings.Contains(fmt.Sprint(changeMessages(plan)), "release") {
+		t.Errorf("the plan %q runs %v: %v", changeMessages(plan), plan.Release, err)
 	}
 	g.DeployServices(t, "shop", "n1", spec, web)
 	if plan, err := c.PlanDeploy(t.Context(), "shop", request); err != nil || strings.Contains(fmt.Sprint(changeMessages(plan)), "unmount") {

@@ -38,7 +38,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 			after.Replicas = before.Replicas
 		}
 	}
-	if slices.ContainsFunc(s.Workloads(live), fromComposeFile) { // it has ignored the volumes of its project file
+	if slices.ContainsFunc(s.Workloads(live), fromComposeFile) { // it has ignored the volumes of its project file; see also ForCompose
 		single := next.ServicesKnown() && !hasNamedServices(next)
 		before.Container.Volumes = slices.DeleteFunc(slices.Clone(before.Container.Volumes), func(v fsm.Volume) bool {
 			return single || !slices.Contains(after.Container.Volumes, v)

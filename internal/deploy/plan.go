@@ -169,3 +169,11 @@ func planOwnHostOnly(plan *api.Plan, state *fsm.State, project *fsm.Project, in 
 		}
 	}
 }
+
+// ForCompose removes the release command and the mounts of the project file from a plan, because a Compose application ignores them.
+func ForCompose(plan api.Plan) api.Plan {
+	plan.Release, plan.Changes = nil, slices.DeleteFunc(plan.Changes, func(c api.PlanChange) bool {
+		return !c.Warning && (c.Kind == api.ChangeVolume && c.Action != api.PlanRemove || c.Kind == api.ChangeSetting && c.Name == "release")
+	})
+	return plan
+}

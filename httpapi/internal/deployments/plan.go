@@ -53,8 +53,8 @@ func (s *Handlers) PlanDeploy(c *rest.Call, in api.PlanRequest) error {
 		keepEqualValues(c, draft.Next.Spec.Env, live.Spec.Env, in)
 	}
 	plan := draft.Plan(state, s.Hosts(c.Request.Context()))
-	if in.VolumeUses != nil { // a Compose application ignores the release command
-		plan.Release = nil
+	if in.VolumeUses != nil {
+		plan = deploy.ForCompose(plan)
 	}
 	if in.Preview {
 		plan.Changes = deploy.WithPreviewServices(plan.Changes, in.Services)

@@ -172,7 +172,8 @@ func seenUnused(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord) []fsm
 func missingUnused(p *fsm.Project, expected []fsm.VolumeRecord) (out []string) {
 	for _, r := range p.Volumes {
 		if r.Missing != "" && !slices.Contains(expected, r) && !p.Restoring(r) {
-			out = append(out, fmt.Sprintf("project %s on node %s: unused volume %s is missing (to restore it or give it up, see `kontiki volume list %[1]s`)", p.Name, r.Node, r.Name))
+			out = append(out, fmt.Sprintf("project %s on node %s: unused volume %s is missing (see `kontiki volume list`; if it is not needed, run `kontiki volume accept-empty %[1]s --volume %[3]s`)",
+				p.Name, r.Node, r.Name))
 		}
 	}
 	return out
