@@ -103,6 +103,10 @@ func (c *client) loseVolumeNode() {
 		return
 	}
 	w.faulty.Store(true)
+	if c.rng.IntN(2) == 0 { // its last reports arrive after the failover
+		n.delayReports(c.rng.Uint64())
+		time.Sleep(time.Duration(c.rng.IntN(8000)) * time.Millisecond)
+	}
 	if w.engines.shop.spec.Failover.Enabled() {
 		outages := []func(){n.powerOff, n.kill, n.pause, func() { w.isolate(n) }}
 		outages[c.rng.IntN(len(outages))]()
@@ -156,11 +160,14 @@ func crashLoopMemory(s *fsm.State) time.Duration {
 }
 
 // unfinished describes an operation that is in progress, or returns "".
-func unfinished(s *fsm.State) string {
-	for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning} {
+func unfinished(s *fsm.State) (what string) {
+	for _, status := range []fsm.Status{fsm.StatusRunning, fsm.StatusQueued} {
 		for d := range s.DeploymentsIn(status) {
-			return fmt.Sprintf("deployment #%d of %q is %s in %s, waits for %q, steps %+v", d.Number, d.Service, d.Status, d.Phase, d.WaitingFor, d.Steps)
+			what += fmt.Sprintf("\ndeployment #%d of %q is %s in %s, waits for %q, steps %+v", d.Number, d.Service, d.Status, d.Phase, d.WaitingFor, d.Steps)
 		}
+	}
+	if what != "" {
+		return what
 	}
 	for _, v := range s.VolumeSnapshots("") {
 		if v.Status == fsm.SnapshotPending {
@@ -185,7 +192,7 @@ func unfinished(s *fsm.State) string {
 func (w *world) operating() string {
 	s := w.latest()
 	if what := unfinished(s); what != "" {
-		return what
+		return what + w.engines.describeDatabase()
 	}
 	for j := range s.Jobs() {
 		if i := slices.IndexFunc(j.Runs, fsm.JobRun.Open); i >= 0 && (j.Runs[i].Status != fsm.JobPending || s.JobWaitsFor(j) == "") { // a start ends that wait

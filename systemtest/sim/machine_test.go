@@ -64,7 +64,7 @@ func (n *node) startEngine(ctx context.Context, mux *http.ServeMux, logger *slog
 		}
 		return f.Wait(ctx, index)
 	}
-	propose := proposer{c, n.seam, "report"}.Propose
+	propose := n.reporter().Propose
 	snapshotStore, err := snapshot.Open(filepath.Join(n.id, "snapshots"))
 	if err != nil {
 		n.w.fatalf("start %s: %v", n.id, err)

@@ -35,6 +35,7 @@ type node struct {
 	paused bool      // used only by the fault schedule
 	gone   time.Time // do not restart before this time
 
+	delays  delays
 	removed atomic.Bool // it has left the cluster, and stays off
 
 	up        atomic.Bool
@@ -87,7 +88,7 @@ func (n *node) start() {
 	if n.w.engines != nil {
 		apps = n.startEngine(ctx, mux, logger)
 	}
-	n.agent = agent.New(agent.Config{Node: n.id, Replica: n.fsm, Proposer: proposer{c, n.seam, "report"}, Blobs: blobs, Sites: n.disk, SiteServers: n.disk, Prober: n.disk, Logs: n.disk,
+	n.agent = agent.New(agent.Config{Node: n.id, Replica: n.fsm, Proposer: n.reporter(), Blobs: blobs, Sites: n.disk, SiteServers: n.disk, Prober: n.disk, Logs: n.disk,
 		Inspector: n.disk, Apps: apps, Logger: logger, Heartbeat: 5 * time.Second})
 	n.wg.Go(func() { _ = server.Serve(n.net.HTTP()) })    // ends with the network
 	n.wg.Go(func() { <-ctx.Done(); _ = server.Close() })  // cannot fail here

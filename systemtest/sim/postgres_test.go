@@ -171,7 +171,7 @@ func (p *postgres) describe() string {
 // attach allocates the address of a member's container, as the network manager does.
 func (e nodeEngine) attach(ctx context.Context, d *fsm.Deployment) error {
 	n := e.n
-	f, p := n.fsm, proposer{n.cluster, n.seam, "report"}
+	f, p := n.fsm, n.reporter()
 	if _, found := f.State().Network().Nodes[n.id].OneOffEndpoint(d.ID, ""); found {
 		return nil
 	}
@@ -254,4 +254,14 @@ func (nodeEngine) CheckDataDirectory(_ context.Context, _, _ *fsm.Deployment, _,
 
 func (nodeEngine) ReleasePostgres(context.Context, *fsm.Deployment, map[string]string) error {
 	return nil
+}
+
+// describeDatabase describes the replicated database on a new line, if there is one.
+func (e *engines) describeDatabase() string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.postgres == nil {
+		return ""
+	}
+	return "\nthe database: " + e.postgres.describe()
 }

@@ -220,6 +220,7 @@ var faults = []fault{
 	}},
 	{"pause", 2, func(w *world) bool { return w.pauseOne((*node).running) }},
 	{"pause leader", 3, func(w *world) bool { return w.pauseOne((*node).leads) }},
+	{"delay reports", 4, (*world).delayOne},
 	{"continue", 5, (*world).resumeOne},
 	{"lose a node", 2, (*world).loseOne},
 	{"drift", 6, (*world).driftOne},
