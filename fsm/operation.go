@@ -500,7 +500,7 @@ func (r Replicas) text() string {
 // recoveryDeadline is the minimum deadline of the health check of a workload that MayRecover.
 const recoveryDeadline Millis = 60 * 60 * 1000
 
-// MayRecover reports whether w starts or restarts a database with unchanged settings, or one whose health check is Kontiki's own. It may
+// MayRecover reports whether w starts, restarts or edits a database with an unchanged health check, or one whose health check is Kontiki's own. It may
 // have to replay its log first, as after a restore. Failing the deployment would interrupt that, and every further start would repeat it.
 func (s *State) MayRecover(w *Deployment) bool {
 	if !w.ManagesData() || !w.HasVolumes() {
@@ -510,7 +510,8 @@ func (s *State) MayRecover(w *Deployment) bool {
 	if w.Status != StatusRunning || owner == nil {
 		return false
 	}
-	return owner.Base != "" && live != nil && (live.Stopped || owner.Operation == OperationRestart) || w.Attached != "" && owner.ChangesDatabase()
+	edits := owner.Operation == OperationUpdate && !slices.ContainsFunc(owner.Updates, func(u ServiceUpdate) bool { return u.Health != nil || u.Port != nil })
+	return live != nil && (edits || owner.Base != "" && (live.Stopped || owner.Operation == OperationRestart)) || w.Attached != "" && owner.ChangesDatabase()
 }
 
 // PhaseDeadline returns the time limit of a step in d's current phase, or 0 if there is none.

@@ -198,6 +198,23 @@ func TestTraps(t *testing.T) {
 				t.Errorf("max_connections is %s", got)
 			}
 		}},
+		{"only the primary allows prepared transactions", func(c *cluster, epoch uint32, p, a, b *host) {
+			c.restartWith(a, "-c", "max_prepared_transactions=5")
+			c.settle()
+			switchover.run(c, epoch, p, a, b)
+			c.settle()
+			a.sql("begin; insert into pad values ('prepared'); prepare transaction 'open'")
+			powerOff.run(c, c.group().Epoch, a, p, b)
+			c.primary().sql("commit prepared 'open'")
+		}},
+		{"an earlier recovery has left its target", func(c *cluster, epoch uint32, p, a, b *host) {
+			for _, h := range []*host{a, b} {
+				must(t, exec.Command("sh", "-c", `echo "recovery_target_time = '2020-01-01'" >>`+h.volumes+"/data/postgresql.conf").Run())
+				c.restartWith(h)
+				c.settle()
+			}
+			powerOff.run(c, epoch, p, a, b)
+		}},
 		{"a busy primary whose node is down", func(c *cluster, epoch uint32, p, _, _ *host) {
 			var err error
 			for err == nil {

@@ -261,6 +261,14 @@ func TestPostgresWarnsOfWhatADumpOrImportOmits(t *testing.T) {
 	s.wantWarnings(t, "cannot load a dump that has hypertables")
 }
 
+func TestPostgresImportsIgnoreTheSuperusersSettings(t *testing.T) {
+	t.Parallel()
+	s := startPostgres(t, "postgres")
+	s.ask(t, "ALTER ROLE postgres SET idle_session_timeout = '1h'; ALTER ROLE postgres SET default_transaction_read_only = on", asSuperuser("postgres")...)
+	s.imports(t, "CREATE TABLE seen AS SELECT current_setting('idle_session_timeout');", 1)
+	s.want(t, "SELECT * FROM seen", "0")
+}
+
 // With their indexes and sequences, these tables need more locks than one transaction can hold.
 func TestPostgresImportsThousandsOfTables(t *testing.T) {
 	t.Parallel()

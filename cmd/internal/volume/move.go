@@ -189,7 +189,7 @@ func followMove(ctx context.Context, a *cli.App, c *client.Client, project strin
 			WithHint("the volumes and their services stay on node %[1]s; fix the cause and try again. If that node stays down, see: kontiki node failover %[1]s --dry-run", m.From)
 	case api.MoveStarting:
 		return m, errs.New(errs.Conflict, "the volumes were moved, but a service did not start on node %s: %s", m.To, m.Error).
-			WithHint("the node keeps trying to start the service. Check kontiki status %[1]s, or move each service back, such as with kontiki volume move %[1]s --volume %[4]s --from %[2]s --to %[3]s", project, m.To, m.From, m.Volumes[0])
+			WithHint("the node keeps trying to start the service, and a large database may still be recovering. Check kontiki status %[1]s, or move each service back, such as with kontiki volume move %[1]s --volume %[4]s --from %[2]s --to %[3]s", project, m.To, m.From, m.Volumes[0])
 	}
 	return m, nil
 }

@@ -182,11 +182,13 @@ func postgresService(image string) fsm.Service {
 
 func TestADatabaseHasAnHourToOpenItsData(t *testing.T) {
 	s := newShop(t)
-	add, restart := s.addCommand(attach.Options{Engine: fsm.EngineRedis}), fsm.NewID()
+	add, restart, edit := s.addCommand(attach.Options{Engine: fsm.EngineRedis}), fsm.NewID(), fsm.NewID()
+	limit := []fsm.ServiceUpdate{{Name: "redis", Resources: &fsm.Resources{Memory: 1 << 30}}}
 	for _, step := range []struct {
 		id string
 		b  fsm.Body
-	}{{add.ID, add}, {restart, fsm.ProjectRestart{ID: restart, Project: "shop", Services: []string{"redis"}}}} {
+	}{{add.ID, add}, {restart, fsm.ProjectRestart{ID: restart, Project: "shop", Services: []string{"redis"}}},
+		{edit, fsm.ProjectConfigure{ID: edit, Project: "shop", Services: limit}}} {
 		var got fsm.Millis
 		s.Must(t, step.b)
 		s.Run(t, step.id, "n1", func(w *fsm.Deployment, _ *fsm.StepReport) {

@@ -51,6 +51,9 @@ func Run(ctx context.Context, root, request string, program []string, stdin io.R
 		return 0, err
 	}
 	if r.Clone {
+		if err := s.abortPrepared(); err != nil {
+			return 0, fmt.Errorf("failed to roll back the clone's prepared transactions: %w", err)
+		}
 		if err := s.removePasswords(ctx); err != nil {
 			return 0, fmt.Errorf("failed to remove the passwords from the clone: %w", err)
 		}
@@ -59,6 +62,16 @@ func Run(ctx context.Context, root, request string, program []string, stdin io.R
 		return 0, err
 	}
 	return 0, os.Rename(filepath.Join(root, r.Volume), filepath.Join(root, r.Rename))
+}
+
+// abortPrepared rolls back the prepared transactions, which nothing would finish. A clean shutdown has left a file for each.
+func (s *server) abortPrepared() error {
+	dir := filepath.Join(s.data, "pg_twophase")
+	files, err := os.ReadDir(dir)
+	for _, f := range files {
+		err = errors.Join(err, os.Remove(filepath.Join(dir, f.Name())))
+	}
+	return errors.Join(err, disk.SyncDir(dir))
 }
 
 // removePasswords clears the roles' passwords, and detaches subscriptions, because dropping one would drop the source's slot. It also removes the old rows and the WAL, which have the hashes.

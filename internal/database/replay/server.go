@@ -22,6 +22,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/database/spool"
 )
 
 // server runs PostgreSQL's programs on a copy of a data directory, as the owner of its files.
@@ -120,6 +121,9 @@ func openServer(ctx context.Context, dir string) (s *server, err error) {
 		"max_locks_per_transaction=256", "max_pred_locks_per_transaction=64", // the lock tables grow with max_prepared_transactions
 		"max_prepared_transactions=" + strconv.Itoa(max(transactions, minPreparedTransactions))} {
 		s.settings = append(s.settings, "-c", setting)
+	}
+	for _, name := range spool.RecoveryTargets { // these must precede the recovery's own target
+		s.settings = append(s.settings, "-c", name+"=")
 	}
 	version, _ := os.ReadFile(filepath.Join(s.data, "PG_VERSION")) // if it is missing, PostgreSQL reports the error
 	if major, _ := strconv.Atoi(strings.TrimSpace(string(version))); major >= 18 {

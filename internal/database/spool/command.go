@@ -16,6 +16,9 @@ func (s Spool) ArchiveCommand(program []string, archive string) string {
 	return quote(program, "archive", s.Dir, strconv.FormatInt(s.Limit, 10), archive) + " %p"
 }
 
+// RecoveryTargets are the settings that end a recovery early. PostgreSQL refuses to start if more than one is set.
+var RecoveryTargets = []string{"recovery_target", "recovery_target_lsn", "recovery_target_name", "recovery_target_time", "recovery_target_xid"}
+
 // RestoreCommand returns the value of restore_command.
 func (s Spool) RestoreCommand(program []string) string {
 	return quote(program, "restore", s.Dir) + " %f %p"

@@ -52,7 +52,7 @@ func (m *member) adopt(ctx context.Context) error {
 
 // promote begins the one promotion that the member may attempt in this epoch.
 func (m *member) promote(ctx context.Context) error {
-	if len(m.server.raised) > 0 { // the user has lowered a limit, which only a primary can do
+	if m.server.lowersLimit() { // only a primary can do that
 		m.stop(standbyStop)
 		if err := m.startMember(ctx, launch{standby: true, cold: true}); err != nil || m.server == nil {
 			return err

@@ -16,6 +16,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/database/spool"
 )
 
 // The supervisor keeps its configuration outside the data, which therefore stays usable without it. Settings that never
@@ -74,6 +75,19 @@ type launch struct {
 	cold bool
 }
 
+// replayLimit is the one limit that even a cold standby needs. It is never lowered, because the WAL may have that many transactions.
+const replayLimit = "max_prepared_transactions"
+
+// lowersLimit reports whether a cold start would have a lower limit.
+func (l launch) lowersLimit() bool {
+	for name := range l.raised {
+		if name != replayLimit {
+			return true
+		}
+	}
+	return false
+}
+
 // limit returns the value that a setting of limitSettings has on a primary.
 func (s *supervisor) limit(name string) int {
 	n := int(number(s.settings.values[name]))
@@ -100,6 +114,9 @@ func (s *supervisor) fixedSettings(l launch) map[string]string {
 		"restart_after_crash":  "off", // a restarted primary would expose commits that were not replicated
 		"hot_standby":          strconv.FormatBool(!l.cold), "restore_command": "", "recovery_min_apply_delay": "0", "recovery_target_timeline": "latest",
 		"wal_retrieve_retry_interval": "500ms", "max_wal_senders": strconv.Itoa(s.limit("max_wal_senders"))})
+	for _, name := range spool.RecoveryTargets { // one that is left from an earlier recovery would stop a standby
+		fixed[name] = ""
+	}
 	if v["synchronous_commit"] != "remote_apply" {
 		fixed["synchronous_commit"] = "on"
 	}

@@ -150,7 +150,7 @@ func (a *Archive) Run(ctx context.Context) {
 	for _, e := range entries {
 		a.project(e.Name())
 	}
-	nextCollect := time.Now().Add(firstCollect)
+	nextCollect, due := time.Now().Add(firstCollect), map[string]bool{}
 	for range loop.Every(ctx, pollInterval) {
 		s := a.Replica.State()
 		for p := range s.Projects("") {
@@ -163,7 +163,10 @@ func (a *Archive) Run(ctx context.Context) {
 			nextCollect = time.Now().Add(collectInterval)
 		}
 		for key := range a.projects.Range {
-			if dir := key.(string); expire || projectOf(s, dir) == nil {
+			dir := key.(string)
+			due[dir] = due[dir] || expire // it waits for a snapshot, which may be pending at this time of every hour
+			if p := projectOf(s, dir); p == nil || due[dir] && !creating(s, p) {
+				delete(due, dir)
 				a.start("collect "+dir, func() {
 					if err := a.collect(ctx, dir); err != nil && ctx.Err() == nil {
 						a.Logger.Warn("cannot remove expired WAL", "directory", dir, "error", err)

@@ -371,6 +371,7 @@ func TestRecoveryReturnsExactlyTheCommitsUntilATime(t *testing.T) {
 	p.sql("COMMIT PREPARED 'two'")
 	beforeDrop := p.now()
 	p.sql("DROP DATABASE doomed")
+	p.sql("BEGIN; INSERT INTO rows VALUES (0); PREPARE TRANSACTION 'open'")
 	p.sql("DELETE FROM rows WHERE id > 5")
 	idle := p.now() // no commit of the application follows
 	p.flush()
@@ -393,6 +394,9 @@ func TestRecoveryReturnsExactlyTheCommitsUntilATime(t *testing.T) {
 	if got := l.inspect(clone, "postgres", ties); got != "0|f  host=/nonexistent|" {
 		t.Errorf("the clone has passwords, subscriptions and standbys %s", got)
 	}
+	if got := l.inspect(clone, "postgres", "SELECT count(*), (SELECT min(id) FROM rows) FROM pg_prepared_xacts"); got != "0|1" {
+		t.Errorf("the clone has the prepared transactions and the first row %s", got)
+	}
 
 	// The recovered data is on a later timeline, and has its own archive, from which it can be recovered again.
 	p.stop()
@@ -406,13 +410,14 @@ func TestRecoveryReturnsExactlyTheCommitsUntilATime(t *testing.T) {
 	l.wantRows(idle, "{[1,6)}")
 }
 
-// The service mounts files that a recovery lacks, the command line overrides settings, and a limit is raised after the base.
+// The service mounts files that a recovery lacks, the command line overrides settings, an earlier recovery has left its target,
+// and a limit is raised after the base.
 func TestRecoveryToleratesTheLiveConfiguration(t *testing.T) {
 	l := newLab(t)
 	p := l.initialize("")
 	p.sql("ALTER SYSTEM SET wal_level = minimal") // never loaded by this server
 	p.sql("ALTER SYSTEM SET shared_preload_libraries = 'one,two'")
-	must(t, os.WriteFile(filepath.Join(p.archiver.DataDir, "own.conf"), []byte("work_mem = '7MB'\n"), 0o644))
+	must(t, os.WriteFile(filepath.Join(p.archiver.DataDir, "own.conf"), []byte("work_mem = '7MB'\nrecovery_target_time = '2020-01-01'\n"), 0o644))
 	must(t, os.WriteFile(filepath.Join(p.archiver.DataDir, "postgresql.conf"), []byte("include '/mounted/a.conf' # b\nINCLUDE_DIR = mounted\ninclude = 'own.conf'\n"), 0o600))
 	p.snapshot(func() {})
 	p.flush()

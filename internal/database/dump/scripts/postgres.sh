@@ -12,11 +12,16 @@ live=$PGDATABASE
 # A database's owner can set its search path, and so make the superuser call the owner's functions.
 options='-c search_path=pg_catalog,pg_temp'
 
+# Older versions lack some of these settings, and would refuse them as options. The statement returns no rows.
+no_timeouts="SELECT FROM pg_catalog.pg_settings WHERE CASE WHEN name IN ('transaction_timeout', 'idle_session_timeout', 'idle_in_transaction_session_timeout')
+	THEN pg_catalog.set_config(name, '0', false) IS NULL END"
+
 # sql <database> [option]...: runs the statements on standard input, and stops at the first error.
 sql() {
 	database=$1
 	shift
-	PGDATABASE=$database PGOPTIONS="-c client_min_messages=error -c statement_timeout=0 $options" psql -XAtqw -F ' ' -v ON_ERROR_STOP=1 "$@" -f -
+	PGDATABASE=$database PGOPTIONS="-c client_min_messages=error -c statement_timeout=0 -c default_transaction_read_only=off $options" \
+		psql -XAtqw -F ' ' -v ON_ERROR_STOP=1 -c "$no_timeouts" "$@" -f -
 }
 
 # admin runs statements outside the databases that are renamed.
