@@ -192,10 +192,13 @@ func (a *Agent) requirePort(ctx context.Context, d *fsm.Deployment) error {
 func (a *Agent) mustNotStart(d *fsm.Deployment) bool {
 	s := a.cfg.Replica.State()
 	now := s.Deployment(d.ID)
-	if now == nil || now.Status != fsm.StatusRunning && !now.Live() {
-		return true
-	}
-	return now.Live() && a.displaced(s, now)
+	return isOver(s, d) || now.Live() && a.displaced(s, now)
+}
+
+// isOver reports whether a deployment is neither in progress nor live.
+func isOver(s *fsm.State, d *fsm.Deployment) bool {
+	now := s.Deployment(d.ID)
+	return now == nil || now.Status != fsm.StatusRunning && !now.Live()
 }
 
 // displaced reports whether the container of the live deployment d must stay stopped, because a new deployment that
@@ -233,6 +236,9 @@ func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog)
 	}
 	for _, c := range all {
 		s := a.cfg.Replica.State()
+		if isOver(s, d) { // its successor has gone live meanwhile, and no longer counts as excluded
+			return errReplaced
+		}
 		other := s.Deployment(c.Deployment)
 		if c.Project != d.Project || c.Deployment == d.ID || !s.Excludes(d, other) {
 			continue

@@ -35,12 +35,13 @@ func (m *fakeMember) set(r failover.Report) {
 	m.report = r
 }
 
-func (m *fakeMember) FindSupervisor(context.Context, *fsm.Deployment) (engine.Supervisor, error) {
+func (m *fakeMember) FindSupervisor(ctx context.Context, _ *fsm.Deployment) (engine.Supervisor, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	body, err := json.Marshal(m.report)
 	return engine.Supervisor{Client: supervisor.NewClient(func(context.Context) (net.Conn, error) {
 		client, server := net.Pipe()
+		context.AfterFunc(ctx, func() { _ = server.Close() }) // a request that is cancelled during the dial leaves an idle connection
 		go func() {
 			defer server.Close()
 			if _, err := http.ReadRequest(bufio.NewReader(server)); err == nil {

@@ -175,9 +175,10 @@ func (u *user) setMode(mode fsm.PostgresMode) bool {
 	return u.submit(fsm.DatabaseUpdate{ID: fsm.NewID(), Project: "shop", Service: store, Mode: mode, ClusterWide: true})
 }
 
-func simulateReplication(t *testing.T, seed uint64) (p played) {
+// withReplication runs a simulation whose shop has just got a replicated database.
+func withReplication(t *testing.T, seed uint64, nodes int, simulate func(w *world, user *user, operator *client)) (p played) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, seed, clusterSize(seed, 3, 3+int(seed%3%2)))
+		w := newWorld(t, seed, nodes)
 		defer w.end()
 		rng := rand.New(rand.NewPCG(seed, 11))
 		w.formWithEngines(newShop(rng))
@@ -205,13 +206,23 @@ func simulateReplication(t *testing.T, seed uint64) (p played) {
 		})
 		user.addDatabase(w.latest().Project("shop"), fsm.EnginePostgres, true)
 		w.until(patience, "the database is live", w.operating)
+		simulate(w, user, operator)
+		w.checkWrites(w.nodes[0].fsm.State(), all)
+		w.tally.plus("commits", w.commits())
+		p = played{Tally: w.tally.n, Story: w.book.events()}
+	})
+	return p
+}
+
+func simulateReplication(t *testing.T, seed uint64) played {
+	return withReplication(t, seed, clusterSize(seed, 3, 3+int(seed%3%2)), func(w *world, user *user, operator *client) {
 		if seed%2 == 0 { // otherwise, the faults begin while the members join
 			w.awaitProtection()
 		}
 		w.calm(false)
-		all.wg.Go(user.run)
+		user.wg.Go(user.run)
 		operator.disturb()
-		all.finish()
+		user.finish()
 		w.calm(true)
 		user.startStore()
 		if s := w.latest(); storeOf(s).Replicated() && !storeOf(s).Stopped && spareNodes(s) >= 0 {
@@ -228,11 +239,7 @@ func simulateReplication(t *testing.T, seed uint64) (p played) {
 		if s := w.latest(); spareNodes(s) >= 2 && len(removable(s)) >= 2 {
 			user.removeWhileStopped(removable(s))
 		}
-		w.checkWrites(w.nodes[0].fsm.State(), all)
-		w.tally.plus("commits", w.commits())
-		p = played{Tally: w.tally.n, Story: w.book.events()}
 	})
-	return p
 }
 
 func (w *world) commits() int {
@@ -251,9 +258,7 @@ func (w *world) awaitProtection() {
 		if what == "" && w.commits() > before {
 			return w.operating()
 		}
-		w.engines.mu.Lock()
-		defer w.engines.mu.Unlock()
-		return what + ": " + w.engines.postgres.describe()
+		return what + w.engines.describeDatabase() + unfinished(w.latest())
 	})
 }
 
