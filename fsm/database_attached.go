@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -145,6 +146,23 @@ func (d *Deployment) connect(databases []*Deployment) {
 func (d *Deployment) Receives(variable string) bool {
 	_, own := d.OwnEnv()[variable]
 	return d.Service == "" || (!own || d.Spec.Build.Auto) && d.DatabaseEngine() == "" && d.Spec.Network.Private
+}
+
+// databaseChange describes how next would leave an attached database for one in its compose file, as after a revert of that file, or
+// returns "".
+func (s *State) databaseChange(live, next *Deployment) string {
+	for _, db := range s.AttachedDatabases(next.Project) {
+		name := db.Variable()
+		if _, own := next.OwnEnv()[name]; !own || live.Connections[name] == "" {
+			continue
+		}
+		for _, w := range s.Workloads(s.Owner(next)) {
+			if w.Attached == "" && w.RunsDatabase() && (w.DatabaseEngine() == EngineRedis) == (db.Attached == EngineRedis) {
+				return fmt.Sprintf("the compose file sets %s, so the service would leave the database %s, and may write to service %s instead", name, db.Service, w.Service)
+			}
+		}
+	}
+	return ""
 }
 
 // keepConnections returns the earlier workload old without its own values for the database URLs that its service now receives. A

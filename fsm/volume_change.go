@@ -171,6 +171,10 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 		return nil
 	}
 	err := errs.New(errs.Conflict, "the deployment would start without the existing data: %s", change).WithField("volumes")
+	if change == s.databaseChange(live, d) {
+		return err.WithField("environment").WithHint("#%d is still live. Remove that variable from the compose file. To switch databases instead, stop the application, copy the data with "+
+			"`kontiki db dump` and `kontiki db import`, run `kontiki volume accept-change %s`, and deploy again", active.Number, p.Name)
+	}
 	if s.Has(feature.ReplacedData) && d.Scale > 1 && live.Scale <= 1 {
 		return err.WithHint("#%d is still live. Keep one replica or, if the service does not need that data, run `kontiki volume accept-change %s` and deploy again", active.Number, p.Name)
 	}
@@ -212,8 +216,8 @@ func RepeatRelease(services bool) string {
 	return "deploy again, because the release command ran on the empty volume"
 }
 
-// DataChange is like VolumeChange, and also covers host paths, driver volumes, a database's options, and a service that gets
-// several replicas.
+// DataChange is like VolumeChange, and also covers host paths, driver volumes, a database's options, a service that gets
+// several replicas, and one that leaves an attached database.
 func (s *State) DataChange(live, next *Deployment) string {
 	if change := VolumeChange(live, next); change != "" || !s.Has(feature.ReplacedData) || next.Preview || next.OneShot {
 		return change
@@ -228,7 +232,7 @@ func (s *State) DataChange(live, next *Deployment) string {
 			}
 		}
 	}
-	return cmp.Or(unmanagedChange(live, next), databaseOptionChange(live, next))
+	return cmp.Or(unmanagedChange(live, next), databaseOptionChange(live, next), s.databaseChange(live, next))
 }
 
 // swappedVolume describes a volume of live that next replaces with another at the same path, or returns "".

@@ -115,7 +115,7 @@ func (l *changeList) warnOfAdd(s *fsm.State, p *fsm.Project, live *fsm.Deploymen
 }
 
 // derivedURLs is the warning for services that were built with the URL of a database that has since been removed, or has new passwords.
-const derivedURLs = "values in the compose file that refer to ${%s} keep an earlier password until you deploy %s again"
+const derivedURLs = "other variables in the compose file that refer to ${%s} keep an earlier password until you deploy %s again"
 
 func fromComposeFile(w *fsm.Deployment) bool {
 	return w.Service != "" && w.Attached == "" && !w.Spec.Build.Auto
@@ -126,7 +126,7 @@ func staleURLs(s *fsm.State, next *fsm.Deployment) (l changeList) {
 	for _, db := range s.AttachedDatabases(next.Project) {
 		for _, w := range s.Workloads(s.Deployment(next.RollbackOf)) {
 			if was := w.Connections[db.Variable()]; fromComposeFile(w) && was != "" && was != db.Connections[db.Variable()] {
-				l.add(api.PlanUpdate, true, "", derivedURLs+", so those services cannot connect; --keep-variables avoids that", db.Variable(), next.Project)
+				l.add(api.PlanUpdate, true, "", derivedURLs+", so services with such values cannot connect; --keep-variables avoids that", db.Variable(), next.Project)
 				break
 			}
 		}

@@ -78,8 +78,8 @@ func earlierVolumes(s *fsm.State, next *fsm.Deployment) (changes []api.PlanChang
 		for _, v := range w.Spec.Container.Volumes {
 			if w.RunsDatabase() && slices.Contains(all, v.Name) && !slices.Contains(deleted, v.Name) {
 				changes = append(changes, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVolume, Name: v.Name, Warning: true,
-					Message: fmt.Sprintf("start %s on volume %s, which the live deployment does not use. Services that connect to it again lack all later writes, and write to this former database",
-						w.DisplayName(), v.Name)})
+					Message: fmt.Sprintf("start %s on volume %s, which the live deployment does not use. Services that connect to it again lack all later writes, and write to this former database%s",
+						w.DisplayName(), v.Name, keptURLs(s, next.Project))})
 			}
 		}
 	}
@@ -88,6 +88,14 @@ func earlierVolumes(s *fsm.State, next *fsm.Deployment) (changes []api.PlanChang
 			Message: "volume " + name + " has been deleted, and starts empty; to restore it first, see kontiki volume trash list " + next.Project})
 	}
 	return changes
+}
+
+// keptURLs says which variables a rollback leaves pointing to the project's attached databases.
+func keptURLs(s *fsm.State, project string) (text string) {
+	for _, db := range s.AttachedDatabases(project) {
+		text += fmt.Sprintf("; services that use %s for %s keep it", db.Variable(), db.Service)
+	}
+	return text
 }
 
 // unfinishedDatabases warns about the volumes that a database has written only in deployments in which it never became healthy. Its

@@ -74,6 +74,10 @@ func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error
 	if v.snapshot != 0 {
 		return v.download(ctx, c, project, volume, v.snapshot)
 	}
+	// A role that may only create the snapshot would leave it behind. The download reports any other problem.
+	if me, err := c.Me(ctx); err == nil && me.Lacks(exportRoute, project) != "" {
+		return errs.New(errs.Forbidden, "exporting a volume requires the %s role on project %s", me.Lacks(exportRoute, project), project).WithHint("ask an administrator for that role")
+	}
 	if v.stale.enabled {
 		created, err := v.stale.snapshot(ctx, v.app, c, project, api.VolumeSelector{Name: volume, Node: v.node})
 		if err != nil {
@@ -112,6 +116,8 @@ func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error
 	}
 	return v.download(ctx, c, project, volume, created.Items[i].Number)
 }
+
+const exportRoute = "POST /api/projects/:project/snapshots/:number/export"
 
 const earlierSnapshot = "export an earlier snapshot with --snapshot; list them with: kontiki volume snapshots %s"
 

@@ -165,8 +165,9 @@ func newVolumeAcceptChange(a *cli.App) *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
 		Use: "accept-change <project>", Short: "Allow a deployment that changes volume paths to start without the existing data", Args: cobra.ExactArgs(1),
-		Long: `A deployment is rejected if its image moves or removes a VOLUME that contains data, for example when upgrading from postgres 17 to 18. This
-command approves the volume paths of the last rejected deployment. When you deploy again, the project starts without the existing data.
+		Long: `A deployment is rejected if its image moves or removes a VOLUME that contains data, for example when upgrading from postgres 17 to 18,
+or if a service would leave an added database for one in its compose file. This
+command approves the changes of the last rejected deployment. When you deploy again, the project starts without the existing data.
 
 Export the data first if you need it. The old volume stays on its node until you delete it, and a rollback uses it again.
 

@@ -162,7 +162,7 @@ func (d *Definition) redis(password string) string {
 	file := d.mountFile("redis.conf", "requirepass "+password+"\nappendonly yes\ndir /data\n")
 	// The server would ignore and overwrite the dump of imported data. A dump is also a valid append-only file. The entrypoint of Redis 8
 	// does not change the owner of a directory that has such a file, or any other that it does not expect.
-	d.Spec.Container.Command = []string{"sh", "-c", `cd /data && { find . ! -user redis -exec chown -h redis {} + 2>/dev/null; ` +
+	d.Spec.Container.Command = []string{"sh", "-c", `cd /data && { chown -hR redis . 2>/dev/null; ` +
 		`[ ! -s dump.rdb ] || [ -e appendonlydir ] || [ -e appendonly.aof ] || mv dump.rdb appendonly.aof; } && exec docker-entrypoint.sh ` + file}
 	// redis-cli also exits with 0 while the server is loading its data. After CONFIG SET appendonly no, the next start would load an outdated file.
 	d.Spec.Health.Command = []string{"sh", "-c", `export REDISCLI_AUTH="$REDIS_PASSWORD"; [ "$(redis-cli -h 127.0.0.1 ping)" = PONG ] && { redis-cli -h 127.0.0.1 config set appendonly yes >/dev/null || true; }`}

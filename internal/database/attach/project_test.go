@@ -106,6 +106,21 @@ func (s shop) deploy(services ...fsm.Service) *fsm.Deployment {
 	return s.apply(b, b.ID, services...)
 }
 
+// deployChecked is like deploy, but checks the volumes as a node does, and returns why they were refused.
+func (s shop) deployChecked(services ...fsm.Service) (refused error) {
+	s.t.Helper()
+	b := s.createCommand(fsm.DefaultSpec())
+	s.Must(s.t, b)
+	s.Run(s.t, b.ID, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
+		if w.Parent == "" && r.Artifact != nil {
+			r.Artifact, r.Services = nil, services
+		} else if err := s.State().CheckVolumeChange(w); err != nil && r.Phase == fsm.PhaseCopyingFiles {
+			refused, *r = err, fsm.StepReport{StepKey: r.StepKey, Failure: &fsm.Failure{Phase: r.Phase, Node: "n1", Code: errs.Conflict, Message: err.Error()}}
+		}
+	})
+	return refused
+}
+
 func (s shop) rollback(b fsm.DeploymentRollback, services ...fsm.Service) *fsm.Deployment {
 	s.t.Helper()
 	b.ID, b.Project = fsm.NewID(), "shop"

@@ -81,6 +81,24 @@ func TestServicesLeaveAnExternalDatabase(t *testing.T) {
 	s.requireConnected("a rollback with the current variables", db, "web", "worker")
 }
 
+func TestAServiceReturnsToTheFormerDatabaseOnlyIfThatIsAccepted(t *testing.T) {
+	s, own, former := newShop(t), service("web", "DATABASE_URL", "former"), postgresService("postgres:17")
+	s.deploy(own, former)
+	s.add(attach.Options{})
+	s.deploy(service("web"))
+	if refused := s.deployChecked(own, former); refused == nil || !strings.Contains(refused.Error(), "would leave the database db") {
+		t.Fatalf("a reverted compose file: got %v", refused)
+	}
+	s.Must(t, fsm.VolumeAcceptChange{Project: "shop", Deployment: s.State().RefusedVolumeChange(s.State().Project("shop")).ID})
+	if refused := s.deployChecked(own, former); refused != nil || url(s.service("web")) != "former" {
+		t.Errorf("after accept-change: got %v", refused)
+	}
+	s.deploy(service("web"))
+	if refused := s.deployChecked(service("web", "DATABASE_URL", "pgbouncer"), service("pgbouncer")); refused != nil {
+		t.Errorf("a connection pool: got %v", refused)
+	}
+}
+
 func TestNoAutomaticRollbackToTheFormerDatabase(t *testing.T) {
 	for image, path := range map[string]string{"postgres:17": postgresData, "mysql:8": "/var/lib/mysql", "mongo:7": "/data/db"} {
 		s := newShop(t)

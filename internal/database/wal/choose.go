@@ -27,7 +27,11 @@ func (a *Archive) Choose(ctx context.Context, s *fsm.State, p *fsm.Project, db f
 	}
 	unflushed := "the database is not running, so they may not have been archived"
 	end := latest(v.offered(db)) // in the future if a clock was wrong, which the next commit reveals
-	if node, _ := v.primary(db.Workload); node != "" && (t == 0 || t >= end || end.Std().After(time.Now())) {
+	node, _ := v.primary(db.Workload)
+	if g := s.GroupOf(db.Workload); g != nil && g.Routed() != nil && !db.Workload.Stopped { // the survey lags behind a switchover
+		node = g.PrimaryNode()
+	}
+	if node != "" && (t == 0 || t >= end || end.Std().After(time.Now())) {
 		if node == a.Node {
 			err = a.flushHere(ctx, db.Workload.ID)
 		} else {
