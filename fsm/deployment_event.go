@@ -41,6 +41,7 @@ var (
 	eventTaskLocked           = newEvent("task_locked", "waiting: %s; %s")
 	eventReady                = newEvent("ready", "ready on %s")
 	eventActive               = newEvent("active", "active on %s")
+	eventActiveNowhere        = newEvent("active.nowhere", "active")
 	eventDomainSkipped        = newEvent("domain_skipped", "domain skipped: %s")
 	eventReplaced             = newEvent("replaced", "replaced by deployment %s")
 	eventReplacedInQueue      = newEvent("replaced_in_queue", "replaced in the queue by a newer deployment, %s")

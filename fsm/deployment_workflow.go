@@ -125,7 +125,11 @@ func (t *tx) activate(d *Deployment) {
 	}
 	p.Active, p.UpdatedAt, p.Health = d.ID, t.now, p.Health.withStatus(health, reason, t.now)
 	d.Status = StatusActive
-	t.event(d, "", eventActive, strings.Join(d.Targets, ", "))
+	if len(d.Targets) == 0 && t.has(feature.CodedEvents) {
+		t.event(d, "", eventActiveNowhere)
+	} else {
+		t.event(d, "", eventActive, strings.Join(d.Targets, ", "))
+	}
 	t.notifyDeployment(d, NoticeDeployed)
 	if d.Spec.Domains != nil {
 		p.Domains = t.free(&p, d)

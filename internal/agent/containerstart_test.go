@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -89,6 +90,19 @@ func TestDeletingAProjectSparesItsSuccessor(t *testing.T) {
 		s.must(fsm.ProjectDelete{Name: "shop"})
 		s.run(2)
 		pass(time.Minute)
+		s.wantRunning(2)
+	})
+}
+
+// A node that restarts as an update ends can find that the deployment that it resumes has been superseded since its check.
+func TestASupersededContainerDoesNotStartBesideItsSuccessor(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.run(1, withVolume)
+		resumed := s.get(1)
+		s.run(2, withVolume)
+		if err := s.agent.stopOthers(t.Context(), resumed, &stepLog{logger: s.agent.cfg.Logger}); !errors.Is(err, errReplaced) {
+			t.Errorf("got %v", err)
+		}
 		s.wantRunning(2)
 	})
 }
