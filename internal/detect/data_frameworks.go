@@ -98,11 +98,24 @@ func djangoPath(base, expression string) (name, variable string) {
 	return path.Join(parts...), variable
 }
 
+// paperclipDir returns the fixed part of the first path that is configured for Paperclip, or "" if there is none or gem is another.
+func (p *project) paperclipDir(gem string) string {
+	if !strings.Contains(gem, "paperclip") {
+		return ""
+	}
+	for _, s := range p.readSources(p.glob("config/initializers/paperclip.rb", "app/models/*.rb")) {
+		if dir := find(`path\b[\]:=> ]*["']:rails_root/((?:\w[\w-]*/)+):`, s.text); dir != "" && dir != "public/" {
+			return path.Clean(dir)
+		}
+	}
+	return ""
+}
+
 // findRailsData records the production databases and the directories of uploads.
 func (p *project) findRailsData() {
 	for _, gem := range [][3]string{{"(?:kt-)?paperclip", "public/system", "Paperclip's path"}, {"carrierwave", "public/uploads", "CarrierWave's store_dir"}} {
 		if p.usesGem(gem[0]) && !p.usesGem(`aws-sdk\S*?|fog\S*?|cloudinary|carrierwave-aws`) { // the default, which a model can override
-			p.addStore(store{what: uploadData, dir: gem[1], setting: gem[2], guessed: true})
+			p.addStore(store{what: uploadData, dir: cmp.Or(p.paperclipDir(gem[0]), gem[1]), setting: gem[2], guessed: true})
 		}
 	}
 	section := func(file, name string) string { return find(`^`+name+`:.*\n((?:[ \t#].*\n|\n)*)`, p.read(file)+"\n") }

@@ -83,6 +83,7 @@ func (p *project) searchSources() {
 	p.reportIgnoredModule(sources)
 	p.reportProxyDownloads(sources)
 	p.reportQueueWorker(sources)
+	p.reportMainBlock()
 	p.reportLocalURLs(sources)
 	p.reportLocalDefaults(sources)
 	p.reportRustListener(sources)
@@ -241,6 +242,9 @@ func (p *project) reportDataFiles(sources []sourceFile) {
 				line, reread = find(`\b`+variable+`["']?\s*(?::?=|,)(.*`+dataFile+`)`, s.text), reread || len(findAll(`\b(`+variable+`)\b`, s.text)) > 2
 			}
 			file, uses := find(dataFile, line), 0
+			if name := find(`^[\w.]+\(\s*["'](?:\./)?(\w[\w.-]*)["']`, line); file == "" && name != "" && slices.Contains(strings.Fields(p.read(".gitignore")), name) {
+				file = name // whatever its format
+			}
 			if file == "" || isTestName(file) || find(`(?i)(\blogs?\b|_log|error|debug|cache|te?mp|package|sitemap|swagger|openapi)`, file) != "" || p.mayBeKeptBy(sources, file, line) {
 				continue
 			}

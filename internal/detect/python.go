@@ -106,7 +106,8 @@ var pythonSupport = map[string]string{
 	"greenlet": "0 0 0 2 3 3.1", "gunicorn": "0 0 0 0 21 21", "jinja2": "0 0 2.10.2", "lxml": "4.4.1 4.5.2 4.6.3 4.9.2 4.9.3 5.3",
 	"multidict": "0 0 0 6.0.3 6.0.5 6.1", "numpy": "1.17.3 1.19.3 1.21.2 1.23.2 1.26 2.1", "pandas": "0.25.2 1.1.3 1.3.3 1.5 2.1.1 2.2.3",
 	"pillow": "6.2.1 8 8.3.2 9.3 10.1 11", "psycopg2": "2.8 2.8 2.8 2.9.5 2.9.9 2.9.10", "pydantic": "0 0 0 0 2.4 2.8",
-	"scikit-learn": "0.22 0.24 1.0.1 1.1.3 1.3.1 1.5.2", "scipy": "1.3.2 1.5.4 1.7.2 1.9.2 1.11.2 1.14.1", "werkzeug": "0.15.5",
+	"scikit-learn": "0.22 0.24 1.0.1 1.1.3 1.3.1 1.5.2", "scipy": "1.3.2 1.5.4 1.7.2 1.9.2 1.11.2 1.14.1", "sqlalchemy": "0 0 0 0 0 2.0.31",
+	"werkzeug": "0.15.5",
 }
 
 // pinnedPython requests an older version than the default if the project pins a package that predates it.

@@ -189,7 +189,7 @@ func (p *project) startRust(r rustProgram) {
 		for _, prefix := range slices.Compact([]string{p.rocketPrefix(r), "ROCKET_"}) {
 			p.start = prefix + "ADDRESS=0.0.0.0 " + prefix + "PORT=$PORT " + p.start
 		}
-		p.noteRocketDatabase(r)
+		p.noteRocketVariables(r)
 	case usesCrate(r.manifest, "loco-rs"):
 		p.start += " start --environment production --binding 0.0.0.0 --port $PORT"
 	default:
@@ -207,11 +207,14 @@ func (p *project) rocketPrefix(r rustProgram) string {
 	return "ROCKET_"
 }
 
-// noteRocketDatabase names the variable for a connection pool that neither Rocket.toml nor the code configures.
-func (p *project) noteRocketDatabase(r rustProgram) {
+// noteRocketVariables names the variables for the secret key and a connection pool that neither Rocket.toml nor the code configures.
+func (p *project) noteRocketVariables(r rustProgram) {
 	var text strings.Builder
 	for _, s := range p.readSources(p.glob(r.main, "Rocket.toml", path.Join(r.dir, "src/*.rs"))) {
 		text.WriteString(s.text)
+	}
+	if find(`^(rocket\b.*"secrets")`, r.manifest) != "" && !strings.Contains(text.String(), "secret_key") {
+		p.requireVariable(p.rocketPrefix(r)+"SECRET_KEY", "generate one with: openssl rand -base64 32")
 	}
 	if pool := find(`^#\[database\("(\w+)"\)\]`, text.String()); pool != "" && !strings.Contains(text.String(), "databases") {
 		p.requireVariable(p.rocketPrefix(r)+"DATABASES", "set it to {"+pool+`={url="URL"}}, with the database's URL`)

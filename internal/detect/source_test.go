@@ -524,6 +524,7 @@ func TestRocketGetsTheVariablesThatItReads(t *testing.T) {
 		"own prefix":       {rocket("Figment::from(rocket::Config::default())\n" + merge), []string{usual + "SHOP_ADDRESS=0.0.0.0 SHOP_PORT=$PORT bin/shop"}},
 		"usual prefix":     {rocket(`Figment::from(rocket::Config::default()).merge(Env::prefixed("ROCKET_"));`), []string{usual + "bin/shop"}},
 		"Rocket's sources": {rocket("rocket::Config::figment()" + merge), []string{usual + "bin/shop"}},
+		"secret key":       {files("Cargo.toml", "[package]\nname = 'shop'\n[dependencies]\nrocket = {features = [\"secrets\"]}", "src/main.rs", ""), []string{"ROCKET_SECRET_KEY is required"}},
 		"other settings":   {rocket("Figment::from(rocket::Config::default());\nFigment::new()" + merge), []string{usual + "bin/shop"}},
 	})
 }
@@ -681,5 +682,26 @@ func TestFeaturesThatWouldSilentlyNotWork(t *testing.T) {
 		"cookie-session":  {expressWith(`app.use(cookieSession({secret: "purple otter"}))`), []string{"can read the secret key"}},
 		"another factory": {files("requirements.txt", "flask", "app.py", "def create_app():\n\ncelery = create_celery_app()"), []string{"app:create_app()"}},
 		"a named factory": {files("requirements.txt", "flask", "app.py", "app = create_full_app()", "app_old.py", "app = create_app()"), []string{" app:app"}},
+	})
+}
+
+func TestSetupThatOnlyAScriptRunsGetsAWarning(t *testing.T) {
+	const block, silent = "if __name__ == '__main__':\n    port = int(get())\n\n", "!only if it runs as a script"
+	checkCases(t, map[string]productionCase{
+		"tables":         {flaskWith(block + "    with app.app_context():\n        db.create_all()\n    app.run()"), []string{"app.py calls db.create_all() only if"}},
+		"own function":   {flaskWith("def init_db():\n    pass\n" + block + "    init_db()\n    scheduler.start()"), []string{"calls init_db(), scheduler.start() only if"}},
+		"also on import": {flaskWith("init_db()\n" + block + "    init_db()"), []string{silent}},
+		"only a server":  {flaskWith(block + "    print('hello')\n    socketio.run(app)"), []string{silent}},
+		"own command":    {flaskWith(block+"    init_db()") + files("Procfile", "web: python app.py"), []string{silent}},
+	})
+}
+
+func TestDataUnderUnusualNamesIsFound(t *testing.T) {
+	const code = "fs.writeFileSync('store.420', all)\nfs.readFileSync('store.420')"
+	checkCases(t, map[string]productionCase{
+		"ignored by Git": {expressWith(code) + files(".gitignore", "store.420"), []string{"no volume keeps the data in store.420"}},
+		"not ignored":    {expressWith(code), []string{"!no volume"}},
+		"Paperclip's path": {railsFiles + files("Gemfile.lock", "    paperclip (6.1.0)", "app/models/image.rb", `:path => ":rails_root/public/images/kept/:class/:id"`),
+			[]string{":/app/public/images/kept", "!public/system"}},
 	})
 }

@@ -2,6 +2,7 @@ package detect
 
 import (
 	"cmp"
+	"io/fs"
 	"maps"
 	"path"
 	"regexp"
@@ -138,23 +139,42 @@ func (s Stage) isApache() bool {
 
 // reportServedFiles warns about private files that the Dockerfile copies to Apache's default document root.
 func (p *project) reportServedFiles(dockerfile string, stage Stage) {
-	copied := slices.ContainsFunc(stage.copies, func(step copyStep) bool { return step.copiesContext() && step.to == apacheRoot })
-	if !stage.isApache() || !copied || stage.Entrypoint != "" || find(`(?i)(document_?root|/etc/apache2|APACHE_CONFDIR)`, dockerfile) != "" ||
-		find(`(?i)(deny|denied|\bF[],]|40[34]|public/)`, p.read(".htaccess")) != "" {
+	if !slices.ContainsFunc(stage.copies, func(step copyStep) bool { return step.copiesContext() && step.to == apacheRoot }) {
 		return
 	}
 	ignored := strings.Fields(p.read(".dockerignore"))
-	private := p.glob(append([]string{"*.sql", "*.db", "*.sqlite", "*.sqlite3"}, composeFiles...)...)
-	private = slices.DeleteFunc(private[:min(len(private), 100)], func(name string) bool {
+	private := slices.DeleteFunc(p.servedFiles(dockerfile, stage), func(name string) bool {
 		return slices.ContainsFunc(ignored, func(pattern string) bool {
-			matched, _ := path.Match(path.Base(pattern), name)
-			return matched
+			file, _ := path.Match(path.Base(pattern), path.Base(name))
+			dir, _ := path.Match(strings.Trim(strings.TrimSuffix(pattern, "/*"), "/"), path.Dir(name))
+			return file && !strings.HasSuffix(pattern, "/*") || dir
 		})
 	})
 	if len(private) > 0 {
 		p.warn("the Dockerfile copies the source to Apache's document root, so visitors can download %s. List such files in .dockerignore, deny them in .htaccess, or %s",
 			errs.ClipTo(strings.Join(private, ", "), 200), useAuto)
 	}
+}
+
+// servedFiles returns the dumps, databases and compose files that a stage serves if the project is Apache's default document root.
+func (p *project) servedFiles(dockerfile string, stage Stage) []string {
+	denies := func(dir string) bool {
+		return find(`(?i)(deny|denied|\bF[],]|40[34]|public/)`, p.read(path.Join(dir, ".htaccess"))) != ""
+	}
+	if !stage.isApache() || stage.Entrypoint != "" || find(`(?i)(document_?root|/etc/apache2|APACHE_CONFDIR)`, dockerfile) != "" || denies(".") {
+		return nil
+	}
+	private := p.glob(append([]string{"*.sql", "*.db", "*.sqlite", "*.sqlite3", "*/*.sql", "*/*.db", "*/*.sqlite", "*/*.sqlite3"}, composeFiles...)...)
+	return slices.DeleteFunc(private[:min(len(private), 100)], func(name string) bool { return denies(path.Dir(name)) })
+}
+
+// ServedFiles returns the private files that visitors can download if a service mounts the folder dir of a tree at target.
+func ServedFiles(dockerfile string, tree fs.FS, stage, dir, target string) []string {
+	if path.Clean(target) != apacheRoot {
+		return nil
+	}
+	p := project{tree: &limitedTree{tree: tree}, dir: dir}
+	return p.servedFiles(dockerfile, ParseStage(dockerfile, stage))
 }
 
 // reportMountedSettings warns about a settings file that the image lacks, because the unused compose file mounts it.

@@ -94,6 +94,7 @@ func (l *loader) convert(project *types.Project) {
 		s.overlap()
 		s.warnOfDevelopment()
 		s.warnOfImage()
+		s.warnOfServedFiles()
 		s.warnOfTool()
 		s.noteExampleEnv()
 		l.app.Services = append(l.app.Services, s.out)

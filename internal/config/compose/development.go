@@ -9,9 +9,15 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/detect"
 )
+
+// idleCommand matches the commands of containers that a developer opens a shell in.
+var idleCommand = regexp.MustCompile(`^(cat|sleep inf(inity)?|tail -[fF] /dev/null)$`)
 
 // developmentName matches the names of build stages and Dockerfiles.
 var developmentName = regexp.MustCompile(`(?i)(^|[/_.-])dev(elop(ment)?)?($|[/_.-])`)
@@ -59,6 +65,8 @@ func (s *service) warnOfDevelopment() {
 	switch dockerfile := s.spec.Build.Dockerfile; {
 	case server != "" && s.usesSource():
 		s.warn(s.at(key), "%q runs a development server. Use a production command, %s", server, s.alternatives())
+	case !s.compose.Worker && s.in.Entrypoint == nil && image.Entrypoint == "" && idleCommand.MatchString(strings.Join(s.in.Command, " ")):
+		s.warn(s.at("command"), "the command only keeps the container running, so nothing listens on its port. Start the application, %s", s.alternatives())
 	case developmentName.MatchString(target):
 		s.warn(s.at("build", "target"), "the stage %q is meant for development. Build a production stage, %s", target, s.alternatives())
 	case s.out.Image == nil && !s.isDatastore() && developmentName.MatchString(path.Base(dockerfile)):
@@ -115,6 +123,23 @@ func (s *service) warnOfImage() {
 	for _, name := range moved {
 		s.warn(s.at("environment"), "%s overrides the Dockerfile's path in a volume with one that no volume keeps, so that data is lost when the container is replaced. "+
 			"Remove the variable, or set it to a path in a volume. If the project is live, first save the files with kontiki exec", name)
+	}
+}
+
+// warnOfServedFiles points out private files in a folder that a public service mounts as Apache's document root.
+func (s *service) warnOfServedFiles() {
+	configured := slices.ContainsFunc(s.in.Volumes, func(v types.ServiceVolumeConfig) bool { return strings.HasPrefix(v.Target, "/etc/apache2") })
+	if s.compose.Worker || configured || s.in.Command != nil || s.in.Entrypoint != nil {
+		return
+	}
+	for _, v := range s.in.Volumes {
+		if v.Type != "bind" || !inTree(path.Clean(v.Source)) {
+			continue
+		}
+		if files := detect.ServedFiles(cmp.Or(s.dockerfile(), "FROM "+s.in.Image), s.tree, s.spec.Build.Target, path.Clean(v.Source), v.Target); len(files) > 0 {
+			s.warn(s.at("volumes"), "%s is Apache's document root, so visitors can download %s. Deny them in .htaccess, or mount only the public files",
+				path.Clean(v.Source), errs.ClipTo(strings.Join(files, ", "), 200))
+		}
 	}
 }
 

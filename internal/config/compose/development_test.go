@@ -312,3 +312,24 @@ func TestLocallyBuiltImageIsReported(t *testing.T) {
 		equal(t, service, strings.Contains(strings.Join(app.Warnings, "\n"), "Makefile builds this image locally"), want)
 	}
 }
+
+func TestDumpsInAMountedDocumentRootAreReported(t *testing.T) {
+	for service, want := range map[string]bool{
+		"image: php:8-apache, volumes: ['./:/var/www/html']":                                true,
+		"build: docker, volumes: ['.:/var/www/html/']":                                      true,
+		"image: php:8-apache, volumes: ['./public:/var/www/html']":                          false,
+		"image: php:8-apache, volumes: ['.:/var/www/html', './docker:/etc/apache2/conf.d']": false,
+		"image: php:8-fpm, volumes: ['.:/var/www/html']":                                    false,
+	} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {ports: ['80:80'], " + service + "}}", "docker/Dockerfile": "FROM php:8-apache",
+			"db/shop.sql": "", "private/old.sql": "", "private/.htaccess": "Require all denied", "public/index.php": ""}, Options{})
+		equal(t, service, strings.Contains(strings.Join(app.Warnings, "\n"), "visitors can download db/shop.sql, compose.yaml."), want)
+	}
+}
+
+func TestARoutedServiceThatOnlyIdlesIsReported(t *testing.T) {
+	for command, want := range map[string]bool{"cat": true, "sleep infinity": true, "tail -f /dev/null": true, "node app.js": false} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {image: node, ports: ['80:80'], command: " + command + "}}"}, Options{})
+		equal(t, command, strings.Contains(strings.Join(app.Warnings, "\n"), "nothing listens"), want)
+	}
+}
