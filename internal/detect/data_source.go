@@ -83,7 +83,8 @@ func (p *project) searchSources() {
 	p.reportIgnoredModule(sources)
 	p.reportProxyDownloads(sources)
 	p.reportQueueWorker(sources)
-	p.reportMainBlock()
+	p.reportPythonLauncher()
+	p.reportServedRoot(sources)
 	p.reportLocalURLs(sources)
 	p.reportLocalDefaults(sources)
 	p.reportRustListener(sources)
@@ -127,7 +128,7 @@ func (p *project) searchSources() {
 	p.findSystemData(sources) // last, because a known store ends the searches above
 	if len(p.existing("migrations", "db/migrations", "db/migrate", "prisma", "alembic", "drizzle")) > 0 && !slices.ContainsFunc(sources, func(s sourceFile) bool {
 		return find(`(?i)(fake|seed|fixture)`, path.Base(s.name)) == "" && find(`(migrate[!(]|embed_migrations!|run_pending_migrations|AutoMigrate|goose\.Up|migrate\.(?:New|latest)|create_all\(|\bupgrade\()`, s.text) != ""
-	}) && find(`("[\w:-]*(?:build|start|install)[\w:-]*"\s*:.*(?:migrate|db push))`, p.read("package.json")) == "" {
+	}) && find(`("[\w:-]*(?:build|start|install)[\w:-]*"\s*:\s*"(?:[^"\\]|\\.)*(?:migrate|db push))`, p.read("package.json")) == "" {
 		p.noteMigrations()
 	}
 	if slices.ContainsFunc(sources, func(s sourceFile) bool {

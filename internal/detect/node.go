@@ -181,6 +181,7 @@ func (p *project) nodeEntry(manifest packageJSON, manager string) error {
 			main = other
 		}
 	}
+	replaced := p.needsStart() && start != "" && !production
 	switch {
 	case !p.needsStart():
 	case f.output != "" && len(p.build) > 0 && (!production || f.dependency == "next" || find(`\b(serve|http-server|sirv)\s`, start+" ") != ""):
@@ -217,6 +218,8 @@ func (p *project) nodeEntry(manifest packageJSON, manager string) error {
 	}
 	if p.output != "" {
 		p.describeSite(manifest, f)
+	} else if replaced {
+		p.reportDroppedSteps(manifest)
 	}
 	command := p.start
 	if find(`^(npm|yarn|pnpm) (?:run )?start$`, command) != "" {

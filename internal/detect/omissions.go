@@ -384,27 +384,6 @@ func (p *project) reportWrittenSettings(sources []sourceFile) {
 	}
 }
 
-// reportMainBlock warns about what a Python script does before it starts its own server. A generated start command only imports it.
-func (p *project) reportMainBlock() {
-	if extension(p.startFrom) != ".py" || find(`\b(gunicorn|uvicorn) `, p.start) == "" {
-		return
-	}
-	text := p.read(p.startFrom) + "\n"
-	block := find(`^if __name__ *== *["']__main__["'] *:.*\n((?:[ \t#].*\n|\r?\n)*)`, text)
-	rest := strings.Replace(text, block, "", 1)
-	var skipped []string
-	for _, call := range findAll(`^[ \t]+([\w.]+)\(`, block) {
-		starts := find(`(?i)(\brun|serve|main|print|\blog|exit|^os\.|^sys\.|parser|browser|timer|freeze_support)`, call) != ""
-		if !starts && !slices.Contains(skipped, call+"()") && find(`^[ \t]*(`+regexp.QuoteMeta(call)+`)\(`, rest) == "" {
-			skipped = append(skipped, call+"()")
-		}
-	}
-	if skipped != nil {
-		p.warn("%s calls %s only if it runs as a script, which it does not under a production server. Move what the application needs out of the block "+
-			"if __name__ == \"__main__\"", p.startFrom, errs.ClipTo(strings.Join(skipped, ", "), 200))
-	}
-}
-
 // noteTableSetup names the Flask commands or the SQL file that create the database's tables, if nothing else does.
 func (p *project) noteTableSetup(sources []sourceFile, names []string) {
 	// A command is at the top level, or indented once in an application factory.

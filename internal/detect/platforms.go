@@ -2,6 +2,7 @@ package detect
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"path"
@@ -35,7 +36,7 @@ func (p *project) reportPlatforms(kept []string, addWorker string) {
 			kept = append(kept, s.dir)
 		}
 	}
-	for _, c := range []platformConfig{p.flyConfig(), p.renderConfig()} {
+	for _, c := range []platformConfig{p.flyConfig(), p.renderConfig(), p.vercelConfig()} {
 		var todo []string
 		for _, dir := range c.mounts {
 			if p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh && !slices.ContainsFunc(kept, func(to string) bool { return within(dir, to) }) {
@@ -90,6 +91,26 @@ func (p *project) flyConfig() (c platformConfig) {
 	}
 	c.file, c.release, c.variables = "fly.toml", fly.Deploy.Release, slices.Collect(maps.Keys(fly.Env))
 	c.mounts = findAll(`^[ \t]*destination *= *["'](/[\w./-]+)`, text)
+	return c
+}
+
+func (p *project) vercelConfig() platformConfig {
+	c := platformConfig{file: "vercel.json"}
+	var vercel struct {
+		Crons    []struct{ Path string }
+		Rewrites []struct{ Source, Destination string }
+	}
+	_ = json.Unmarshal([]byte(p.read(c.file)), &vercel) // the build does not depend on this file
+	for _, cron := range vercel.Crons {
+		if len(p.spec.Jobs) == 0 {
+			c.more = append(c.more, "add a job to kontiki.yaml that requests "+errs.Clip(cron.Path))
+		}
+	}
+	for _, r := range vercel.Rewrites {
+		if strings.Contains(r.Destination, "://") {
+			c.more = append(c.more, "make the application use "+errs.Clip(r.Destination)+" in place of "+errs.Clip(r.Source))
+		}
+	}
 	return c
 }
 

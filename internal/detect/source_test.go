@@ -685,17 +685,6 @@ func TestFeaturesThatWouldSilentlyNotWork(t *testing.T) {
 	})
 }
 
-func TestSetupThatOnlyAScriptRunsGetsAWarning(t *testing.T) {
-	const block, silent = "if __name__ == '__main__':\n    port = int(get())\n\n", "!only if it runs as a script"
-	checkCases(t, map[string]productionCase{
-		"tables":         {flaskWith(block + "    with app.app_context():\n        db.create_all()\n    app.run()"), []string{"app.py calls db.create_all() only if"}},
-		"own function":   {flaskWith("def init_db():\n    pass\n" + block + "    init_db()\n    scheduler.start()"), []string{"calls init_db(), scheduler.start() only if"}},
-		"also on import": {flaskWith("init_db()\n" + block + "    init_db()"), []string{silent}},
-		"only a server":  {flaskWith(block + "    print('hello')\n    socketio.run(app)"), []string{silent}},
-		"own command":    {flaskWith(block+"    init_db()") + files("Procfile", "web: python app.py"), []string{silent}},
-	})
-}
-
 func TestDataUnderUnusualNamesIsFound(t *testing.T) {
 	const code = "fs.writeFileSync('store.420', all)\nfs.readFileSync('store.420')"
 	checkCases(t, map[string]productionCase{
