@@ -214,7 +214,7 @@ func (a *Agent) displaced(s *fsm.State, d *fsm.Deployment) bool {
 
 // startsBeside reports whether w, which is in progress, belongs to d's project and may have started a container on this node.
 func (a *Agent) startsBeside(w, d *fsm.Deployment) bool {
-	return w.Project == d.Project && w.Phase.Order() >= fsm.PhaseCopyingFiles.Order() && slices.Contains(w.Targets, a.cfg.Node)
+	return w.Project == d.Project && w.Phase.Order() >= fsm.PhaseCopyingFiles.Order() && (slices.Contains(w.Targets, a.cfg.Node) || a.keepsMember(w))
 }
 
 // stopOthers stops the containers on this node that must not overlap with the deployment's container. The caller holds the

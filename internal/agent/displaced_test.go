@@ -156,3 +156,18 @@ func TestAReplacementThatFailsItsCheckDoesNotStandIn(t *testing.T) {
 		}
 	})
 }
+
+func TestANodeThatAnUpdateHasLeftOutKeepsItsNewMember(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 3)
+	r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+	r.Protect("n2", "n3")
+	db := startDatabase(r, fsm.PostgresReplicated, "2")
+	r.Advance(db.Parent, nil, func(_ *fsm.Deployment, next fsm.StepReport) bool { return next.Node == "n3" })
+	r.Must(t, fsm.DeploymentAssign{ID: db.ID, Phase: fsm.PhaseCopyingFiles, Builder: "n3", Targets: []string{"n3"}, Reason: "away"})
+	for node, updated := range map[string]bool{"n1": false, "n2": true} {
+		a := databaseAgent(r, node)
+		if old, next := !a.mustNotStart(r.Workload("db")), a.waitsHere(r.State().Deployment(db.ID)); old == updated || next != updated {
+			t.Errorf("%s restarts the old member: %t, and the new one: %t", node, old, next)
+		}
+	}
+}

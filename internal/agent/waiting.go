@@ -23,11 +23,29 @@ func (a *Agent) sweepWaiting(ctx context.Context, s *fsm.State) {
 // waitsHere reports whether d is in progress, has started a long-running container on this node, and has no step left here in its
 // current phase. d may be nil.
 func (a *Agent) waitsHere(d *fsm.Deployment) bool {
+	if d != nil && a.keepsMember(d) {
+		return true
+	}
 	if d == nil || d.Status != fsm.StatusRunning || !d.IsImage() || d.OneShot || d.IsJob() || !d.Serves(a.cfg.Node) || !slices.Contains(d.Targets, a.cfg.Node) {
 		return false
 	}
 	step := d.Step(d.Phase, a.cfg.Node)
 	return step == nil || step.State == fsm.StepDone
+}
+
+// keepsMember reports whether the update w has gone on without this node, after it had replaced the container of the node's member.
+// Orders and connections go to w's container, so that one must run, not the live workload's.
+func (a *Agent) keepsMember(w *fsm.Deployment) bool {
+	if w.Status != fsm.StatusRunning || !w.Replicated() || slices.Contains(w.Targets, a.cfg.Node) {
+		return false
+	}
+	s := a.cfg.Replica.State()
+	runs := s.MemberWorkload(w, a.cfg.Node)
+	if runs == nil || runs.ID != w.ID {
+		return false
+	}
+	m := s.GroupOf(w).MemberOn(a.cfg.Node)
+	return m != nil && m.State != fsm.MemberDiscarded
 }
 
 // stoppedWhileWaiting reports whether the container of such a deployment has stopped or is gone, as after a reboot.
