@@ -71,13 +71,21 @@ func (s *State) DescribeVolumeChanges(w *Deployment) string {
 
 // DescribeVolumeChange returns why the workload would not be able to use the live data, or "".
 func (s *State) DescribeVolumeChange(w *Deployment) string {
-	if live := s.dataSource(w); live != nil && s.DataChange(live, w.asRun()) != "" {
-		return s.DataChange(live, w.asRun())
+	if change := s.changeFrom(s.dataSource(w), w); change != "" {
+		return change
 	}
 	if !s.Has(feature.Databases) || w.Attached != "" {
 		return ""
 	}
 	return cmp.Or(s.MajorVersionChange(w), s.DistributionChange(w))
+}
+
+// changeFrom returns the DataChange of w, or else its formerData. live is its dataSource.
+func (s *State) changeFrom(live, w *Deployment) string {
+	if live == nil {
+		return s.formerData(w)
+	}
+	return cmp.Or(s.DataChange(live, w.asRun()), s.formerData(w))
 }
 
 // dataSource returns the workload whose data w is expected to keep, or nil. That is its Predecessor or RemovedDatabase. If named services replace a
@@ -158,22 +166,19 @@ func (s *State) acceptedChange(w *Deployment) *Deployment {
 func (s *State) CheckVolumeChange(d *Deployment) error {
 	p := s.Project(d.Project)
 	active, live := s.ActiveOf(p), s.dataSource(d)
-	if live == nil || s.returnsToData(d) {
+	change := s.changeFrom(live, d)
+	if change == "" || s.returnsToData(d) {
 		return nil
 	}
 	d = d.asRun()
-	change := s.DataChange(live, d)
-	if change == "" {
-		return nil
-	}
 	if ok := s.acceptedChange(d); ok != nil && ok.Number > active.Number && slices.Equal(ok.asRun().Spec.Container.Volumes, d.Spec.Container.Volumes) &&
-		(!s.Has(feature.ReplacedData) || s.DataChange(live, ok.asRun()) == change) {
+		(!s.Has(feature.ReplacedData) || s.changeFrom(live, ok) == change) {
 		return nil
 	}
 	err := errs.New(errs.Conflict, "the deployment would start without the existing data: %s", change).WithField("volumes")
-	if change == s.databaseChange(live, d) {
-		return err.WithField("environment").WithHint("#%d is still live. Remove that variable from the compose file. To switch databases instead, stop the application, copy the data with "+
-			"`kontiki db dump` and `kontiki db import`, run `kontiki volume accept-change %s`, and deploy again", active.Number, p.Name)
+	if change == s.formerData(d) || change == s.databaseChange(live, d) {
+		return err.WithHint("#%d is still live. If this source is outdated, deploy the current one. To switch on purpose, stop the application, save the current data "+
+			"with `kontiki db dump` or `kontiki volume export`, run `kontiki volume accept-change %s`, deploy again, import the data, and start the application", active.Number, p.Name)
 	}
 	if s.Has(feature.ReplacedData) && d.Scale > 1 && live.Scale <= 1 {
 		return err.WithHint("#%d is still live. Keep one replica or, if the service does not need that data, run `kontiki volume accept-change %s` and deploy again", active.Number, p.Name)

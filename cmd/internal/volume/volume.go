@@ -166,7 +166,7 @@ func newVolumeAcceptChange(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "accept-change <project>", Short: "Allow a deployment that changes volume paths to start without the existing data", Args: cobra.ExactArgs(1),
 		Long: `A deployment is rejected if its image moves or removes a VOLUME that contains data, for example when upgrading from postgres 17 to 18,
-or if a service would leave an added database for one in its compose file. This
+or if it returns to a former volume or database, as an old commit can. This
 command approves the changes of the last rejected deployment. When you deploy again, the project starts without the existing data.
 
 Export the data first if you need it. The old volume stays on its node until you delete it, and a rollback uses it again.

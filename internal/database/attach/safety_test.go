@@ -86,7 +86,7 @@ func TestAServiceReturnsToTheFormerDatabaseOnlyIfThatIsAccepted(t *testing.T) {
 	s.deploy(own, former)
 	s.add(attach.Options{})
 	s.deploy(service("web"))
-	if refused := s.deployChecked(own, former); refused == nil || !strings.Contains(refused.Error(), "would leave the database db") {
+	if refused := s.deployChecked(own, former); refused == nil || !strings.Contains(refused.Error(), "the database db") {
 		t.Fatalf("a reverted compose file: got %v", refused)
 	}
 	s.Must(t, fsm.VolumeAcceptChange{Project: "shop", Deployment: s.State().RefusedVolumeChange(s.State().Project("shop")).ID})
@@ -96,6 +96,45 @@ func TestAServiceReturnsToTheFormerDatabaseOnlyIfThatIsAccepted(t *testing.T) {
 	s.deploy(service("web"))
 	if refused := s.deployChecked(service("web", "DATABASE_URL", "pgbouncer"), service("pgbouncer")); refused != nil {
 		t.Errorf("a connection pool: got %v", refused)
+	}
+}
+
+func TestAnOldCommitDoesNotReturnToFormerData(t *testing.T) {
+	stores := func(s fsm.Service, name, volume, path string) fsm.Service {
+		s.Name, s.Input, s.Spec.Container.Volumes = name, volume, []fsm.Volume{{Name: volume, Path: path}}
+		return s
+	}
+	web, old, next := service("web"), stores(postgresService("postgres:16"), "pg16", "pg16", postgresData), stores(postgresService("postgres:17"), "pg17", "pg17", postgresData)
+	cache := stores(service("cache"), "cache", "cache", "/data")
+	cache.Image = &fsm.Image{Reference: "redis:7"}
+	type commit = []fsm.Service
+	for name, c := range map[string]struct {
+		old, next commit
+		add       bool
+		want      string
+	}{
+		"an added database":       {commit{web, old}, commit{web}, true, "written to the database db"},
+		"another server":          {commit{web, old, next}, commit{web, next}, false, "written to the database pg17"},
+		"a renamed volume":        {commit{stores(web, "web", "uploads", "/uploads")}, commit{stores(web, "web", "media", "/media")}, false, "written to volume media"},
+		"a removal that's undone": {commit{web, old, cache}, commit{web, cache}, false, ""},
+		"an unmounted volume":     {commit{stores(web, "web", "uploads", "/uploads")}, commit{web}, false, ""},
+	} {
+		s := newShop(t)
+		if s.deploy(c.old...); c.add {
+			s.add(attach.Options{})
+		}
+		if refused := s.deployChecked(c.next...); refused != nil {
+			t.Fatalf("%s: the new commit: %v", name, refused)
+		}
+		refused := s.deployChecked(c.old...)
+		if (refused == nil) != (c.want == "") || refused != nil && !strings.Contains(refused.Error(), c.want) {
+			t.Errorf("%s: got %v", name, refused)
+		} else if refused != nil {
+			s.Must(t, fsm.VolumeAcceptChange{Project: "shop", Deployment: s.State().RefusedVolumeChange(s.State().Project("shop")).ID})
+			if refused := s.deployChecked(c.old...); refused != nil {
+				t.Errorf("%s: after accept-change: %v", name, refused)
+			}
+		}
 	}
 }
 
