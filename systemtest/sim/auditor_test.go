@@ -177,7 +177,7 @@ func (a *auditor) mayStop(s *fsm.State, c *container) bool {
 		return true
 	case p.Restore.Active() && mounts(p.Restore.Volumes), p.Failover != nil && p.Failover.From == c.node && mounts(p.Failover.Volumes) && (p.Failover.Active() || !d.Serves(c.node)):
 		return true
-	case len(c.mounts) == 0 && a.relocates && !d.Serves(c.node), d.Status == fsm.StatusRunning && a.relocates:
+	case (len(c.mounts) == 0 || d.Replicated()) && a.relocates && !d.Serves(c.node), d.Status == fsm.StatusRunning && a.relocates:
 		return true
 	case len(c.mounts) == 0 && !d.Serves(c.node) && slices.ContainsFunc(s.ActiveWorkloads(p), func(w *fsm.Deployment) bool {
 		return w.HasVolumes() && w.Spec.SharesFiles(d.Spec) && !w.Serves(c.node)
