@@ -157,7 +157,7 @@ func (s *State) databaseChange(live, next *Deployment) string {
 			continue
 		}
 		for _, w := range s.Workloads(s.Owner(next)) {
-			if w.Attached == "" && w.mayReplaceDatabase(db) {
+			if w.Attached == "" && w.DatabaseEngine() == db.Attached && db.Attached != EngineRedis { // a Redis URL often gets a suffix
 				return fmt.Sprintf("the compose file sets %s, so the service would leave the database %s, and may write to service %s instead", name, db.Service, w.Service)
 			}
 		}

@@ -60,11 +60,15 @@ func (s *State) successorOf(p *Project, w, last *Deployment) string {
 		return ""
 	}
 	for _, o := range s.ActiveWorkloads(p) {
-		if o.mayReplaceDatabase(w) {
+		// A cache or another engine that ran beside it has data of its own.
+		unrelated := o.Attached == "" && s.Workload(s.Owner(last), o.Service) != nil && (o.DatabaseEngine() != w.DatabaseEngine() || o.DatabaseEngine() == EngineRedis)
+		if o.mayReplaceDatabase(w) && !unrelated {
 			return "the database " + o.Service
 		}
 		for _, link := range o.Spec.Network.Links {
-			if slices.ContainsFunc(s.ActiveWorkloads(s.Project(link)), func(linked *Deployment) bool { return linked.mayReplaceDatabase(w) }) {
+			if slices.ContainsFunc(s.ActiveWorkloads(s.Project(link)), func(linked *Deployment) bool {
+				return slices.Contains(linked.Spec.Network.Links, p.Name) && linked.mayReplaceDatabase(w)
+			}) {
 				return "the database of project " + link
 			}
 		}

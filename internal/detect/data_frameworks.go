@@ -98,25 +98,26 @@ func djangoPath(base, expression string) (name, variable string) {
 	return path.Join(parts...), variable
 }
 
-// paperclipDir returns the fixed part of the first path that is configured for Paperclip, or "" if there is none or gem is another.
-func (p *project) paperclipDir(gem string) string {
-	if !strings.Contains(gem, "paperclip") {
-		return ""
-	}
+// findPaperclipPaths records the fixed parts of the paths that are configured for Paperclip, apart from those in its default directory.
+func (p *project) findPaperclipPaths() {
 	for _, s := range p.readSources(p.glob("config/initializers/paperclip.rb", "app/models/*.rb")) {
-		if dir := find(`path\b[\]:=> ]*["']:rails_root/((?:\w[\w-]*/)+):`, s.text); dir != "" && dir != "public/" {
-			return path.Clean(dir)
+		for _, dir := range findAll(`path\b[\]:=> ]*["']:rails_root/((?:\w[\w-]*/)+):`, s.text) {
+			if dir = path.Clean(dir); dir != "public" && !within(dir, "public/system") {
+				p.addGuess(dir, s.name, "")
+			}
 		}
 	}
-	return ""
 }
 
 // findRailsData records the production databases and the directories of uploads.
 func (p *project) findRailsData() {
 	for _, gem := range [][3]string{{"(?:kt-)?paperclip", "public/system", "Paperclip's path"}, {"carrierwave", "public/uploads", "CarrierWave's store_dir"}} {
 		if p.usesGem(gem[0]) && !p.usesGem(`aws-sdk\S*?|fog\S*?|cloudinary|carrierwave-aws`) { // the default, which a model can override
-			p.addStore(store{what: uploadData, dir: cmp.Or(p.paperclipDir(gem[0]), gem[1]), setting: gem[2], guessed: true})
+			p.addStore(store{what: uploadData, dir: gem[1], setting: gem[2], guessed: true})
 		}
+	}
+	if p.usesGem("(?:kt-)?paperclip") {
+		p.findPaperclipPaths()
 	}
 	section := func(file, name string) string { return find(`^`+name+`:.*\n((?:[ \t#].*\n|\n)*)`, p.read(file)+"\n") }
 	for _, line := range findAll(`^[ \t]+(?:database|url):(.*)`, section("config/database.yml", "production")) {

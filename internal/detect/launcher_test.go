@@ -28,6 +28,7 @@ func TestUvicornServesWhatTheScriptDoes(t *testing.T) {
 	checkCases(t, map[string]productionCase{
 		"object":  {fastAPI("    uvicorn.run(both)"), []string{"main:both"}},
 		"string":  {fastAPI(`    uvicorn.run("main:both", reload=True)`), []string{"main:both"}},
+		"Flask":   {flaskWith("both = WsgiToAsgi(app)\nuvicorn.run(both)"), []string{"app:app"}},
 		"unknown": {fastAPI("    uvicorn.run(other)"), []string{"main:app"}},
 	})
 }

@@ -260,7 +260,10 @@ func (p *project) pythonApplication(uses func(string) bool) {
 	for _, name := range files[:min(len(files), 100)] {
 		text := p.read(name)
 		if variable := find(`^(\w+)(?:\s*:\s*[\w.]+)?\s*=\s*(?:\w+\.)?(?:Flask|FastAPI|create_app\w*|get_app\w*)\(`, text); variable != "" {
-			p.start, p.startFrom = server+quote(p.pythonModule(name)+":"+servedVariable(text, variable)), name
+			if framework == "FastAPI" { // Gunicorn cannot serve what Uvicorn does
+				variable = servedVariable(text, variable)
+			}
+			p.start, p.startFrom = server+quote(p.pythonModule(name)+":"+variable), name
 			return
 		}
 		if name == "app.py" && !strings.Contains(text, "def create_app(") && find(`^(app)\s*=\s*create_\w+_app\(`, text) != "" {

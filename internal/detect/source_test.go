@@ -691,6 +691,6 @@ func TestDataUnderUnusualNamesIsFound(t *testing.T) {
 		"ignored by Git": {expressWith(code) + files(".gitignore", "store.420"), []string{"no volume keeps the data in store.420"}},
 		"not ignored":    {expressWith(code), []string{"!no volume"}},
 		"Paperclip's path": {railsFiles + files("Gemfile.lock", "    paperclip (6.1.0)", "app/models/image.rb", `:path => ":rails_root/public/images/kept/:class/:id"`),
-			[]string{":/app/public/images/kept", "!public/system"}},
+			[]string{":/app/public/images/kept", ":/app/public/system"}},
 	})
 }

@@ -107,19 +107,34 @@ func TestAnOldCommitDoesNotReturnToFormerData(t *testing.T) {
 	web, old, next := service("web"), stores(postgresService("postgres:16"), "pg16", "pg16", postgresData), stores(postgresService("postgres:17"), "pg17", "pg17", postgresData)
 	cache := stores(service("cache"), "cache", "cache", "/data")
 	cache.Image = &fsm.Image{Reference: "redis:7"}
+	mongo := stores(service("mongo"), "mongo", "mongo", "/data/db")
+	mongo.Image = &fsm.Image{Reference: "mongo:7"}
+	links := func(project string) fsm.Service {
+		s := service("web")
+		s.Input, s.Spec.Network.Links = project, []string{project}
+		return s
+	}
 	type commit = []fsm.Service
 	for name, c := range map[string]struct {
 		old, next commit
 		add       bool
 		want      string
 	}{
-		"an added database":       {commit{web, old}, commit{web}, true, "written to the database db"},
-		"another server":          {commit{web, old, next}, commit{web, next}, false, "written to the database pg17"},
-		"a renamed volume":        {commit{stores(web, "web", "uploads", "/uploads")}, commit{stores(web, "web", "media", "/media")}, false, "written to volume media"},
-		"a removal that's undone": {commit{web, old, cache}, commit{web, cache}, false, ""},
-		"an unmounted volume":     {commit{stores(web, "web", "uploads", "/uploads")}, commit{web}, false, ""},
+		"an added database":           {commit{web, old}, commit{web}, true, "written to the database db"},
+		"another server":              {commit{web, old, next}, commit{web, next}, false, "written to the database pg17"},
+		"a renamed volume":            {commit{stores(web, "web", "uploads", "/uploads")}, commit{stores(web, "web", "media", "/media")}, false, "written to volume media"},
+		"a removal that's undone":     {commit{web, old, cache}, commit{web, cache}, false, ""},
+		"another engine":              {commit{web, old, mongo}, commit{web, old}, false, ""},
+		"a link that is not returned": {commit{web, old}, commit{links("other")}, false, ""},
+		"a linked database":           {commit{web, old}, commit{links("data")}, false, "the database of project data"},
+		"an unmounted volume":         {commit{stores(web, "web", "uploads", "/uploads")}, commit{web}, false, ""},
 	} {
 		s := newShop(t)
+		for project, back := range map[string][]string{"data": {"shop"}, "other": nil} {
+			b, db := s.createCommand(fsm.DefaultSpec()), postgresService("postgres:17")
+			b.Project, db.Spec.Network.Links = project, back
+			s.apply(b, b.ID, db)
+		}
 		if s.deploy(c.old...); c.add {
 			s.add(attach.Options{})
 		}

@@ -296,7 +296,7 @@ func (m *member) startMember(ctx context.Context, l launch) error {
 	}
 	l.standbyNames, l.raised = m.fixedStandbyNames(), map[string]int{}
 	for name, value := range c.limits {
-		if l.standby && (!l.cold || name == replayLimit) && value > m.limit(name) {
+		if (l.standby && !l.cold || name == replayLimit) && value > m.limit(name) {
 			l.raised[name] = value
 		}
 	}

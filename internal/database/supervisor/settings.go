@@ -75,7 +75,7 @@ type launch struct {
 	cold bool
 }
 
-// replayLimit is the one limit that even a cold standby needs. It is never lowered, because the WAL may have that many transactions.
+// replayLimit is the one limit that every recovery needs. It is never lowered, because the WAL may have that many transactions.
 const replayLimit = "max_prepared_transactions"
 
 // lowersLimit reports whether a cold start would have a lower limit.
