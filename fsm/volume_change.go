@@ -44,7 +44,8 @@ func applyVolumeAcceptChange(t *tx, _ Command, b VolumeAcceptChange) (any, error
 func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 	active := s.ActiveOf(p)
 	for d := range s.WorkloadsOf(p.Name) {
-		if active == nil || d.Number <= active.Number || d.Status != StatusFailed {
+		spared := s.Has(feature.ReplacedData) && d.Status == StatusCancelled && s.Owner(d).Status == StatusFailed // see CheckOtherServices
+		if active == nil || d.Number <= active.Number || d.Status != StatusFailed && !spared {
 			continue
 		}
 		// A rollback or a start is also refused for PostgreSQL's image.
@@ -177,8 +178,9 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 	}
 	err := errs.New(errs.Conflict, "the deployment would start without the existing data: %s", change).WithField("volumes")
 	if change == s.formerData(d) || change == s.databaseChange(live, d) {
-		return err.WithHint("#%d is still live. If this source is outdated, deploy the current one. To switch on purpose, stop the application, save the current data "+
-			"with `kontiki db dump` or `kontiki volume export`, run `kontiki volume accept-change %s`, deploy again, import the data, and start the application", active.Number, p.Name)
+		return err.WithHint("#%d is still live. If this source is outdated, deploy the current one. To switch on purpose, stop every service but the databases, save the current data "+
+			"with `kontiki db dump` or `kontiki volume export`, run `kontiki volume accept-change %s`, deploy again, import the data, and start the services. "+
+			"Then remove any added database that you have left, or a later deployment may use its outdated data", active.Number, p.Name)
 	}
 	if s.Has(feature.ReplacedData) && d.Scale > 1 && live.Scale <= 1 {
 		return err.WithHint("#%d is still live. Keep one replica or, if the service does not need that data, run `kontiki volume accept-change %s` and deploy again", active.Number, p.Name)
@@ -200,6 +202,23 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 	}
 	return err.WithHint("#%d is still live. Either keep its image and volume paths, or migrate the data: export it (for example with pg_dumpall), run "+
 		"`kontiki volume accept-change %s`, redeploy, and import it. The old volume is kept for rollbacks", active.Number, p.Name)
+}
+
+// CheckOtherServices is CheckVolumeChange for the services that are deployed with the one-shot service d. A
+// deployment that will be refused must not migrate the live data first.
+func (s *State) CheckOtherServices(d *Deployment) error {
+	if !d.OneShot || d.IsJob() || !s.Has(feature.ReplacedData) {
+		return nil
+	}
+	for _, w := range s.Workloads(s.Owner(d)) {
+		if w.Status.Terminal() || w.Stopped {
+			continue
+		}
+		if err := s.CheckVolumeChange(w); err != nil {
+			return inService(w.Service, err)
+		}
+	}
+	return nil
 }
 
 // droppedImageData returns the paths of the image volumes of live that next lacks, if next has no new volume to import their data into.

@@ -23,7 +23,7 @@ func (s *State) formerData(w *Deployment) string {
 			continue
 		}
 		if now := s.successorOf(p, w, last); now != "" {
-			return fmt.Sprintf("volume %s has been unused since deployment #%d, and lacks what has since been written to %s", v.Name, last.Number, now)
+			return fmt.Sprintf("volume %s is no longer in use, and lacks what has since been written to %s", v.Name, now)
 		}
 	}
 	return ""

@@ -243,7 +243,7 @@ func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
 	if d.Status != fsm.StatusRunning {
 		return nil
 	}
-	if err := cmp.Or(s.CheckVolumeChange(d), s.CheckRestoredDatabases(d)); err != nil {
+	if err := cmp.Or(s.CheckVolumeChange(d), s.CheckOtherServices(d), s.CheckRestoredDatabases(d)); err != nil {
 		return err
 	}
 	if v, _, _ := s.SkippedBase(d); v != nil { // the restore could not replay all of the WAL

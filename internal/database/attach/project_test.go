@@ -114,7 +114,7 @@ func (s shop) deployChecked(services ...fsm.Service) (refused error) {
 	s.Run(s.t, b.ID, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
 		if w.Parent == "" && r.Artifact != nil {
 			r.Artifact, r.Services = nil, services
-		} else if err := s.State().CheckVolumeChange(w); err != nil && r.Phase == fsm.PhaseCopyingFiles {
+		} else if err := cmp.Or(s.State().CheckVolumeChange(w), s.State().CheckOtherServices(w)); err != nil && r.Phase == fsm.PhaseCopyingFiles {
 			refused, *r = err, fsm.StepReport{StepKey: r.StepKey, Failure: &fsm.Failure{Phase: r.Phase, Node: "n1", Code: errs.Conflict, Message: err.Error()}}
 		}
 	})

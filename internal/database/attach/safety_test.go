@@ -153,6 +153,28 @@ func TestAnOldCommitDoesNotReturnToFormerData(t *testing.T) {
 	}
 }
 
+func TestARefusedDeploymentRunsNoMigration(t *testing.T) {
+	s, migrate := newShop(t), service("migrate")
+	migrate.OneShot, migrate.Spec.Container.Compose = true, nil
+	web := func(volume string) fsm.Service {
+		w := service("web")
+		w.Input, w.Spec.Container.Volumes = volume, []fsm.Volume{{Name: volume, Path: "/" + volume}}
+		w.DependsOn = []fsm.Dependency{{Service: "migrate", Condition: fsm.ServiceCompleted}}
+		return w
+	}
+	s.deploy(migrate, web("uploads"))
+	s.deploy(migrate, web("media"))
+	refused := s.deployChecked(migrate, web("uploads"))
+	pending := s.State().RefusedVolumeChange(s.State().Project("shop"))
+	if refused == nil || pending == nil || s.State().Workload(s.State().Owner(pending), "migrate").Status != fsm.StatusFailed {
+		t.Fatalf("got %v, and the change %+v", refused, pending)
+	}
+	s.Must(t, fsm.VolumeAcceptChange{Project: "shop", Deployment: pending.ID})
+	if refused := s.deployChecked(migrate, web("uploads")); refused != nil {
+		t.Errorf("after accept-change: %v", refused)
+	}
+}
+
 func TestNoAutomaticRollbackToTheFormerDatabase(t *testing.T) {
 	for image, path := range map[string]string{"postgres:17": postgresData, "mysql:8": "/var/lib/mysql", "mongo:7": "/data/db"} {
 		s := newShop(t)
