@@ -31,10 +31,11 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 	return s.cleaningNodes(d)
 }
 
-// givenUp reports whether a node is lost or drained, and d's volumes there have gone to the trash. d need not wait for it.
+// givenUp reports whether d's volumes on a node have gone to the trash, and the node is lost or drained, or they have been created again on
+// another. d need not wait for it.
 func (s *State) givenUp(d *Deployment, node string) bool {
 	p, n := s.Project(d.Project), s.Node(node)
-	return p != nil && (n.State == NodeLost || n.Drain != "") &&
+	return p != nil && (n.State == NodeLost || n.Drain != "" || len(s.RecordedNodes(d)) > 0) &&
 		!slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Node == node && d.mounts(r.Name) }) &&
 		slices.ContainsFunc(p.VolumeGenerations, func(g VolumeGeneration) bool { return g.Node == node && g.Trashed && d.mounts(g.Name) })
 }

@@ -21,11 +21,13 @@ func TestChangesToTheReplicationRoleAreUndone(t *testing.T) {
 	p, a, _ := c.roles()
 	changes := []string{"alter role ROLE password 'other'", "alter role ROLE nologin", "alter role ROLE valid until '2000-01-01'", "alter role ROLE connection limit 0",
 		"drop owned by ROLE; drop role ROLE"}
-	for _, change := range changes {
+	for i, change := range changes {
 		c.kill(a)
 		p.sqlIn("postgres", strings.ReplaceAll(change, "ROLE", "kontiki_replication"))
 		c.start(a)
 		c.settle()
+		// A connection limit does not keep the standby from streaming.
+		c.await("the role is restored", func(*fsm.DatabaseGroup) bool { return strings.Count(p.log(), "restored the role") > i })
 	}
 	const version = "select xmin from pg_authid where rolname = 'kontiki_replication' and rolconnlimit = -1"
 	before := p.sql(version)

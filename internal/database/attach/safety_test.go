@@ -462,6 +462,17 @@ func TestADatabaseIsAddedAgainWithoutItsLostNode(t *testing.T) {
 	if nodes := s.State().VolumeNodes(db); len(nodes) > 0 {
 		t.Errorf("a new database would wait for %v, which has its former data only in the trash", nodes)
 	}
+	b := s.addCommand(attach.Options{})
+	s.Must(t, b)
+	s.Run(t, b.ID, "n2", func(w *fsm.Deployment, r *fsm.StepReport) {
+		if w.Attached != "" && r.Phase == fsm.PhaseHealthCheck {
+			*r = fsm.StepReport{StepKey: r.StepKey, Failure: &fsm.Failure{Phase: r.Phase, Node: "n2", Code: errs.Unhealthy, Message: "exited"}}
+		}
+	})
+	s.Must(t, fsm.VolumeKeep{Project: "shop", Deployment: fsm.ChildID(b.ID, "db"), Name: "db-data", Node: "n2"}, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady})
+	if nodes := s.State().VolumeNodes(db); !slices.Equal(nodes, []string{"n2"}) {
+		t.Errorf("after the lost node's return, the volume that was created on n2 is expected on %v", nodes)
+	}
 }
 
 func TestALateReportOfAFailedDeploymentsVolumeKeepsTheGroup(t *testing.T) {
