@@ -115,10 +115,12 @@ systemctl is-enabled kontiki; test "$(systemctl is-system-running)" = running`
 		if code != 1 || !strings.Contains(out, "systemctl status kontiki") {
 			t.Errorf("it ends with %d and says %s", code, out)
 		}
-		const status, says = "journalctl --sync; systemctl status kontiki || test $? = 3", "This machine has no node yet. Next: kontiki init"
-		harness.WantText(t, m.Run(t, status+"; journalctl -eu kontiki"), "only after kontiki init", says)
+		// systemctl status omits what the condition prints before systemd has recorded the start, but shows its arguments.
+		const status, hint = "systemctl status kontiki || test $? = 3", "only after kontiki init"
+		harness.WantText(t, m.Run(t, status), hint)
+		harness.WantText(t, m.Run(t, "journalctl --sync; journalctl -eu kontiki"), "This machine has no node yet. Next: kontiki init")
 		m.Run(t, calm)
-		harness.WantText(t, m.Run(t, status), "only after kontiki init", says)
+		harness.WantText(t, m.Run(t, status), hint)
 	}
 	m.Restart(t)
 	m.Run(t, calm)
