@@ -15,11 +15,8 @@ func (s *State) formerData(w *Deployment) string {
 		return ""
 	}
 	for _, v := range w.Spec.Container.NamedVolumes() {
-		if v.ReadOnly || len(nodesOf(p.Volumes, v.Name)) == 0 {
-			continue
-		}
-		last := s.lastLiveUser(p, v.Name)
-		if last == nil {
+		last := s.FormerUser(p, v.Name)
+		if v.ReadOnly || last == nil {
 			continue
 		}
 		if now := s.successorOf(p, w, last); now != "" {
@@ -29,8 +26,11 @@ func (s *State) formerData(w *Deployment) string {
 	return ""
 }
 
-// lastLiveUser returns the newest superseded workload that mounts a volume. It returns nil if there is none, or if an active one does.
-func (s *State) lastLiveUser(p *Project, volume string) *Deployment {
+// FormerUser returns the newest superseded workload that mounts an existing volume. It returns nil if there is none, or if an active one does.
+func (s *State) FormerUser(p *Project, volume string) *Deployment {
+	if len(nodesOf(p.Volumes, volume)) == 0 {
+		return nil
+	}
 	mounts := func(o *Deployment) bool { return !o.OneShot && !o.Preview && o.mounts(volume) }
 	for _, o := range s.ActiveWorkloads(p) {
 		if mounts(o) {

@@ -58,7 +58,7 @@ var actionLabels = map[fsm.Kind]string{
 	"host_right.grant": "Grant host access", "host_right.revoke": "Revoke host access",
 	"volume.delete": "Delete a volume", "trash.restore": "Restore from the trash", "trash.purge": "Purge a trash entry", "trash.export": "Export a trash entry",
 	"volume.delete_stale": "Delete a stale volume", "volume.move": "Move volumes", "volume.move_cancel": "Cancel a volume move",
-	"volume.accept_empty": "Start with an empty volume", "volume.accept_change": "Allow new volume paths", "volume.adopt": "Mark a volume as manually restored",
+	"volume.accept_empty": "Start with an empty volume", "volume.accept_change": "Allow a volume change", "volume.adopt": "Mark a volume as manually restored",
 	"backup.made": "Download a backup", "backup.ask": "Start a backup", "backup.forget": "Remove a backup from the list", "credential.allow": "Change which projects may use a credential",
 	"authority.add": "Replace the cluster CA", "fence.lift": "Make a read-only cluster writable", "mirror.forget": "Stop using the PostgreSQL mirror",
 	"volume.recover": "Restore missing volumes automatically", "volume.restore": "Restore volumes from a backup", "volumes.keep": "Keep or discard volume data from a backup",

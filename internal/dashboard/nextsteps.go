@@ -130,7 +130,7 @@ var projectCommands = map[string][2]string{
 	"deployments --project": {"View deployments", "#deployments"}, "projects domains": {"Edit domains", "#domains"},
 	"env set": {"Edit variables", "#env"}, "webhook set": {"Edit webhook", "#hook"}, "maintenance off": {"End maintenance", "#maintenance"},
 	"host-rights grant": {"View host permissions", "#host-rights"}, "host-rights list": {"View host permissions", "#host-rights"},
-	"volume list": {"View volumes", "#volumes"}, "volume accept-empty": {"View volumes", "#volumes"},
+	"volume list": {"View volumes", "#volumes"}, "volume accept-empty": {"View volumes", "#volumes"}, "volume accept-change": {"View volumes", "#volumes"},
 }
 
 // linkOfCommand returns a link to the dashboard page that is equivalent to a CLI command. The link's URL is "" if there

@@ -152,12 +152,16 @@ func (l *changeList) updateDatabase(w *fsm.Deployment, change *fsm.DatabaseChang
 	default:
 		l.add(api.PlanUpdate, true, w.Service, "the database %s will restart as a single server, which does not survive the loss of its node", w.Service)
 	}
+	effect := "restart"
+	if w.Spec.Container.Postgres == fsm.PostgresReplicated && change.Spec.Container.Postgres == fsm.PostgresReplicated {
+		effect = "switch over"
+	}
 	switch {
 	case change.Image == nil:
 	case change.Image.Reference == w.Source.Image.Reference:
-		l.add(api.PlanUpdate, true, w.Service, "%s will be pulled again, and the database %s will restart if the image has changed", shortImage(change.Image), w.Service)
+		l.add(api.PlanUpdate, true, w.Service, "%s will be pulled again, and the database %s will %s if the image has changed", shortImage(change.Image), w.Service, effect)
 	default:
-		l.add(api.PlanUpdate, true, w.Service, "the database %s will restart with %s, which closes its connections", w.Service, shortImage(change.Image))
+		l.add(api.PlanUpdate, true, w.Service, "the database %s will %s with %s, which closes its connections", w.Service, effect, shortImage(change.Image))
 	}
 }
 

@@ -78,7 +78,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	if hasNamedServices(next) {
 		replaced = s.ReplacedServices(next)
 	}
-	changes = slices.Concat(changes, serviceChanges(s, live, next, replaced), replacedFolders(s, next, replaced), earlierVolumes(s, next), earlierOperations(s, live, next), staleURLs(s, next))
+	changes = slices.Concat(changes, serviceChanges(s, live, next, replaced), replacedFolders(s, next, replaced), deletedVolumes(s, next), earlierOperations(s, live, next), staleURLs(s, next))
 	if next.ServicesKnown() {
 		changes = append(changes, ServiceVolumes(s, live, s.VolumeUses(next), nil)...)
 	} else if next.Status != fsm.StatusRunning { // the builder compares the services that it has read

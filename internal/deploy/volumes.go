@@ -1,7 +1,6 @@
 package deploy
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -45,7 +44,7 @@ func ServiceVolumes(s *fsm.State, live *fsm.Deployment, after []fsm.VolumeUse, s
 			changes = append(changes, c)
 		}
 	}
-	return append(changes, lostSupervision(s, live, after)...)
+	return slices.Concat(changes, returningVolumes(s, s.Project(live.Project), after), lostSupervision(s, live, after))
 }
 
 // UnusedVolumes warns about the volumes of a live single container that spec still lists, but that none of the services in after mounts.
@@ -71,18 +70,26 @@ func volumesOf(uses []fsm.VolumeUse, service string, fallback fsm.VolumeUserKind
 	return c, kind
 }
 
-// earlierVolumes warns about the volumes that a rollback would create again, and the former databases that it would bring back.
-func earlierVolumes(s *fsm.State, next *fsm.Deployment) (changes []api.PlanChange) {
-	all, deleted := s.EarlierVolumes(next)
-	for _, w := range s.Workloads(s.Deployment(cmp.Or(next.RollbackOf, next.Reverts))) {
-		for _, v := range w.Spec.Container.Volumes {
-			if w.RunsDatabase() && slices.Contains(all, v.Name) && !slices.Contains(deleted, v.Name) {
-				changes = append(changes, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVolume, Name: v.Name, Warning: true,
-					Message: fmt.Sprintf("start %s on volume %s, which the live deployment does not use. Services that connect to it again lack all later writes, and write to this former database%s",
-						w.DisplayName(), v.Name, keptURLs(s, next.Project))})
-			}
+// returningVolumes warns about the volumes in after that an earlier deployment has written to, and that the live one does not use.
+func returningVolumes(s *fsm.State, p *fsm.Project, after []fsm.VolumeUse) (changes []api.PlanChange) {
+	for _, u := range after {
+		last := s.FormerUser(p, u.Name)
+		if last == nil || u.ReadOnly || last.Attached != "" || last.DataIsDisposable() || p.VolumeWriters[u.Name].Restored ||
+			slices.ContainsFunc(changes, func(c api.PlanChange) bool { return c.Name == u.Name }) {
+			continue
 		}
+		message := fmt.Sprintf("return to volume %s, which #%d used last", u.Name, last.Number)
+		if last.RunsDatabase() {
+			message += ". Services that connect to it again lack all later writes, and write to this former database" + keptURLs(s, p.Name)
+		}
+		changes = append(changes, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVolume, Name: u.Name, Warning: true, Message: message})
 	}
+	return changes
+}
+
+// deletedVolumes warns about the volumes that a rollback would create again.
+func deletedVolumes(s *fsm.State, next *fsm.Deployment) (changes []api.PlanChange) {
+	_, deleted := s.EarlierVolumes(next)
 	for _, name := range deleted {
 		changes = append(changes, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVolume, Name: name, Warning: true,
 			Message: "volume " + name + " has been deleted, and starts empty; to restore it first, see kontiki volume trash list " + next.Project})
@@ -90,7 +97,7 @@ func earlierVolumes(s *fsm.State, next *fsm.Deployment) (changes []api.PlanChang
 	return changes
 }
 
-// keptURLs says which variables a rollback leaves pointing to the project's attached databases.
+// keptURLs says which variables still point to the project's attached databases.
 func keptURLs(s *fsm.State, project string) (text string) {
 	for _, db := range s.AttachedDatabases(project) {
 		text += fmt.Sprintf("; services that use %s for %s keep it", db.Variable(), db.Service)

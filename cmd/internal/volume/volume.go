@@ -79,7 +79,7 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 	case change.Accepted && change.MajorVersion:
 		a.Say("\nThe image of deployment #%d is approved. Deploy again to use it.", change.Number)
 	case change.Accepted:
-		a.Say("\nThe changed volume paths of deployment #%d are approved. Deploy again to apply them.", change.Number)
+		a.Say("\nThe volume change of deployment #%d is approved. Deploy again to apply it; any other deployment or restart ends the approval.", change.Number)
 	default:
 		a.Say("\nDeployment #%d was refused: %s.\n  To allow it: kontiki volume accept-change %s", change.Number, cli.Visible(change.Description), project)
 	}
@@ -164,7 +164,7 @@ func (v *volumeAcceptEmptyCmd) run(ctx context.Context, c *client.Client, args [
 func newVolumeAcceptChange(a *cli.App) *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
-		Use: "accept-change <project>", Short: "Allow a deployment that changes volume paths to start without the existing data", Args: cobra.ExactArgs(1),
+		Use: "accept-change <project>", Short: "Allow a refused deployment to start without the current data", Args: cobra.ExactArgs(1),
 		Long: `A deployment is rejected if its image moves or removes a VOLUME that contains data, for example when upgrading from postgres 17 to 18,
 or if it returns to a former volume or database, as an old commit can. This
 command approves the changes of the last rejected deployment. When you deploy again, the project starts without the existing data.
@@ -181,7 +181,7 @@ the files with pg_upgrade first. If it was rejected for PostgreSQL on another di
 			}
 			change := volumes.Change
 			if change == nil {
-				return errs.New(errs.Conflict, "project %q has no volume path change waiting for approval", project).WithHint("deploy the new image first, and run this command if that deployment is rejected")
+				return errs.New(errs.Conflict, "project %q has no volume change waiting for approval", project).WithHint("deploy first, and run this command if that deployment is rejected")
 			}
 			a.Say("! #%d: %s", change.Number, cli.Visible(change.Description))
 			question := "Allow the next deployment of %s to start without this data?"

@@ -510,6 +510,24 @@ func TestARollbackWarnsOfTheFormerDatabase(t *testing.T) {
 	}
 }
 
+func TestAnOldCommitWarnsOfTheFormerDatabaseAfterItsSuccessorIsRemoved(t *testing.T) {
+	s := newShop(t)
+	old := s.deploy(service("web"), postgresService("postgres:17"))
+	warnings := func() string {
+		live := s.State().ActiveOf(s.State().Project("shop"))
+		return strings.Join(deploy.Warnings(deploy.ServiceVolumes(s.State(), live, s.State().VolumeUses(s.State().Deployment(old.ID)), nil)), "\n")
+	}
+	s.add(attach.Options{})
+	if got := warnings(); got != "" {
+		t.Errorf("while the database is live, the warnings are %q", got)
+	}
+	s.deploy(service("web"))
+	s.remove("")
+	if got := warnings(); !strings.Contains(got, "which #1 used last. Services that connect to it again lack all later writes") {
+		t.Errorf("the warnings are %q", got)
+	}
+}
+
 func TestARecoveryFromAnotherMajorVersionIsRefused(t *testing.T) {
 	s := newShop(t)
 	s.deploy()
