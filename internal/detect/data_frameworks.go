@@ -46,12 +46,16 @@ func (p *project) findDjangoData(root string, files []string) {
 	_, databases, _ := strings.Cut(settings, "DATABASES")
 	const server = `backends\.(postg|mysql|oracle)`
 	// Code above the setting may name a server only to parse DATABASE_URL.
-	if strings.Contains(databases, "backends.sqlite3") && (find(server, settings) == "" || find(server, databases) == "" && strings.Contains(databases, "DATABASE_URL")) {
-		if file, unless := djangoPath(base, find(`["']NAME["']\s*:(.*)`, databases)); file != "" && !strings.Contains(file, ":memory:") {
-			if unless == "" && find(`(DATABASE_URL|dj_database_url|heroku\.settings|env\.db)`, settings) != "" {
+	if find(server, settings) == "" || find(server, databases) == "" && strings.Contains(databases, "DATABASE_URL") {
+		setting, value, variable := "NAME in DATABASES", find(`["']NAME["']\s*:(.*)`, databases), ""
+		if !strings.Contains(databases, "backends.sqlite3") {
+			setting, value, variable = "the path after sqlite:/// in the settings", sqliteURLPath(settings), find(`["'](\w*(?:DATABASE|DB)_UR[LI])["']`, settings)
+		}
+		if file, unless := djangoPath(base, value); file != "" && !strings.Contains(file, ":memory:") {
+			if unless = cmp.Or(unless, variable); unless == "" && find(`(DATABASE_URL|dj_database_url|heroku\.settings|env\.db)`, settings) != "" {
 				unless = "DATABASE_URL"
 			}
-			p.addStore(store{what: sqliteData, dir: path.Dir(file), file: path.Base(file), setting: "NAME in DATABASES", unless: unless})
+			p.addStore(store{what: sqliteData, dir: path.Dir(file), file: path.Base(file), setting: setting, unless: unless})
 		}
 	}
 	if find(`(storages\.backends|cloudinary_storage|minio_storage)`, settings) != "" {
@@ -70,6 +74,13 @@ func (p *project) findDjangoData(root string, files []string) {
 		p.warn("cannot determine the directory in MEDIA_ROOT, so no volume keeps the uploaded files, and they are lost when the container is replaced. Unless production uses object storage, "+
 			"add %s and set MEDIA_ROOT to /data/uploads. If the project is live, first save the files with kontiki exec", p.volumesFix(p.newVolume("/data")))
 	}
+}
+
+// sqliteURLPath returns the path in the first SQLite URL of Python code as an expression for djangoPath, or "".
+func sqliteURLPath(code string) string {
+	// The path is the rest of the literal, or is appended to it or formatted into it.
+	start := regexp.MustCompile(`^(?:(?:\{(BASE_DIR)\})?([\w./-]+)["']$|(?:\{\d?\}|%s)?["'](?:\.format)?)`)
+	return start.ReplaceAllString(find(`["']sqlite:///(.*?\.(?:db|sqlite3?)["'])`, code), `$1 "$2"`)
 }
 
 // djangoPath evaluates an expression that joins BASE_DIR and string literals. variable is the one that overrides the result. name

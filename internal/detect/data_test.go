@@ -317,3 +317,30 @@ func TestUploadDirectoryIsEvaluated(t *testing.T) {
 		"ignored by Git":      {php(`$path = root() . '/scans/'; $dir = 'cache';`) + ignored, []string{`:/app/public/media/scans"]`, "!other", "!var/cache", "!" + unknown}},
 	})
 }
+
+func TestDjangoDatabaseInAURLIsFound(t *testing.T) {
+	settings := func(value string) string {
+		return djangoFiles + files("shop/settings.py", "BASE_DIR = Path(__file__).resolve().parent.parent\nDATABASES = {'default': "+value+"}")
+	}
+	cases := map[string]productionCase{
+		"another variable": {settings(`env.db("SHOP_DB_URL", default="sqlite:///shop.db")`), []string{"unless SHOP_DB_URL is set"}},
+		"own directory":    {settings(`env.db(default="sqlite:////data/shop.db")`), []string{"a volume keeps the SQLite database in /data"}},
+		"server":           {settings(`env.db(default="postgres:///shop")`), []string{"!SQLite"}},
+		"task results":     {settings("env.db()}\nRESULTS = {'url': 'db+sqlite:///results.db'"), []string{"!SQLite"}},
+	}
+	for _, url := range []string{`"sqlite:///shop.db"`, `f"sqlite:///{BASE_DIR / 'shop.db'}"`, `f"sqlite:///{BASE_DIR}/shop.db"`,
+		`"sqlite:///" + os.path.join(BASE_DIR, "shop.db")`, `"sqlite:///{}".format(BASE_DIR / "shop.db")`, `"sqlite:///%s" % (BASE_DIR / "shop.db")`} {
+		cases[url] = productionCase{settings("dj_database_url.config(default=" + url + ")"), []string{"unless DATABASE_URL is set, no volume keeps the SQLite database in /app/shop.db"}}
+	}
+	checkCases(t, cases)
+}
+
+func TestMulterFileNameIsNotADirectory(t *testing.T) {
+	storage := func(dir string) string {
+		return expressWith("const photos = 'pictures'\nmulter.diskStorage({\ndestination: (req, file, cb) => cb(null, " + dir + "),\nfilename: (req, file, cb) => cb(null, 'photo-' + Date.now())})")
+	}
+	checkCases(t, map[string]productionCase{
+		"variable": {storage("photos"), []string{":/app/pictures", "!photo-"}},
+		"setting":  {storage("config.dir"), []string{"!photo-"}},
+	})
+}

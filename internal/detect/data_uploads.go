@@ -15,7 +15,7 @@ import (
 const (
 	uploadSetting  = `(?i)upload(?:s|ed)?[\w.-]{0,12}(?:folder|dir|directory|dest|location)["'\]]*[ \t]*(?::=|=>|[=:])[ \t]*(.+)`
 	storageSetting = `(?:STORAGE|\bSTORE)_(?:PATH|DIR|ROOT|FOLDER)["'\]]*[ \t]*(?::=|=>|[=:])[ \t]*(.+)`
-	multerOption   = `\bdest(?:ination)?\s*(?::\s*|[:(][^;]{0,200}?\(\s*null\s*,\s*)((?:["'\x60]|path\.|__dirname|process\.).*)`
+	multerOption   = `\bdest(?:ination)?\s*(?::\s*|[:(](?s:.{0,200}?)\(\s*null\s*,\s*)((?:["'\x60]|path\.|__dirname|process\.).*|[\w.]+\s*[,)}])`
 	// diskWrite is a call that writes to the disk, or a variable for a directory. It counts only if the path has the word upload.
 	diskWrite = `(?i)(?:(?:move_uploaded_file|SaveUploadedFile|\.save|\.mv|writeFile\w*|createWriteStream|(?:os\.|File::)create|mkdir\w*|makedirs|create_dir\w*|File\.(?:open|write)|Paths\.get)\(|` +
 		`(?:dir|directory|folder)[ \t]*:?=)(.*upload.*)`
@@ -27,9 +27,6 @@ const (
 
 // uploadSave matches a call that always moves an uploaded file to the disk, wherever that is.
 const uploadSave = `(move_uploaded_file\(|SaveUploadedFile\(|\.mv\()`
-
-// multerVariable matches the name of a variable that is multer's destination.
-const multerVariable = `\bdest(?:ination)?\s*(?::\s*|[:(](?s:.{0,200}?)\(\s*null\s*,\s*)(\w+)\s*[,)}]`
 
 // conditionalPath matches "variable ? path :", on one line or several. The path that follows applies if the variable is not set.
 const conditionalPath = `(process\.env\.\w+)\s*\?\s[^:;]{1,200}:\s`
@@ -61,9 +58,13 @@ func (p *project) findUploads(sources []sourceFile) {
 		}
 		named := findAll(uploadSetting, text)
 		if strings.Contains(lower, "multer") {
-			named = append(named, findAll(multerOption, text)...)
-			if variable := find(multerVariable, text); variable != "" {
-				named = append(named, findAll(`\b(?:const|let|var) `+variable+` = (.*)`, text)...)
+			options := findAll(multerOption, text)
+			for _, option := range options[:min(len(options), 10)] {
+				if variable := find(`\A(\w+)\s*[,)}]\z`, option); variable != "" {
+					named = append(named, findAll(`\b(?:const|let|var) `+variable+` = (.*)`, text)...)
+				} else {
+					named = append(named, option)
+				}
 			}
 		}
 		all := slices.Concat(named, findAll(diskWrite, text), findAll(uploadPath, text), findAll(uploadLiteral, text))

@@ -124,16 +124,17 @@ func (p *project) checkDjangoSettings(name string) {
 	}
 	const checkHosts = "check that ALLOWED_HOSTS in %s has this project's domains in production; otherwise Django responds with status 400"
 	const otherHosts = `\[(?:\s*["'](?:\.?localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]|` + platformHost + `)["']\s*,?)*\s*\]`
+	const fixedHosts = `\[(?:\s*["'][\w.:\[\]-]+["']\s*,?)+\s*\]`
 	if constant("ALLOWED_HOSTS", otherHosts) {
 		p.warn("ALLOWED_HOSTS in %s has none of this project's domains, so Django responds with status 400. Add them, or use [\"*\"]: Kontiki routes only the project's domains to it", name)
 	} else if find(`^(ALLOWED_HOSTS)\s*=\s*\[[^\]\n(]*\] if .* else \[[^\]\n(]*\][ \t]*(?:#.*)?$`, text) != "" { // a variable only selects a list
 		p.because(checkHosts, name)
 	} else if variable := find(`^ALLOWED_HOSTS\s*=.*?(?:getenv|environ(?:\.get)?|\benv(?:\.\w+)?|\bconfig)[(\[]\s*["'](\w+)["'][^*\n]*$`, text); variable != "" {
 		p.requireVariable(variable, "set it to the project's domains, or Django responds with status 400")
-	} else if find(`^[ \t]*(ALLOWED_HOSTS)\s*=\s*`+otherHosts, text) != "" {
-		p.because(checkHosts, name)
-	} else if constant("ALLOWED_HOSTS", `\[(?:\s*["'][\w.:\[\]-]+["']\s*,?)+\s*\]`) {
+	} else if constant("ALLOWED_HOSTS", fixedHosts) {
 		p.because("ALLOWED_HOSTS in %s is a fixed list; add this project's domains to it, because Django responds with status 400 on any other", name)
+	} else if find(`^[ \t]*(ALLOWED_HOSTS)\s*=\s*(?:`+otherHosts+`|`+fixedHosts+`)`, text) != "" {
+		p.because(checkHosts, name)
 	}
 }
 

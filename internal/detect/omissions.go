@@ -34,6 +34,7 @@ func (p *project) reportOmissions(s stack, undecided project) {
 		p.warn("the Procfile in the root is ignored, because it is outside build.context. Put this application's Procfile in %s", p.dir)
 	}
 	p.reportAppJSON()
+	p.reportSchedule(p.commands() + "\n" + p.scriptsOf(Stage{Command: p.commands()}))
 	p.reportDocumentedCron()
 	p.reportPlatforms(nil, `add "%s: %s" to a Procfile that also has a web process`)
 	for _, program := range findAll(`(?:^|[;&][ \t]*)(?:\./)?([\w/-]+\.sh|bin/start-[\w-]+)(?:[ \t]|$)`, p.commands()) {
@@ -422,12 +423,11 @@ func (p *project) noteTableSetup(sources []sourceFile, names []string) {
 	}
 }
 
-// reportLaravelWorkers warns about scheduled tasks and queued jobs that no process runs.
+// reportLaravelWorkers warns about queued jobs that no process runs.
 func (p *project) reportLaravelWorkers() {
 	if p.start != "apache2-foreground" { // another command may start them
 		return
 	}
-	p.reportLaravelSchedule()
 	_, set := p.spec.Env["QUEUE_CONNECTION"]
 	queue := find(`^\s*["']default["']\s*=>.*["'](\w+)["']`, p.read("config/queue.php"))
 	if !set && queue != "" && queue != "sync" && len(p.workers) == 0 && p.mentions(`\bimplements\b.*\bShouldQueue`, "app/*/*.php") {
@@ -435,16 +435,32 @@ func (p *project) reportLaravelWorkers() {
 	}
 }
 
-// reportLaravelSchedule warns about scheduled tasks that no job or process runs.
-func (p *project) reportLaravelSchedule() {
-	schedules := []string{"routes/console.php", "app/Console/Kernel.php", "bootstrap/app.php"}
-	resets := slices.ContainsFunc(schedules, func(name string) bool { return find(`(migrate:|db:wipe)`, p.read(name)) != "" }) // as a demo site may
-	for _, name := range schedules {
-		if find(`^[ \t]*(Schedule::|\$schedule->)(?:command|job|call|exec)\(`, p.read(name)) != "" && !resets &&
-			len(p.spec.Jobs) == 0 && !strings.Contains(p.commands(), "schedule") {
-			p.warn("the scheduled tasks in %s do not run. If production needs them, add this to kontiki.yaml: "+
-				"jobs: {tasks: {command: php artisan schedule:run, triggers: {schedule: [\"* * * * *\"]}}}", name)
-			break
+// schedulers lists the files that define scheduled tasks, a pattern for a task, one for a command that runs them, and the fix.
+var schedulers = []struct{ files, task, runner, fix string }{
+	{"routes/console.php app/Console/Kernel.php bootstrap/app.php", `^[ \t]*(?:Schedule::|\$schedule->)(?:command|job|call|exec)\(`, `schedule`,
+		`add this to kontiki.yaml: jobs: {tasks: {command: php artisan schedule:run, triggers: {schedule: ["* * * * *"]}}}`},
+	{"config/schedule.rb", `^[ \t]*every\b`, `cron|clock`, `add each of them to "jobs" in kontiki.yaml`},
+	{"celery*.py */celery*.py */settings.py */settings/*.py", `^[^#\n]*(?i:beat_schedule)["'\]]* *= *\{\s*[^\s}]`, `beat\b| -B\b`,
+		"run a Celery worker with --beat, as a process of a Procfile or a service of a compose file"},
+	{"app/api/cron/route.?s app/api/cron/*/route.?s src/app/api/cron/route.?s src/app/api/cron/*/route.?s pages/api/cron/*.?s src/pages/api/cron/*.?s", `^export `, `cron`,
+		"add a job to kontiki.yaml that requests each route"},
+}
+
+// reportSchedule warns about scheduled tasks that no job or command runs.
+func (p *project) reportSchedule(commands string) {
+	// A process manager may start a scheduler, and the jobs of vercel.json have their own warning.
+	if p.output != "" || len(p.spec.Jobs) > 0 || find(`(supervisor|honcho|foreman|overmind)`, commands) != "" || strings.Contains(p.read("vercel.json"), `"crons"`) {
+		return
+	}
+	for _, s := range schedulers {
+		files := strings.Fields(s.files)
+		if find("("+s.runner+")", commands) != "" || p.mentions(`migrate:|db:wipe`, files...) { // a demo site may reset its database
+			continue
+		}
+		names := p.glob(files...)
+		names = slices.DeleteFunc(names[:min(len(names), 20)], func(name string) bool { return find("("+s.task+")", p.read(name)) == "" })
+		if len(names) > 0 {
+			p.warn("the scheduled tasks in %s do not run. If production needs them, %s", errs.ClipTo(strings.Join(names, ", "), 300), s.fix)
 		}
 	}
 }

@@ -71,6 +71,9 @@ func detectPHP(p *project) error {
 		p.names, p.env = append(p.names, "Laravel"), []string{"APP_ENV=production", "LOG_CHANNEL=stderr"}
 		p.prepare = slices.Insert(p.prepare, 0, "mkdir -p bootstrap/cache storage/framework/cache storage/framework/sessions storage/framework/views")
 		p.requireVariable("APP_KEY", "create it with php artisan key:generate --show")
+		if manifest.Require["laravel/passport"] != "" && !p.has("storage/oauth-private.key") {
+			p.requireVariable("PASSPORT_PRIVATE_KEY", "create the keys with php artisan passport:keys, and set it and PASSPORT_PUBLIC_KEY to the contents of the files")
+		}
 		if find(`^\D*([3-9])`, manifest.Require["filament/filament"]) != "" && !p.hasDir("public/js/filament") {
 			p.build = append(p.build, "php artisan filament:assets")
 		}

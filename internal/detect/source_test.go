@@ -343,6 +343,7 @@ mail(settings["PORT"])`)
 		"DEBUG by a constant": {django("LIVE = os.environ.get('STAGE') == 'live'\nDEBUG = not LIVE"), []string{"variable STAGE is required; set it to live,"}},
 		"DEBUG is off":        {django("DEBUG = os.getenv('DEV') == 'yes'"), []string{"!enables DEBUG"}},
 		"off by default":      {django("DEBUG = os.getenv('DEV', 'no') != 'no'"), []string{"!enables DEBUG"}},
+		"extended hosts":      {django("ALLOWED_HOSTS = ['shop.example']\nif TESTING:\n    ALLOWED_HOSTS.append('testserver')"), []string{"check that ALLOWED_HOSTS"}},
 		"fixed hosts":         {django("ALLOWED_HOSTS = ['shop.example', 'localhost']"), []string{"is a fixed list", "!warning: ALLOWED_HOSTS"}},
 		"any host":            {django("ALLOWED_HOSTS = ['shop.example', '*']"), []string{"!ALLOWED_HOSTS"}},
 		"default host":        {flaskWith("os.getenv('REDIS_HOST', 'localhost')\nos.getenv('HOST', 'localhost')"), []string{"on localhost: REDIS_HOST;"}},

@@ -205,7 +205,7 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string
 		p.reportOtherTargets(dockerfile)
 		// The image may run a scheduler of its own.
 		if (stage.isApache() || bareImage.MatchString(stage.base)) && find(`(?i)(cron|schedule|supervisor|s6-|runit)`, dockerfile+p.scriptsOf(stage)+strings.Join(spec.Container.Command, " ")) == "" {
-			p.reportLaravelSchedule()
+			p.reportSchedule(stage.Entrypoint + " " + stage.Command + " " + strings.Join(spec.Container.Command, " ") + "\n" + p.scriptsOf(stage))
 			p.reportDocumentedCron()
 		}
 		if bareImage.MatchString(stage.base) && p.has(".gitignore") {

@@ -216,3 +216,24 @@ func TestWarningsAboutARailsDockerfile(t *testing.T) {
 		}
 	}
 }
+
+func TestSchedulesOfOtherFrameworksAreReported(t *testing.T) {
+	const silent = "!scheduled tasks"
+	beat := djangoFiles + files("shop/celery.py", "app.conf.beat_schedule = {\n 'prune': {}}")
+	route := files("app/api/cron/digest/route.ts", "export function GET() {}")
+	next := nodeFiles("next", "build", "next build", "start", "next start") + route
+	checkImages(t, map[string]imageCase{
+		"route":        {"FROM node\nCOPY . .\nEXPOSE 80\nCMD node server.js", route, "the scheduled tasks in app/api/cron/digest/route.ts do not run"},
+		"start script": {"FROM python\nCOPY . .\nEXPOSE 80\nCMD ./start.sh", files("celery_app.py", "beat_schedule = {'a': {}}", "start.sh", "celery beat &"), ""},
+	})
+	checkCases(t, map[string]productionCase{
+		"whenever":     {railsFiles + files("config/schedule.rb", "every 1.day do"), []string{"the scheduled tasks in config/schedule.rb do not run"}},
+		"template":     {railsFiles + files("config/schedule.rb", "# every 2.hours do"), []string{silent}},
+		"only worker":  {beat + files("Procfile", "web: gunicorn shop.wsgi\nworker: celery -A shop worker"), []string{"shop/celery.py do not run", "--beat"}},
+		"beat":         {beat + files("Procfile", "web: gunicorn shop.wsgi\nworker: celery -A shop worker --beat"), []string{silent}},
+		"start script": {beat + files("Procfile", "web: ./start.sh", "start.sh", "celery -A shop beat &"), []string{silent}},
+		"no tasks":     {djangoFiles + files("shop/settings.py", "CELERY_BEAT_SCHEDULE = {}"), []string{silent}},
+		"route":        {next, []string{"a job to kontiki.yaml that requests each route"}},
+		"vercel.json":  {next + files("vercel.json", `{"crons": [{"path": "/api/cron/digest"}]}`), []string{silent, "requests /api/cron/digest"}},
+	})
+}

@@ -144,7 +144,7 @@ func (p *project) noteFixedSecrets(sources []sourceFile) {
 		name     = `(?i:(?:jwt|session|cookie|token|auth|app)[_.-]?secret|secret[_.-]?key(?:_base)?|(?:jwt|signing)[_.-]?key)`
 		literal  = `(?:\[\]byte\(|b)?["'](?:[^"'\s{$<%#]|[$%#][^"'\s{(][^"'\s]{20})[^"'\n]*["']\)?[,;]?$` // not a template's placeholder
 		obvious  = `(?i:(?:key|token)["'\]]* ?(?::?=|:) ?["'](?:my|super|very)[_-]?secret)`               // whatever the key is for
-		code     = `(` + name + `["'\]]* ?(?::?=|:) ?` + literal + `|\b(?:s|cookieS)ession\(\{[^}]*?\bsecret: ?["'][^"'\n]+["']|NewCookieStore\(\[\]byte\("|` + obvious + `)`
+		code     = `(` + name + `["'\]]* ?(?::?=|:) ?` + literal + `|\b(?:s|cookieS)ession\(\{(?:[^}]|\{[^{}]*\})*?\bsecret: ?["'][^"'\n]+["']|NewCookieStore\(\[\]byte\("|` + obvious + `)`
 		property = `^([\w.-]*` + name + `) ?= ?[^$\s]`
 		// Files for development and translations. The short words must be whole, as in dev.py or appDev.js, unlike devise.js.
 		unused = `((?i:example|sample|seed|compose|i18n)|(?:(?:^|[^a-z])(?:dev|lang|local)|Dev|DEV|Lang|Local)(?:el|elop|elopment|uage|e|host|server|setting|config)?s?[^a-z])`

@@ -8,6 +8,7 @@ func TestVariablesWithoutADefaultAreNamed(t *testing.T) {
 		"Python": {flaskWith("a = os.environ['B_KEY']\nb = config('A_HOSTS', cast=Csv())"), []string{"without a default: A_HOSTS, B_KEY;"}},
 		"Rails": {railsFiles + files("config/secrets.yml", "production:\n  a: <%= ENV['SHOP_KEY'] %>\n  b: <%= ENV['SECRET_KEY_BASE'] %>\n  c: <%= ENV['C'] || 1 %>\n"+
 			"test:\n  a: <%= ENV['TEST_KEY'] %>"), []string{"without a default: SHOP_KEY;"}},
+		"Passport":          {laravelFiles + files("composer.json", `{"require": {"laravel/framework": "^12", "laravel/passport": "^13"}}`), []string{"PASSPORT_PRIVATE_KEY is required"}},
 		"Python defaults":   {flaskWith("os.environ['TZ'] = 'UTC'\nconfig('DEBUG', default=False)\nos.environ['PORT']"), []string{silent}},
 		"WSGI":              {flaskWith("a = environ['PATH_INFO']\nb = request.environ['REMOTE_USER']"), []string{silent}},
 		"imported environ":  {flaskWith("from os import environ\na = environ['A_KEY']\nb = request.environ['REMOTE_USER']"), []string{"without a default: A_KEY;"}},
@@ -68,6 +69,8 @@ func TestFixedSecretsAreNamed(t *testing.T) {
 		"Django":         {djangoFiles + files("shop/settings.py", "SECRET_KEY = 'hunter2'"), []string{"the secret key in shop/settings.py,", "!hunter2"}},
 		"Flask":          {flaskWith(`app.config["SECRET_KEY"] = "hunter2"`), []string{"the secret key in app.py,"}},
 		"Express":        {expressWith("app.use(session({\nresave: false,\nsecret: 'hunter2'}))"), []string{"the secret key in app.js,"}},
+		"after a store":  {expressWith("session({store: new Store({ttl: 1}),\nsecret: 'hunter2'})"), []string{"the secret key in app.js,"}},
+		"after the call": {expressWith("session({cookie: {secure: true}})\nshow({secret: 'hunter2'})"), []string{silent}},
 		"Go":             {files("go.mod", "module a", "main.go", "package main\nvar signingKey = []byte(\"hunter2\")"), []string{"the secret key in main.go,"}},
 		"Spring Boot":    {springWith("shop.jwt-secret=hunter2"), []string{"the variable SHOP_JWTSECRET overrides", "!hunter2"}},
 		"placeholder":    {springWith("jwt.secret=${KEY}"), []string{silent}},
