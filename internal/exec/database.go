@@ -104,6 +104,12 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 		}
 		return x.cfg.Switches.Exclusive(ctx, w.Project, nil)
 	}
+	server.LowDisk = func(ctx context.Context) string {
+		if g := x.cfg.State().GroupOf(w); g != nil {
+			return x.cfg.LowDisk(ctx, g)
+		}
+		return ""
+	}
 	migrated := migrations(x.cfg.State(), w.Project)
 	result, err := server.Import(ctx, o.Replace, func() (io.Reader, error) { return &input{session: x, ctx: ctx}, x.started() }, protect)
 	if err != nil {

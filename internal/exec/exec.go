@@ -63,6 +63,8 @@ type Config struct {
 	Snapshot func(ctx context.Context, w *fsm.Deployment, request fsm.SnapshotCreate) (uint64, error)
 	// Inspect starts psql on a temporary copy of a workload's database in a snapshot.
 	Inspect func(ctx context.Context, w *fsm.Deployment, snapshot uint64, c api.ExecCommand) (engine.Process, error)
+	// LowDisk is groups.Link.LowDisk.
+	LowDisk func(context.Context, *fsm.DatabaseGroup) string
 	// Switches has a lock for each project, which keeps snapshots from capturing an import's switch.
 	Switches *lock.Locks
 	// SpoolDir is where uploads are stored until they are complete.

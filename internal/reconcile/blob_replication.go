@@ -54,7 +54,9 @@ func (p *planner) copies(b *fsm.Blob) {
 		if have >= want {
 			return
 		}
-		if holds(n.ID) || n.State != fsm.NodeReady || p.o.Hosts[n.ID].Full() || p.open(n.ID, fsm.RepairFetchBlob, "", b.Digest) {
+		host := p.o.Hosts[n.ID]
+		host.Disk.Free -= b.Size // a spare copy must not fill the disk of running services
+		if holds(n.ID) || n.State != fsm.NodeReady || host.Full() || p.open(n.ID, fsm.RepairFetchBlob, "", b.Digest) {
 			continue
 		}
 		have++

@@ -100,6 +100,11 @@ func TestTraps(t *testing.T) {
 			p.signal(syscall.SIGSTOP, "config_file=")
 			c.awaitFailover(epoch)
 		}},
+		{"a primary that accepts no connections after its supervisor's session has ended", func(c *cluster, epoch uint32, p, _, _ *host) {
+			p.signal(syscall.SIGSTOP, "config_file=")
+			p.signal(syscall.SIGTERM, "[local]")
+			c.awaitFailover(epoch)
+		}},
 		{"a hung primary with one standby", func(c *cluster, epoch uint32, p, a, _ *host) {
 			c.kill(a)
 			p.signal(syscall.SIGSTOP, "postgres: ")

@@ -198,6 +198,9 @@ func TestFailedPostgresImportsChangeNothing(t *testing.T) {
 	s.sh(t, `printf '#!/bin/sh\n[ -e /tmp/full ] && echo 1 1000 4096 || exec /usr/bin/stat "$@"' >/usr/local/bin/stat; chmod +x /usr/local/bin/stat`)
 	s.refuses(t, "COPY (SELECT) TO '/tmp/full';\nSELECT pg_sleep(600);", "not enough disk space")
 	s.sh(t, "rm /tmp/full")
+	s.LowDisk = func(context.Context) string { return "n3" }
+	s.refuses(t, "SELECT pg_sleep(600);", "on node n3, which has a copy of the database")
+	s.LowDisk = nil
 	const small = "CREATE TABLE imported AS SELECT 1;"
 	open := func() (io.Reader, error) { return strings.NewReader(small), nil }
 	if _, err := s.Import(t.Context(), true, open, func(context.Context) error { return broken }); !errors.Is(err, broken) {

@@ -37,6 +37,8 @@ type Server struct {
 	CheckProtect func(directory string) error
 	// LockSwitch, if set, keeps snapshots from capturing a switch that is half done, until release is called.
 	LockSwitch func(context.Context) (release func(), err error)
+	// LowDisk, if set, returns a node that replicates the server and has only its disk's reserve left, or "".
+	LowDisk func(context.Context) string
 }
 
 // Executor starts commands in containers.

@@ -39,6 +39,9 @@ func (s Server) loadWithinReserve(ctx context.Context, im importer, f *file) (co
 		}
 		_, _ = io.Copy(io.Discard, figures) // until the step has ended
 	})
+	if s.LowDisk != nil {
+		wg.Go(func() { cancel(s.awaitLowStandby(loading)) })
+	}
 	loaded, err := im.load(loading, f)
 	cancel(nil)
 	wg.Wait()
@@ -46,6 +49,16 @@ func (s Server) loadWithinReserve(ctx context.Context, im importer, f *file) (co
 		return loaded, cause
 	}
 	return loaded, err
+}
+
+// awaitLowStandby returns an error once a node that replicates the server has only its reserve left, or nil once ctx is done.
+func (s Server) awaitLowStandby(ctx context.Context) error {
+	for backoff.For(ctx, spaceInterval) == nil {
+		if node := s.LowDisk(ctx); node != "" {
+			return errs.New(errs.DiskFull, "%w on node %s, which has a copy of the database", disk.ErrReserve, node).WithHint("free up space on that node, and import again")
+		}
+	}
+	return nil
 }
 
 // awaitReserve reads the output of step_space, and returns an error once only the reserve is free.

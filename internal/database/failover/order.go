@@ -111,6 +111,8 @@ type Report struct {
 	InvalidConfig string `json:"invalid_config,omitempty"`
 	// DiskFull is set if the data volume is almost full.
 	DiskFull bool `json:"disk_full,omitempty"`
+	// DiskLow is set if the data volume has only the space left that is reserved for running services.
+	DiskLow bool `json:"disk_low,omitempty"`
 	// Error is the last failure of a step that is being retried, or "".
 	Error string `json:"error,omitempty"`
 }

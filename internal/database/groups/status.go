@@ -81,6 +81,17 @@ func (l *Link) status(s *fsm.State, g *fsm.DatabaseGroup, m *failover.Monitor, n
 	return out
 }
 
+// LowDisk returns the node of a member whose disk has only its reserve left, or "".
+func (l *Link) LowDisk(ctx context.Context, g *fsm.DatabaseGroup) string {
+	monitors, now := l.observe(ctx, []*fsm.DatabaseGroup{g}, false)
+	for _, member := range g.Members {
+		if r, responds := monitors[g.ID].Report(g, member, now); responds && r.DiskLow && member.State != fsm.MemberDiscarded {
+			return member.Node
+		}
+	}
+	return ""
+}
+
 // PlanPromotion returns the command that continues with one member's data and that member's position, or why that is refused.
 func (l *Link) PlanPromotion(ctx context.Context, g *fsm.DatabaseGroup) (fsm.DatabaseAcceptLoss, fsm.WALPosition, error) {
 	monitors, now := l.observe(ctx, []*fsm.DatabaseGroup{g}, false)

@@ -81,6 +81,20 @@ func TestAStoppedDatabaseGetsANewGroupFromAStandbysVolume(t *testing.T) {
 	}
 }
 
+func TestTheLowDiskOfAMemberIsFound(t *testing.T) {
+	c := failedOver(t, 3)
+	g := c.Group()
+	for _, low := range []string{"", "n3"} {
+		link := &Link{Replica: c.FSM, Peers: func(_ context.Context, node string, _ peer.Call, out any) error {
+			*out.(*map[string]Observation) = map[string]Observation{g.ID: {Report: failover.Report{Group: g.ID, Member: g.MemberOn(node).Name, Epoch: g.Epoch, DiskLow: node == low}}}
+			return nil
+		}}
+		if got := link.LowDisk(t.Context(), g); got != low {
+			t.Errorf("got %q, want %q", got, low)
+		}
+	}
+}
+
 func TestADatabaseWithoutWritesIsNotShownAsServing(t *testing.T) {
 	for _, tt := range []struct {
 		down, ready string

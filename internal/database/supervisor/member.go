@@ -126,7 +126,7 @@ func (s *supervisor) runMember(ctx context.Context) {
 			s.wait(ctx, time.Minute)
 			continue
 		}
-		m.r = failover.Report{Role: failover.Stopped, Platform: s.platform, DiskFull: s.checkSpace()}
+		m.r = failover.Report{Role: failover.Stopped, Platform: s.platform, DiskFull: s.checkSpace(), DiskLow: errors.Is(disk.CheckReserve(s.data), disk.ErrReserve)}
 		err := m.step(epoch)
 		if _, ok := errors.AsType[damage](err); ok {
 			m.r.Damaged, err = err.Error(), nil

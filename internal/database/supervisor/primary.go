@@ -3,6 +3,7 @@
 package supervisor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ func (m *member) adopt(ctx context.Context) error {
 	if err := m.save(func(st *state) { st.Promoted = timeline }); err != nil {
 		return err
 	}
-	if err := m.configure(config{clients: true, backlog: m.server.baseBacklog}); err != nil {
+	if err := m.configure(config{clients: true, baseBacklog: m.server.baseBacklog}); err != nil {
 		return err
 	}
 	m.r.Ready = true
@@ -122,7 +123,7 @@ func (m *member) lead(ctx context.Context) error {
 	m.r.InvalidConfig = server.invalidConfig
 	effective, err := m.observePrimary(ctx, m.Password, &m.r)
 	if err != nil {
-		return err
+		return cmp.Or(m.checkStuck(ctx), err)
 	}
 	if m.r.Position.Timeline != m.Epoch {
 		m.stop(deposedStop)
@@ -131,12 +132,12 @@ func (m *member) lead(ctx context.Context) error {
 	if err := fault.Point("postgres.promote.after"); err != nil {
 		return err
 	}
-	c := config{standbys: true, backlog: server.baseBacklog}
+	c := config{standbys: true, baseBacklog: server.baseBacklog}
 	if m.Synchronous {
 		c.standbyNames = m.standbyNames()
 	}
 	if server.replicated != 0 {
-		c.backlog = max(int64(m.r.Position.LSN)-int64(server.replicated), c.backlog)
+		c.unreplicated = max(int64(m.r.Position.LSN)-int64(server.replicated), 0)
 	}
 	m.r.Barrier = server.barrier.Load()
 	// Until its barrier is on a standby, a new primary may have commits that the next one will not.
@@ -161,7 +162,6 @@ func (m *member) lead(ctx context.Context) error {
 		go m.recordTimeline(ctx)
 	}
 	if err := m.checkStuck(ctx); err != nil {
-		m.r.Deposed = true
 		return err
 	}
 	if err := m.checkSupported(); err != nil {
@@ -207,11 +207,11 @@ func (m *member) makeRoom(ctx context.Context) bool {
 // stuckLimit is how long a synchronous primary may be stuck before it is replaced.
 const stuckLimit = 20 * time.Second
 
-// checkStuck returns an error if the primary has long accepted no connection, or waited for its disk without flushing
+// checkStuck deposes the primary and returns an error if it has long accepted no connection, or waited for its disk without flushing
 // any WAL. It then still responds on open connections, including those of the standbys' probes.
 func (m *member) checkStuck(ctx context.Context) error {
 	server, now := m.server, time.Now()
-	if !m.Synchronous || server.stuckAt.IsZero() && now.Sub(server.checkedAt) < queryTimeout {
+	if !m.Synchronous || !server.setUp || server.stuckAt.IsZero() && now.Sub(server.checkedAt) < queryTimeout {
 		return nil
 	}
 	attempt, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -221,17 +221,21 @@ func (m *member) checkStuck(ctx context.Context) error {
 		hangUp(conn)
 	}
 	var problem string
+	var flushed uint64        // 0 unless a process waits for the disk
 	if attempt.Err() != nil { // a refusal is a response
 		problem = "accepts no connections"
-	} else if v, _ := m.query(ctx, "select 1 from pg_stat_activity where lower(wait_event) in ('walsync', 'walwrite')"); len(v) > 0 && v[0] != "" && m.r.Position.LSN == server.flushed {
-		problem = "cannot flush its WAL"
+	} else if v, err := m.query(ctx, "select pg_current_wal_flush_lsn() from pg_stat_activity where lower(wait_event) in ('walsync', 'walwrite')"); err == nil && v[0] != "" {
+		if flushed = parseLSN(v[0]); flushed == server.flushed {
+			problem = "cannot flush its WAL"
+		}
 	}
-	switch server.checkedAt, server.flushed = now, m.r.Position.LSN; {
+	switch server.checkedAt, server.flushed = now, flushed; {
 	case problem == "":
 		server.stuckAt = time.Time{}
 	case server.stuckAt.IsZero():
 		server.stuckAt = now
 	case time.Since(server.stuckAt) > stuckLimit:
+		m.r.Deposed = true
 		return errors.New("the primary " + problem)
 	}
 	return nil

@@ -64,7 +64,7 @@ type server struct {
 	segment   uint64 // the last result of replayedSegment
 	segmentAt time.Time
 
-	// When the primary was last checked, since when it has been stuck or zero, and how far it had flushed then.
+	// When the primary was last checked, since when it has been stuck or zero, and how far it had flushed if it was waiting for its disk then.
 	checkedAt, stuckAt time.Time
 	flushed            uint64
 
@@ -396,7 +396,7 @@ func (s *supervisor) runAlone(ctx context.Context) error {
 			r.Role, problem = failover.Primary, nil // the application has taken every connection, which a restart would not fix
 		}
 		if problem == nil {
-			problem = errors.Join(s.undoAlterSystem(), s.configure(config{clients: true, backlog: s.server.baseBacklog}))
+			problem = errors.Join(s.undoAlterSystem(), s.configure(config{clients: true, baseBacklog: s.server.baseBacklog}))
 		}
 		if _, refused := errors.AsType[refusal](problem); refused {
 			return problem

@@ -139,18 +139,32 @@ type config struct {
 	primary      string // primary_conninfo
 	slot         string
 	standbyNames string
-	backlog      int64 // bytes of WAL that no standby has, or that a base backup needs
+	unreplicated int64 // bytes of WAL that no standby has
+	baseBacklog  int64 // bytes of WAL that a base backup needs
 }
 
-// slotLimit returns how many bytes of WAL a slot may retain. While the disk has room, the limit counts from the most advanced
-// standby, so that a bulk write cannot invalidate the slots of both, or from the start of a base backup, which may take hours.
-func (s *supervisor) slotLimit(backlog int64) int64 {
-	free, total, _ := disk.Space(s.data) // 0 selects the lower bound
-	limit := min(max(total/10, 256<<20), 32<<30)
-	if free < limit+almostFull {
-		return limit
+// slotLimit returns how many bytes of WAL a slot may retain on a disk, where walSize returns what the WAL already takes. While the disk has room,
+// the limit counts from the most advanced standby, so that a bulk write cannot invalidate the slots of both, or from the start of a base
+// backup, which may take hours. Otherwise only that standby may fill the disk, because commits require it.
+func (c config) slotLimit(free, total int64, walSize func() int64) int64 {
+	const step = 256 << 20 // each change causes a reload
+	limit, backlog := min(max(total/10, step), 32<<30), max(c.unreplicated, c.baseBacklog)
+	if free >= limit+almostFull {
+		return limit + backlog - backlog%(limit/4)
 	}
-	return limit + backlog - backlog%(limit/4) // each change causes a reload
+	fits := max(walSize()+free-2*copyReserve(total), c.unreplicated+2*step) // PostgreSQL enforces the limit only at a checkpoint
+	return min(limit, fits-fits%step)
+}
+
+// walSize returns the size of the WAL files, including those that are kept for reuse.
+func (s *supervisor) walSize() (size int64) {
+	entries, _ := os.ReadDir(s.inData("pg_wal")) // 0 lowers the limit only if the disk is low
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil {
+			size += info.Size()
+		}
+	}
+	return size
 }
 
 func quoteSetting(value string) string {
@@ -160,7 +174,8 @@ func quoteSetting(value string) string {
 // writeConfig writes the configuration files, and reports whether any has changed.
 func (s *supervisor) writeConfig(c config) (bool, error) {
 	conf := "include " + quoteSetting(s.settings.values["config_file"]) + "\n"
-	conf = fmt.Sprintf("max_slot_wal_keep_size = %dMB\n", s.slotLimit(c.backlog)>>20) + conf
+	free, total, _ := disk.Space(s.data) // 0 selects the lower bound
+	conf = fmt.Sprintf("max_slot_wal_keep_size = %dMB\n", c.slotLimit(free, total, s.walSize)>>20) + conf
 	if s.mode == fsm.PostgresReplicated {
 		conf = "wal_sender_timeout = 15s\nwal_receiver_timeout = 15s\nwal_receiver_status_interval = 2s\n" + conf +
 			fmt.Sprintf("primary_conninfo = %s\nprimary_slot_name = %s\nsynchronous_standby_names = %s\n", quoteSetting(c.primary), quoteSetting(c.slot), quoteSetting(c.standbyNames))

@@ -142,6 +142,9 @@ func (l *local) changes() uint64 {
 
 func (l *local) path(f spool.File) string { return filepath.Join(l.dir, f.String()) }
 
+// evictionSlack is more than an eviction frees beyond what it must: one segment of the default size.
+const evictionSlack = 32 << 20
+
 // put durably stores a file, and evicts segments if the directory exceeds its limit.
 func (l *local) put(f spool.File, sealed []byte) error {
 	l.mu.Lock()
@@ -166,7 +169,11 @@ func (l *local) put(f spool.File, sealed []byte) error {
 	// If other data is filling the disk, keep the size from when that began. Eviction leaves less than the limit, so the current size would shrink.
 	spare := free - min(total/10, maxReserve)
 	if spare >= 0 || !l.short {
-		l.limit = max(min(total/10, maxLimit, l.used+max(spare, 0)), minLimit)
+		room := l.used + max(spare, 0)
+		if l.evicted != nil && l.limit-l.used < evictionSlack {
+			room = max(room, l.limit)
+		}
+		l.limit = max(min(total/10, maxLimit, room), minLimit)
 	}
 	l.short = spare < 0
 	if err := disk.Replace(l.path(f), sealed); err != nil {

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -91,6 +92,25 @@ func TestFilesThatWereDeletedByHandAreNotListedAndCanBeStoredAgain(t *testing.T)
 		_, err := os.Stat(l.path(f))
 		must(t, err)
 	})
+}
+
+func TestASlowlyFillingDiskDoesNotShrinkTheArchive(t *testing.T) {
+	const total, held = 40 << 30, 2 * minLimit
+	l, random := newLocal(t, new([]Base)), rand.New(rand.NewPCG(1, 1))
+	other := int64(total - total/10 - held - 8<<20)
+	l.space = func() (int64, int64, error) { return total - other - l.used, total, nil }
+	putLarge(t, l, held, segments(first, 1, 1000)...) // it is evicted last
+	var reached int64
+	for n := range uint64(80) {
+		other += 32 << 10
+		must(t, l.put(segments(first, 1, n+1)[0], make([]byte, 200<<10+random.IntN(400<<10))))
+		if reached == 0 && l.evicted != nil {
+			reached = l.limit
+		}
+	}
+	if reached == 0 || l.limit < reached {
+		t.Errorf("the limit has fallen from %d KiB to %d KiB", reached>>10, l.limit>>10)
+	}
 }
 
 func TestALowDiskDoesNotShrinkTheArchive(t *testing.T) {
