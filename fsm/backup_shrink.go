@@ -51,7 +51,7 @@ const minHeldProjectAge = 24 * hour
 // Nothing else has its deployment, and only a backup can restore those snapshots.
 func (t *tx) holdLastBackup(p *Project) {
 	s := t.state()
-	if !t.has(feature.BackupHolds) || !s.UsesTrash(p) || len(p.Volumes) == 0 || t.now-p.CreatedAt < Time(minHeldProjectAge) {
+	if !t.has(feature.BackupHolds) || !s.UsesTrash(p) || len(p.Volumes) == 0 || t.now-p.CreatedAt < Time(minHeldProjectAge) && !p.CreatedAt.Ahead(t.now) {
 		return
 	}
 	for _, last := range slices.Compact([]*Backup{s.LastBackup(), s.LastCompleteBackup()}) {

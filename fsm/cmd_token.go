@@ -103,8 +103,12 @@ const keepEndedToken = Time(90 * 24 * 60 * 60 * 1000)
 // forgetTokens removes tokens that were revoked or expired long ago, by log time. Otherwise creating a token per build
 // would fill the state.
 func (t *tx) forgetTokens() {
+	now := t.state().LogTime
+	if t.has(feature.Uptime) { // a wrong clock may have advanced the log time
+		now = min(now, t.now)
+	}
 	for _, old := range collect(t.state().Tokens()) {
-		if ended := cmp.Or(old.RevokedAt, old.ExpiresAt); ended != 0 && ended+keepEndedToken < t.state().LogTime {
+		if ended := cmp.Or(old.RevokedAt, old.ExpiresAt); ended != 0 && ended+keepEndedToken < now {
 			erase(t, tableTokens, old)
 		}
 	}

@@ -121,3 +121,14 @@ func TestLongExpiredTokensArePruned(t *testing.T) {
 		}
 	}
 }
+
+func TestALogTimeThatIsAheadPrunesNoValidToken(t *testing.T) {
+	m := atLevel(t, Level9)
+	build := token("valid", "build")
+	build.Role, build.Grants, build.ExpiresAt = TokenLimited, []Grant{{Role: Viewer}}, m.lastTime()+60_000
+	m.ok(TokenCreate{Token: build})
+	m.f.now += 2 * keepEndedToken
+	if m.ok(TokenCreate{Token: token("second", "second")}); m.state().Token("valid") == nil {
+		t.Error("the token was removed")
+	}
+}

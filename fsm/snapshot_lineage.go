@@ -79,14 +79,14 @@ func (s *State) ChooseSnapshot(q SnapshotQuery) (c SnapshotChoice) {
 }
 
 // sortByInstant sorts snapshots that are in the order of their numbers. One that is dated ahead of now stays before the next.
-// So do those of one directory in S3, which one cluster has numbered, because their dates may be wrong without being ahead.
+// So do those of one directory in S3, or of none, which one cluster has numbered, because their dates may be wrong without being ahead.
 func sortByInstant(snapshots []*VolumeSnapshot, now Time) {
 	instants, nextIn, next := map[uint64]Time{}, map[string]Time{}, Time(math.MaxInt64)
 	for _, v := range slices.Backward(snapshots) {
 		if at := v.Instant(); now == 0 || !at.Ahead(now) || at < next {
 			next = at
 		}
-		if v.S3 != "" && !v.Renumbered {
+		if !v.Renumbered {
 			next = min(next, cmp.Or(nextIn[v.S3], next))
 			nextIn[v.S3] = next
 		}

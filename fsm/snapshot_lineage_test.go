@@ -190,6 +190,28 @@ func TestRecoveryDoesNotPreferASnapshotThatIsDatedAhead(t *testing.T) {
 	}
 }
 
+func TestASnapshotThatIsDatedAheadDoesNotTakeTheHoldOfALostVolume(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	for _, b := range []fsm.Body{fsm.SnapshotCreate{Project: "db"}, fsm.SnapshotReport{Root: fmt.Sprintf("sha256:%064x", 1)}} {
+		if report, ok := b.(fsm.SnapshotReport); ok {
+			report.Ref = l.State().VolumeSnapshot("db", 1).Ref()
+			b = report
+		}
+		ahead := fsm.NewCommand(b, "test")
+		ahead.Time += 6 * 24 * 3_600_000
+		if r := l.Append(ahead)[0]; r.Err != nil {
+			t.Fatal(r.Err)
+		}
+	}
+	l.Must(t, fsm.SnapshotCopy{Ref: l.State().VolumeSnapshot("db", 1).Ref(), Node: "n2"})
+	l.snapshotTo("n2")
+	l.lose("data", "n1")
+	l.Must(t, fsm.VolumeAcceptEmpty{Project: "db"})
+	if len(l.State().VolumeSnapshot("db", 2).Shrunk) == 0 {
+		t.Error("the last snapshot of the lost data can expire")
+	}
+}
+
 func TestAutomaticFailoverRefusesASnapshotThatIsDatedAhead(t *testing.T) {
 	l := newFailoverLog(t, false, true)
 	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})

@@ -124,6 +124,7 @@ type reach struct {
 	Base
 	until     fsm.Time // the last commit that can be replayed; before Time if there is none
 	broken    bool     // the archive has later WAL that cannot be replayed on this base
+	preceding fsm.Time // the latest commit between the previous base and this one
 	histories []spool.File
 	segments  []spool.File // consecutive, from the one with the base's position
 	abandoned []api.TimeRange
@@ -132,6 +133,9 @@ type reach struct {
 // ranges returns the times to which the base can be recovered.
 func (r reach) ranges() (out []api.TimeRange) {
 	from := r.Time
+	if r.preceding <= r.until { // the base has that commit, even if a clock has dated it earlier; otherwise the commit was dated ahead
+		from = max(from, r.preceding)
+	}
 	for _, gap := range slices.SortedFunc(slices.Values(r.abandoned), compareRanges) {
 		if until := min(gap.From, r.until); from <= until {
 			out = append(out, api.TimeRange{From: from, Until: until})
@@ -156,6 +160,11 @@ func (r reach) lastCommit() fsm.Time {
 		return 0
 	}
 	return r.until
+}
+
+// omitsCommits reports whether the archive may have commits that follow the base, but that a replay to lastCommit leaves out.
+func (r reach) omitsCommits(now fsm.Time) bool {
+	return r.broken || r.until != 0 && r.lastCommit() == 0 && r.Time.Ahead(now)
 }
 
 // passes reports whether the WAL leads from r's base to a later one of the same data, so that it has all of that one's commits.
@@ -188,7 +197,7 @@ func reaches(bases []Base, files []spool.File) (out []reach) {
 			for at := base.Position; next < len(b.segments) && b.segments[next].Start <= at; next++ {
 				at = b.segments[next].End
 			}
-			r.segments = untilClockChange(b.segments[first:next], base.Time)
+			r.segments, r.preceding = untilClockChange(b.segments[first:next], base.Time), precedingCommit(base, bases, b.segments[:first])
 			r.broken = first+len(r.segments) < len(b.segments)
 			for _, f := range r.segments {
 				r.until = max(r.until, fsm.Time(f.LastCommit))
@@ -197,6 +206,20 @@ func reaches(bases []Base, files []spool.File) (out []reach) {
 		out = append(out, r)
 	}
 	return out
+}
+
+// precedingCommit returns the latest commit in those of the segments before a base that follow the previous base.
+func precedingCommit(base Base, bases []Base, before []spool.File) (latest fsm.Time) {
+	var previous uint64
+	for _, o := range bases {
+		if o.Archive == base.Archive && o.Position < base.Position {
+			previous = max(previous, o.Position)
+		}
+	}
+	for i := len(before) - 1; i >= 0 && before[i].End > previous; i-- {
+		latest = max(latest, fsm.Time(before[i].LastCommit))
+	}
+	return latest
 }
 
 // newestChains returns the segments that roll each database's newest base forward. files must be sorted.

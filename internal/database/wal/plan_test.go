@@ -95,6 +95,24 @@ func TestRecoverableRanges(t *testing.T) {
 	}
 }
 
+func TestABaseThatIsDatedBackDoesNotCoverTheTimeBeforeItsData(t *testing.T) {
+	const hour = 3_600_000
+	files, earlier, misdated := segments(first, 1, 1, 2, 3, 4), base(first, 1, 1), base(first, 1, 3)
+	earlier.Time, misdated.Time = 11*hour, 12*hour // the node rebooted at 14:00
+	files[0].LastCommit, files[1].LastCommit, files[2].LastCommit, files[3].LastCommit = 13*hour, 14*hour, 12*hour+1, 15*hour
+	if r := reaches([]Base{earlier, misdated}, files)[1]; r.covers(13*hour) || !r.covers(14*hour) || !r.covers(15*hour) {
+		t.Errorf("its ranges are %d", r.ranges())
+	}
+}
+
+func TestABaseThatIsDatedAheadReportsTheCommitsThatItOmits(t *testing.T) {
+	files, b := segments(first, 1, 1, 2), base(first, 1, 1)
+	b.Time = 3_600_000
+	if r := reaches([]Base{b}, files)[0]; !r.omitsCommits(300) || r.omitsCommits(b.Time) {
+		t.Errorf("the reach is %+v", r)
+	}
+}
+
 func TestRecoveryReadsOnlyItsBranchAndStopsAfterItsTime(t *testing.T) {
 	failover := history(2, 1, 3*size+50)
 	r := reaches([]Base{base(first, 1, 2)}, sorted(segments(first, 1, 1, 2, 3, 4), failover, segments(first, 2, 3, 4, 5)))[0]

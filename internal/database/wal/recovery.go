@@ -88,7 +88,7 @@ func (a *Archive) Latest(ctx context.Context, from *fsm.VolumeSnapshot, db fsm.D
 	for i, x := range all {
 		if x.Snapshot == from.Number {
 			r, err = a.recovery(ctx, p.Name, v, x, all[:i], x.lastCommit())
-			r.Gap = x.broken
+			r.Gap = x.omitsCommits(fsm.Now())
 		}
 	}
 	r.Unread = v.unlisted(from)
