@@ -60,12 +60,7 @@ func (s *State) ExportProject(name string) (b ProjectImport, err error) {
 		if s.imageIsPrivate(d) { // the deployments that say so are not exported
 			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataPrivateImage: "true"})
 		}
-		if generated := s.RecordedGenerated(d); generated != "" {
-			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataGenerated: generated})
-		}
-		if files := s.RecordedComposeFiles(d); files != "" {
-			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataComposeFiles: files})
-		}
+		c.PhaseMetadata = s.withBuildRecords(d, c.PhaseMetadata)
 		b.Deployments = append(b.Deployments, c)
 	}
 	for j := range s.JobsOf(name) {

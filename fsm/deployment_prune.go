@@ -55,22 +55,27 @@ func (t *tx) pruneDeployments(project string) {
 	}
 }
 
-// lastToWrite returns the IDs of the last workloads that ran with each volume of a database, and with each host path or driver volume
+// lastToWrite returns the IDs of the last database and the last other workload that wrote to each volume, host path or driver volume
 // that has data. They are not pruned, because a service that returns to that data is compared with them.
 func (s *State) lastToWrite(p *Project) map[string]bool {
-	ids, seen := map[string]bool{}, map[string]bool{}
+	type use struct {
+		name     string
+		database bool
+	}
+	ids, seen := map[string]bool{}, map[use]bool{}
 	if !s.Has(feature.ReplacedData) || len(p.Volumes)+len(p.HostRights) == 0 {
 		return nil
 	}
 	for w := range s.WorkloadsOf(p.Name) {
 		ran := (w.Status == StatusActive || w.Status == StatusSuperseded) && !w.Preview
-		if len(ids) == MaxServices || !ran || !w.HasUnmanagedData() && !(w.HasVolumes() && w.RunsDatabase()) || w.skippedStart() {
+		if len(ids) == 3*MaxServices || !ran || !w.HasUnmanagedData() && (!w.HasVolumes() || w.OneShot) || w.skippedStart() {
 			continue
 		}
 		for _, v := range w.Spec.Container.storage() {
 			exists := !w.mounts(v.Name) || slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == v.Name })
-			if exists && !seen[v.Name] {
-				ids[w.ID], seen[v.Name] = true, true
+			reads := slices.ContainsFunc(w.Spec.Container.Volumes, func(m Volume) bool { return m.Name == v.Name && m.Path == v.Path && m.ReadOnly })
+			if u := (use{v.Name, w.RunsDatabase()}); exists && !reads && !seen[u] {
+				ids[w.ID], seen[u] = true, true
 			}
 		}
 	}

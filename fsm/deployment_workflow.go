@@ -20,6 +20,7 @@ func (t *tx) enter(d *Deployment, phase Phase) {
 	d.Phase, d.PhaseProgress, d.PhaseUpdatedAt, d.Attempt = phase, phase.Progress(), t.now, 1
 	t.inheritPrivateImage(d)
 	if phase == PhaseActive {
+		t.inheritBuildRecords(d)
 		t.activate(d)
 		t.recordVolumes(d, d.nodes()...)
 		t.snapshotAfterMigration(d)

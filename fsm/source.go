@@ -173,6 +173,24 @@ func (t *tx) inheritPrivateImage(d *Deployment) {
 	}
 }
 
+// inheritBuildRecords copies what the build has recorded to a deployment that repeats it, because the deployments in between are pruned.
+func (t *tx) inheritBuildRecords(d *Deployment) {
+	if s := t.state(); d.RollbackOf != "" && t.has(feature.ReplacedData) {
+		d.PhaseMetadata = s.withBuildRecords(d, d.PhaseMetadata)
+	}
+}
+
+// withBuildRecords returns metadata with d's RecordedGenerated and RecordedComposeFiles.
+func (s *State) withBuildRecords(d *Deployment, metadata map[string]string) map[string]string {
+	if generated := s.RecordedGenerated(d); generated != "" {
+		metadata = merge(metadata, map[string]string{MetadataGenerated: generated})
+	}
+	if files := s.RecordedComposeFiles(d); files != "" {
+		metadata = merge(metadata, map[string]string{MetadataComposeFiles: files})
+	}
+	return metadata
+}
+
 // RunsOn reports whether a node of the given platform can run the image. It returns true if either platform is unknown.
 func (r *ImageRef) RunsOn(platform string) bool {
 	if platform == "" || len(r.Platforms) == 0 || slices.Contains(r.Platforms, platform) {

@@ -44,8 +44,12 @@ func applyVolumeAcceptChange(t *tx, _ Command, b VolumeAcceptChange) (any, error
 func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 	active := s.ActiveOf(p)
 	for d := range s.WorkloadsOf(p.Name) {
-		spared := s.Has(feature.ReplacedData) && d.Status == StatusCancelled && s.Owner(d).Status == StatusFailed // see CheckOtherServices
-		if active == nil || d.Number <= active.Number || d.Status != StatusFailed && !spared {
+		if active == nil || d.Number <= active.Number {
+			continue
+		}
+		owner := s.Owner(d)                                                                                                  // a service with a pending repair can outlast it
+		spared := s.Has(feature.ReplacedData) && d.Status == StatusCancelled && owner != nil && owner.Status == StatusFailed // see CheckOtherServices
+		if d.Status != StatusFailed && !spared {
 			continue
 		}
 		// A rollback or a start is also refused for PostgreSQL's image.
