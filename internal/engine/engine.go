@@ -90,6 +90,8 @@ type Engine interface {
 	PackVolumes(ctx context.Context, project string, names []string, w io.Writer) error
 	// AwaitExecs waits for the commands that StartExec has already started in the deployment's container, even in an earlier process.
 	AwaitExecs(ctx context.Context, d *fsm.Deployment) error
+	// LastOutOfMemory returns when the kernel last killed a process of the deployment's running container, by the engine's clock, or the zero time.
+	LastOutOfMemory(ctx context.Context, d *fsm.Deployment) (time.Time, error)
 	// VolumesBusy reports whether a running container of a project uses one of its named volumes. It sees every one-off
 	// container that has passed Config.CheckVolumes.
 	VolumesBusy(ctx context.Context, project string, names []string) (bool, error)

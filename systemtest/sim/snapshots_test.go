@@ -242,6 +242,10 @@ var errNotSimulated = errors.New("the simulation has no snapshot hooks, full dis
 
 func (nodeEngine) AwaitExecs(context.Context, *fsm.Deployment) error { return errNotSimulated }
 
+func (nodeEngine) LastOutOfMemory(context.Context, *fsm.Deployment) (time.Time, error) {
+	return time.Time{}, errNotSimulated
+}
+
 func (nodeEngine) PackVolumes(context.Context, string, []string, io.Writer) error {
 	return errNotSimulated
 }

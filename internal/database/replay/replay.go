@@ -23,6 +23,11 @@ import (
 // Run performs the request that CommandLine has encoded, and returns psql's exit code, if any. program is the command line that
 // calls spool.Run.
 func Run(ctx context.Context, root, request string, program []string, stdin io.Reader, stdout, stderr io.Writer) (code int, err error) {
+	defer func() {
+		if errors.Is(err, errKilled) {
+			code = ExitKilled
+		}
+	}()
 	var r Request
 	if err := json.Unmarshal([]byte(request), &r); err != nil {
 		return 0, fmt.Errorf("invalid request: %w", err)

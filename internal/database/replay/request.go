@@ -31,3 +31,6 @@ func (r Request) CommandLine(root string) []string {
 	text, _ := json.Marshal(r) // the type has nothing that cannot be encoded
 	return []string{Command, root, string(text)}
 }
+
+// ExitKilled is the command's exit code if it or PostgreSQL was killed. Another attempt may succeed.
+const ExitKilled = 137

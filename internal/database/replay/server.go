@@ -183,13 +183,13 @@ func (s *server) start(ctx context.Context, settings ...string) (stop func() err
 				s.settings = append(s.settings, "-c", noLibraries)
 				return s.start(ctx, settings...)
 			}
-			return nil, fmt.Errorf("PostgreSQL could not recover the data: %s", log.errors())
+			return nil, log.failure("could not recover the data", err)
 		case <-tick:
 		}
 	}
 	return func() error {
 		if err := errors.Join(cmd.Process.Signal(syscall.SIGINT), <-exited); err != nil {
-			return fmt.Errorf("PostgreSQL did not shut down cleanly (%w): %s", err, log.errors())
+			return log.failure("did not shut down cleanly", err)
 		}
 		return nil
 	}, nil
@@ -241,6 +241,17 @@ func (t *tail) Write(b []byte) (int, error) {
 }
 
 var errorLine = regexp.MustCompile(`(?m)(FATAL:|PANIC:|DETAIL:|^kontiki:).*`)
+
+var errKilled = errors.New("PostgreSQL was killed")
+
+// failure returns the error of a server with this log whose process has ended with err.
+func (t tail) failure(what string, err error) error {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if ok && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGKILL || strings.Contains(string(t), "was terminated by signal 9") {
+		return errKilled
+	}
+	return fmt.Errorf("PostgreSQL %s: %s", what, t.errors())
+}
 
 // errors returns the lines that explain a failure.
 func (t tail) errors() string {

@@ -21,3 +21,13 @@ func TestServerIsStoppedBeforeTheDiskIsFull(t *testing.T) {
 		t.Errorf("the error is %v, and the process ended with %v", err, cmd.ProcessState)
 	}
 }
+
+func TestAKillIsDistinguishedFromDamage(t *testing.T) {
+	for script, killed := range map[string]bool{"kill -9 $$": true, "echo 'LOG:  startup process (PID 7) was terminated by signal 9: Killed'; exit 1": true,
+		"echo 'FATAL:  invalid checkpoint record'; exit 1": false} {
+		log, err := exec.Command("sh", "-c", script).Output()
+		if err := tail(log).failure("failed", err); errors.Is(err, errKilled) != killed {
+			t.Errorf("%s: got %v", script, err)
+		}
+	}
+}

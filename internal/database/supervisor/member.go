@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"kontiki/fsm"
@@ -72,7 +73,8 @@ type member struct {
 	failover.Order                 // of the current step
 	r              failover.Report // of the current step
 
-	crashes   int // of servers that did not run for long
+	crashes   int  // of servers that did not run for long
+	starved   bool // the last server was killed, probably for lack of memory
 	nextStart time.Time
 	copyErr   error     // of the last copy of the primary that failed
 	failingAt time.Time // since when a running standby has not responded to SQL
@@ -211,6 +213,10 @@ func (m *member) noteExit() {
 	if err := m.revertAlterSystem(); err != nil {
 		logger.Printf("revert %s: %v", autoConf, err)
 	}
+	// A new copy of the data would need as much memory. An update that needs more must still fail.
+	if m.starved = m.server.status.Signal() == syscall.SIGKILL || oomKills() > m.server.oomKills; m.starved && !m.Updating {
+		m.crashes = min(m.crashes, maxCrashes-2)
+	}
 	if m.crashes++; m.crashes > 1 {
 		m.nextStart = time.Now().Add(backoff.Exponential(500*time.Millisecond, m.crashes-1, 10*time.Second))
 	}
@@ -274,6 +280,8 @@ func (m *member) startMember(ctx context.Context, l launch) error {
 		return refuse("PostgreSQL exits repeatedly with the new image or settings: see the container's log")
 	case time.Now().Before(m.nextStart) && m.crashes >= maxCrashes:
 		return damaged("PostgreSQL exits repeatedly: see the container's log")
+	case time.Now().Before(m.nextStart) && m.starved:
+		return errors.New("PostgreSQL was killed, probably for lack of memory, and will be restarted")
 	case time.Now().Before(m.nextStart):
 		return errors.New("PostgreSQL has exited and will be restarted")
 	}

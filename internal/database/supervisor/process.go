@@ -131,6 +131,19 @@ func (p *process) outcome() string {
 	return "exited with code " + strconv.Itoa(p.status.ExitStatus())
 }
 
+var oomKillCount = regexp.MustCompile(`(?m)^oom_kill (\d+)`)
+
+// oomKills returns how many of the container's processes the kernel has killed, or 0 if that is unknown.
+func oomKills() uint64 {
+	for _, name := range []string{"/sys/fs/cgroup/memory.events", "/sys/fs/cgroup/memory/memory.oom_control"} { // cgroup v2 and v1
+		text, _ := os.ReadFile(name) // only one exists
+		if found := oomKillCount.FindSubmatch(text); found != nil {
+			return number(string(found[1]))
+		}
+	}
+	return 0
+}
+
 // run runs a program in the C locale. It returns the beginning of its output, also after an error.
 func (c *children) run(ctx context.Context, argv ...string) (string, error) {
 	return c.runWatched(ctx, func(*process) {}, argv...)

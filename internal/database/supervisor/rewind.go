@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"kontiki/internal/base/disk"
@@ -86,7 +87,7 @@ func (m *member) runRewind(ctx context.Context, address string) error {
 	source := m.conninfo(address) + libpqOptions + " dbname=postgres options='-c jit=off -c idle_session_timeout=0'"
 	out, err := m.children.runWatched(context.WithoutCancel(ctx), watch, m.program("pg_rewind"), "--target-pgdata", m.data, "--source-server", source, "--no-ensure-shutdown", "--progress")
 	switch {
-	case err != nil && strings.HasPrefix(out, "pg_rewind: error: connection to server"): // nothing has changed
+	case errors.Is(err, syscall.ENOMEM), errors.Is(err, syscall.EAGAIN), err != nil && strings.HasPrefix(out, "pg_rewind: error: connection to server"): // nothing has changed
 		return errors.Join(err, m.endRewind(m.state.Following))
 	case err != nil && (!strings.Contains(out, "connected to server") || strings.Contains(out, "need to copy")): // it prints the latter before it writes
 		return m.giveUp(err)

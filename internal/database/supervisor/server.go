@@ -34,6 +34,7 @@ type server struct {
 
 	autoConf []byte // the content of postgresql.auto.conf at the start
 	accepted bool   // the server has got past its configuration
+	oomKills uint64 // the container's count at the start
 
 	// When the primary's configuration files were last checked, and why they would prevent a start, or "".
 	configCheckedAt time.Time
@@ -104,7 +105,7 @@ func (s *supervisor) start(l launch) error {
 	if err != nil {
 		return err
 	}
-	s.server = &server{process: p, launch: l, primary: !l.standby, started: time.Now(), autoConf: auto}
+	s.server = &server{process: p, launch: l, primary: !l.standby, started: time.Now(), autoConf: auto, oomKills: oomKills()}
 	s.children.server.Store(p)
 	s.busyAt = time.Now()
 	return nil

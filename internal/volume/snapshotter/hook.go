@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -51,7 +52,15 @@ func (m *Snapshotter) runHook(ctx context.Context, v *fsm.VolumeSnapshot) error 
 		return errs.New(errs.Invalid, "cannot read the secrets in the snapshot hook: %s", describe(err))
 	}
 	var stderr tail
-	code, err := m.exec(ctx, w, command, &stderr)
+	var code int
+	var lastKill time.Time
+	earlierKill, err := m.Engine.LastOutOfMemory(ctx, w)
+	if err == nil {
+		code, err = m.exec(ctx, w, command, &stderr)
+	}
+	if err == nil && code == 0 {
+		lastKill, err = m.Engine.LastOutOfMemory(ctx, w)
+	}
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return errs.New(errs.Timeout, "the snapshot hook timed out after %s", limit).WithHint("raise snapshots.hook.timeout")
@@ -59,6 +68,8 @@ func (m *Snapshotter) runHook(ctx context.Context, v *fsm.VolumeSnapshot) error 
 		return errs.New(errs.Invalid, "cannot run the snapshot hook: %s", m.hookOutput(ctx, w, declaring, tail(err.Error()))) // it may quote the command
 	case code != 0:
 		return errs.New(errs.Invalid, "the snapshot hook exited with code %d: %s", code, m.hookOutput(ctx, w, declaring, stderr))
+	case lastKill.After(earlierKill): // a pipeline succeeds even if its first command was killed
+		return errs.New(errs.Invalid, "the dump may be incomplete, because the container ran out of memory during the snapshot hook").WithHint("raise the service's memory limit, or free up memory on its node")
 	}
 	return fault.Point("snapshot.hook.after")
 }

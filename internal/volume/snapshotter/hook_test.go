@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -61,6 +62,42 @@ func (*stuckHooks) Wait(context.Context, io.Writer, io.Writer) (int, error) {
 func (*stuckHooks) Close() error { return io.ErrUnexpectedEOF }
 func (*stuckHooks) AwaitExecs(context.Context, *fsm.Deployment) error {
 	return context.DeadlineExceeded
+}
+
+func (*stuckHooks) LastOutOfMemory(context.Context, *fsm.Deployment) (time.Time, error) {
+	return time.Time{}, nil
+}
+
+// pipeline is an engine whose commands succeed, even if the kernel kills a part of them.
+type pipeline struct {
+	stuckHooks
+	kills    bool
+	lastKill time.Time
+}
+
+func (e *pipeline) StartExec(context.Context, *fsm.Deployment, api.ExecCommand) (engine.Process, error) {
+	if e.kills {
+		e.lastKill = e.lastKill.Add(time.Hour)
+	}
+	return e, nil
+}
+func (*pipeline) Wait(context.Context, io.Writer, io.Writer) (int, error) { return 0, nil }
+func (*pipeline) Close() error                                            { return nil }
+func (e *pipeline) LastOutOfMemory(context.Context, *fsm.Deployment) (time.Time, error) {
+	return e.lastKill, nil
+}
+
+func TestAHookFailsIfAPartOfItRanOutOfMemory(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "dumps", Path: "/dumps"}}
+	log.DeployImage(t, "db", "n1", spec)
+	for _, kills := range []bool{false, true} {
+		m := &Snapshotter{Node: "n1", Replica: log.FSM, Engine: &pipeline{kills: kills, lastKill: time.Unix(1, 0)}, Logger: slog.New(slog.DiscardHandler)}
+		if err := m.runHook(t.Context(), &fsm.VolumeSnapshot{Project: "db", Hook: &fsm.SnapshotHook{Volume: "dumps"}}); (err != nil) != kills {
+			t.Errorf("with a kill (%t), the hook returns %v", kills, err)
+		}
+	}
 }
 
 func TestAHookDoesNotRunBesideOneThatMayBeRunning(t *testing.T) {

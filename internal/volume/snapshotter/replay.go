@@ -198,6 +198,9 @@ func (w *stageWriter) replay(ctx context.Context, database *fsm.Deployment, r wa
 	if err != nil && limited.Err() != nil && ctx.Err() == nil {
 		return errs.New(errs.Invalid, "PostgreSQL did not finish replaying the WAL within %s: %s", limit, stderr.masked(nil)).WithHint("recover an earlier time, or restore the snapshot")
 	}
+	if err == nil && code == replay.ExitKilled { // retryScan retries this code
+		return errs.New(errs.DockerError, "the replay of the WAL was killed, probably for lack of memory").WithHint("free up memory on node %s, and try again", w.m.Node)
+	}
 	if err == nil && code != 0 {
 		return errs.New(errs.Invalid, "failed to replay the WAL (exit code %d): %s", code, strings.TrimPrefix(stderr.masked(nil), "kontiki: "))
 	}

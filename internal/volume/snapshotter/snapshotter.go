@@ -35,6 +35,7 @@ type Engine interface {
 	VolumeNames(ctx context.Context, project string) ([]string, error)
 	StartExec(ctx context.Context, d *fsm.Deployment, c api.ExecCommand) (engine.Process, error)
 	AwaitExecs(ctx context.Context, d *fsm.Deployment) error
+	LastOutOfMemory(ctx context.Context, d *fsm.Deployment) (time.Time, error)
 	ScanVolumes(ctx context.Context, project string, names, pausing []string, maxPause time.Duration, session engine.ScanSession) error
 	PackVolumes(ctx context.Context, project string, names []string, w io.Writer) error
 	PausedSince(project string, since time.Time) bool

@@ -106,7 +106,10 @@ temporary() { REDISCLI_AUTH=$KONTIKI_IMPORT_PASSWORD VALKEYCLI_AUTH=$KONTIKI_IMP
 loaded() { [ "$(temporary ping)" = PONG ]; }
 replicated() {
 	[ "$(info replication master_link_status)" != up ] || return 0
-	[ "$(temporary info stats | tr -d '\r' | sed -n 's/^sync_full://p')" -le 3 ] 2>/dev/null || fail "the server cannot load the dump; see its log"
+	syncs=$(temporary info stats | tr -d '\r' | sed -n 's/^sync_full://p')
+	[ -n "$syncs" ] && [ ! -e "$work/exited" ] ||
+		fail "the temporary server has stopped responding, possibly for lack of memory. The database may have its previous data, the imported data or none; check it"
+	[ "$syncs" -le 3 ] || fail "the server cannot load the dump; see its log"
 	return 1
 }
 idle() { [ "$(cli info persistence | grep -cE '^(aof_rewrite_in_progress|aof_rewrite_scheduled|rdb_bgsave_in_progress):0')" = 3 ]; }

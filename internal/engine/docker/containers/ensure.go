@@ -205,7 +205,7 @@ func (sv *Supervisor) restoreName(ctx context.Context, want daemon.Blueprint, c 
 func (sv *Supervisor) ExitError(ctx context.Context, code errs.Code, p daemon.Part, c container.InspectResponse) error {
 	text := fmt.Sprintf("%s exited with code %d", p, c.State.ExitCode)
 	if c.State.OOMKilled {
-		text += " because it used more memory than its limit (resources.memory)"
+		text += " because " + outOfMemory
 	}
 	for _, more := range []string{c.State.Error, sv.lastLines(ctx, c.ID)} {
 		if more != "" {

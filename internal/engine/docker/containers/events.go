@@ -3,6 +3,7 @@ package containers
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -160,12 +161,15 @@ type exits struct {
 }
 
 type containerExit struct {
-	code       string
-	oom        bool
-	oomPending bool // an oom event has arrived, but its die event has not
-	died       time.Time
-	signaled   time.Time // when the engine last sent it a signal, as it does to stop it
+	code     string
+	oom      bool
+	lastOOM  time.Time // when the kernel last killed one of its processes, which it may have survived
+	died     time.Time
+	signaled time.Time // when the engine last sent it a signal, as it does to stop it
 }
+
+// oomDelay is how long after the kernel has killed one of its processes a container's exit is attributed to that.
+const oomDelay = time.Minute
 
 // note records an event of one of this node's containers.
 func (x *exits) note(m events.Message) {
@@ -176,13 +180,15 @@ func (x *exits) note(m events.Message) {
 	}
 	switch last := x.by[m.Actor.ID]; m.Action {
 	case events.ActionOOM:
-		last.oomPending = true
+		last.lastOOM = time.Unix(0, m.TimeNano)
 		x.by[m.Actor.ID] = last
 	case events.ActionKill:
 		last.signaled = time.Unix(0, m.TimeNano)
 		x.by[m.Actor.ID] = last
 	case events.ActionDie:
-		x.by[m.Actor.ID] = containerExit{code: m.Actor.Attributes["exitCode"], oom: last.oomPending, died: time.Unix(0, m.TimeNano), signaled: last.signaled}
+		died := time.Unix(0, m.TimeNano)
+		last.code, last.oom, last.died = m.Actor.Attributes["exitCode"], last.lastOOM.After(last.died) && died.Sub(last.lastOOM) < oomDelay, died
+		x.by[m.Actor.ID] = last
 	case events.ActionDestroy:
 		delete(x.by, m.Actor.ID)
 	}
@@ -205,10 +211,24 @@ func (x *exits) last(id string) string {
 // DescribeExit describes a container's exit for users.
 func DescribeExit(code string, oom bool) string {
 	text := "container exited with code " + code
-	if oom {
-		text += ": it used more memory than its limit (resources.memory)"
+	if oom && code != "0" && code != "143" { // Docker also reports a kill that the container has survived
+		text += ": " + outOfMemory
 	}
 	return text
+}
+
+const outOfMemory = "it used more memory than its limit (resources.memory), or than its node had free"
+
+// LastKill returns when the kernel last killed a process of a container, by the engine's clock, or the zero time.
+func (sv *Supervisor) LastKill(ctx context.Context, id string) (time.Time, error) {
+	now, err := sv.EngineTime(ctx)
+	if err != nil {
+		return time.Time{}, err
+	}
+	var last time.Time // the engine keeps few events, and the event stream may lag behind
+	args := filters.NewArgs(filters.Arg("container", id), filters.Arg("event", string(events.ActionOOM)))
+	err = sv.PastEvents(ctx, sv.Limits.Call, events.ListOptions{Since: "1", Until: now, Filters: args}, func(m events.Message) { last = time.Unix(0, m.TimeNano) })
+	return slices.MaxFunc([]time.Time{last, sv.exits.of(id).lastOOM}, time.Time.Compare), err
 }
 
 // replayExits reads the exits that the engine still has in its event buffer: they may have happened while this node was not

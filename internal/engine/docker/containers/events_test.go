@@ -23,3 +23,19 @@ func TestAJobsSignalIsRememberedWithoutTheEngine(t *testing.T) {
 		t.Errorf("the job's failure is %q, %v", got, err)
 	}
 }
+
+func TestOnlyARecentKillExplainsAnExit(t *testing.T) {
+	for age, want := range map[time.Duration]bool{time.Second: true, time.Hour: false} {
+		var x exits
+		actor := events.Actor{ID: "c", Attributes: map[string]string{"exitCode": "1"}}
+		x.note(events.Message{Action: events.ActionOOM, Actor: actor, TimeNano: 1})
+		x.note(events.Message{Action: events.ActionDie, Actor: actor, TimeNano: int64(age)})
+		if got := x.last("c"); strings.Contains(got, "memory") != want {
+			t.Errorf("%s after the kill: %s", age, got)
+		}
+		x.note(events.Message{Action: events.ActionDie, Actor: actor, TimeNano: int64(age + time.Second)})
+		if got := x.last("c"); strings.Contains(got, "memory") {
+			t.Errorf("the next exit: %s", got)
+		}
+	}
+}

@@ -292,6 +292,15 @@ func withSignalFaults(send func() error) error {
 	return fault.Point("docker.signal.after")
 }
 
+// LastOutOfMemory implements engine.Engine.
+func (gw *Gateway) LastOutOfMemory(ctx context.Context, d *fsm.Deployment) (time.Time, error) {
+	c, err := gw.running(ctx, d)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return gw.containers.LastKill(ctx, c.ID)
+}
+
 // AwaitExecs implements engine.Engine.
 func (gw *Gateway) AwaitExecs(ctx context.Context, d *fsm.Deployment) error {
 	c, err := gw.running(ctx, d)

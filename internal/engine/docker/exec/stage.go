@@ -39,7 +39,7 @@ func (gw *Gateway) StartOnStage(ctx context.Context, d *fsm.Deployment, s engine
 	}
 	h := toolbox.Helper{Purpose: "run PostgreSQL on a copy of its data", Project: s.Project, Image: img.ID,
 		Program: path.Join(stage.Target, "kontiki"), Args: args(root), Env: cmd.Env, TTY: cmd.TTY,
-		Host: container.HostConfig{Mounts: mounts, Tmpfs: map[string]string{"/tmp": "mode=1777"},
+		Host: container.HostConfig{Mounts: mounts, Tmpfs: map[string]string{"/tmp": "mode=1777"}, OomScoreAdj: toolbox.KilledFirst,
 			CapAdd:    []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID"},
 			Resources: container.Resources{Memory: stageMemory, PidsLimit: new(int64(stageProcesses))}}}
 	if size := consoleSize(cmd); size != nil {

@@ -145,6 +145,9 @@ func (tb *Toolbox) CreateHelper(ctx context.Context, h Helper) (id string, err e
 	return created.ID, nil
 }
 
+// KilledFirst is the OOM score adjustment of a helper that may use much memory. If the node runs out of it, the services survive.
+const KilledFirst = 1000
+
 // SweepHelpers removes the helper containers that this process is not creating or using. It calls listed once it has listed them.
 func (tb *Toolbox) SweepHelpers(ctx context.Context, listed func()) error {
 	helpers, failed := tb.ListContainers(ctx, "helper containers", container.ListOptions{All: true, Filters: daemon.Labelled(tb.Labels(daemon.Part{Role: daemon.RoleCopy}))})

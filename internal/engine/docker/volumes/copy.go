@@ -47,7 +47,7 @@ func Copier(project, command string, mounts ...mount.Mount) toolbox.Helper {
 	case helperPack:
 		h.Args = append(h.Args, "--confirmed")
 	case helperScan, helperWrite:
-		h.Host.Memory, h.Env = dataMemory, nil
+		h.Host.Memory, h.Host.OomScoreAdj, h.Env = dataMemory, toolbox.KilledFirst, nil
 	}
 	if len(mounts) == 1 && mounts[0].Type == mount.TypeBind { // userns-remap and SELinux would deny renames in the engine's directory
 		h.Host.UsernsMode, h.Host.SecurityOpt = "host", []string{"label=disable"}
