@@ -323,7 +323,7 @@ func (t *tx) activateChild(c *Deployment) {
 		c.Status = StatusPreview
 	} else if old := t.state().ActiveFor(c); old != nil {
 		if c.Replaced = old.ID; c.Stopped && old.Stopped && t.has(feature.SafetySnapshots) {
-			c.Health.Since = old.Health.Since // see stoppedSince
+			c.Health.Since = old.Health.Since // see StoppedSince
 		}
 	}
 	if !c.Stopped {

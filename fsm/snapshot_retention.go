@@ -67,13 +67,20 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 	inS3, usesS3 := map[string]bool{}, t.state().Settings().SnapshotsTo != ""
 	// Snapshots of a database that is not running have no base, and its WAL is kept only as long as a base needs it.
 	based, unreadable := map[string]bool{}, map[string]bool{}
-	firstBases, stopped := t.state().firstBases(p.Name), t.state().stoppedSince(p)
+	// Until the current data has a copy elsewhere, the last one of the data that it has replaced is better than none.
+	formerReplicated, formerInS3 := map[string]bool{}, map[string]bool{}
+	recovered := map[string]bool{} // the databases that have a newer recovery
+	firstBases, stopped := t.state().firstBases(p.Name), t.state().StoppedSince(p)
 	for _, v := range slices.Backward(t.state().VolumeSnapshots(p.Name)) {
 		if v.Node != node || v.Status == SnapshotPending {
 			continue
 		}
+		lastRecovery := v.Recovered != nil && !v.Recovered.Clone && !recovered[v.Recovered.Service] // if it failed, a switch must not use an older one
+		if lastRecovery {
+			recovered[v.Recovered.Service] = true
+		}
 		if v.Status == SnapshotFailed {
-			if failed++; failed > keepFailed && !(p.Restore.uses(v.Number) && p.Restore.Recovery) {
+			if failed++; failed > keepFailed && !lastRecovery && !(p.Restore.uses(v.Number) && p.Restore.Recovery) {
 				erase(t, tableVolumeSnapshots, v)
 			}
 			continue
@@ -113,6 +120,10 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 				if slices.Contains(v.Discarded, name) { // it must not displace the snapshot that a recovery would choose
 					keep = keep || !stored[name] && !discarded[name]
 					discarded[name] = discarded[name] || counts
+					if v.Trigger != SnapshotStale {
+						keep = keep || marked.Replicated() && !replicated[name] && !formerReplicated[name] || usesS3 && v.S3 != "" && !inS3[name] && !formerInS3[name]
+						formerReplicated[name], formerInS3[name] = formerReplicated[name] || marked.Replicated(), formerInS3[name] || v.S3 != ""
+					}
 					continue
 				}
 				keep = keep || !stored[name] || marked.Replicated() && !replicated[name] || usesS3 && v.S3 != "" && !inS3[name]
@@ -126,8 +137,8 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 	}
 }
 
-// stoppedSince returns when the project's application was stopped, or 0 if it runs. Its databases may run, so that they can be examined.
-func (s *State) stoppedSince(p *Project) (since Time) {
+// StoppedSince returns when the project's application was stopped, or 0 if it runs. Its databases may run, so that they can be examined.
+func (s *State) StoppedSince(p *Project) (since Time) {
 	if p.Stopped() {
 		return p.Health.Since
 	}

@@ -31,12 +31,23 @@ func basesOf(s *fsm.State, project string, match func(*fsm.VolumeSnapshot) bool)
 	return bases
 }
 
-// neededBy is like needed for a project. It also keeps the WAL of snapshots whose copies cannot be read at the moment, or are in a bucket
-// that is no longer configured. Those do not displace the others from the window.
+// neededBy is like needed for a project. Each of these sets of snapshots has its own window, so that it displaces none of the others.
 func neededBy(s *fsm.State, project string) func(spool.File) bool {
-	reliable, restorable := needed(basesOf(s, project, s.HasCopy)), needed(basesOf(s, project, (*fsm.VolumeSnapshot).Restorable))
-	unreadable := needed(basesOf(s, project, func(v *fsm.VolumeSnapshot) bool { return !v.Restorable() && (s.Repairable(v) || len(v.OtherS3) > 0) }))
-	return func(f spool.File) bool { return reliable(f) || restorable(f) || unreadable(f) }
+	var windows []func(spool.File) bool
+	stopped := s.StoppedSince(s.Project(project))
+	for _, match := range []func(*fsm.VolumeSnapshot) bool{s.HasCopy, (*fsm.VolumeSnapshot).Restorable,
+		// Their copies cannot be read at the moment, or are in a bucket that is no longer configured.
+		func(v *fsm.VolumeSnapshot) bool { return !v.Restorable() && (s.Repairable(v) || len(v.OtherS3) > 0) },
+		// They survive the loss of their node, even while newer ones cannot be copied.
+		func(v *fsm.VolumeSnapshot) bool { return s.WithS3Status(v).Replicated() },
+		// The application has been stopped since, perhaps to investigate damage.
+		func(v *fsm.VolumeSnapshot) bool { return v.Restorable() && v.CreatedAt < stopped },
+	} {
+		windows = append(windows, needed(basesOf(s, project, match)))
+	}
+	return func(f spool.File) bool {
+		return slices.ContainsFunc(windows, func(needs func(spool.File) bool) bool { return needs(f) })
+	}
 }
 
 // branch is the WAL that leads to an archive's newest timeline. It omits what a former primary wrote after it was replaced.
