@@ -110,7 +110,7 @@ func asCorrupt(path string, err error) error {
 func (c *Cluster) start() error {
 	t, log := c.cfg.Timing, raftLogger(c.cfg.Logger)
 	c.transport = newTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream:  closeWatcher{c.cfg.Network.Raft(), c.peerClosed},
+		Stream:  closeWatcher{slowLinks{c.cfg.Network.Raft(), t.Try}, c.peerClosed},
 		Logger:  log,
 		MaxPool: 4,
 		// Pipelining is disabled. With pipelining, one failed write to a follower's store can block that follower

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"syscall"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -68,6 +69,9 @@ func checkConversions(s *fsm.State, project string) error {
 	return nil
 }
 
+// readAttempts is how often a node's volumes are read if the connection breaks. The next backup may be a day away.
+const readAttempts = 3
+
 // AddVolumes copies the data of all volumes from their nodes into hold, the backup's temporary blob store. Data
 // that cannot be read, or whose read stalls, is listed as missing. That of a pull request's preview is not: it is disposable, and
 // closing a pull request during a backup must not make the backup incomplete. Data that does not fit is an error, unless
@@ -97,7 +101,11 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 			if r := p.Restore; r.Active() && r.Node == node {
 				err = errs.New(errs.Conflict, "its volumes are being restored from %s", r.Origin())
 			} else if s.Node(node) != nil {
-				err = readVolumes(ctx, currentVolumes(volumes, s, p, node), &data, hold, progress)
+				for range readAttempts {
+					if err = readVolumes(ctx, currentVolumes(volumes, s, p, node), &data, hold, progress); !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.ETIMEDOUT) {
+						break
+					}
+				}
 			}
 			if err == nil {
 				err = checkExpected(p, slices.Concat(expected, seenUnused(s, p, expected)), &data)

@@ -3,9 +3,12 @@ package create
 import (
 	"context"
 	"io"
+	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/iotest"
 
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
@@ -117,5 +120,32 @@ func TestABackupDescribesItsVolumes(t *testing.T) {
 	got := describeContent(backUp(t, log.State(), map[string][]string{"n1": {"data"}, "n2": {"data"}}).Data)
 	if !slices.Equal(got.Volumes, []fsm.BackupVolume{{Project: "shop", Name: "data"}}) {
 		t.Errorf("got %+v", got.Volumes)
+	}
+}
+
+// resetVolumes breaks the connection during the first reads.
+type resetVolumes struct {
+	nodeVolumes
+	resets int
+}
+
+func (v *resetVolumes) Open(ctx context.Context, node, project string, progress func()) (io.ReadCloser, func() []string, error) {
+	r, names, err := v.nodeVolumes.Open(ctx, node, project, progress)
+	if v.resets--; v.resets >= 0 {
+		r = io.NopCloser(io.MultiReader(io.LimitReader(r, 100), iotest.ErrReader(&net.OpError{Op: "read", Err: syscall.ECONNRESET})))
+	}
+	return r, names, err
+}
+
+func TestVolumesAreReadAgainAfterAConnectionReset(t *testing.T) {
+	log := fsmtest.NewReplicated(t, 1)
+	log.DeployImage(t, "shop", "n1", withVolume("data", 1))
+	for resets, missing := range map[int]int{readAttempts - 1: 0, readAttempts: 1} {
+		var c backup.Content
+		hold := newHold(t)
+		err := AddVolumes(t.Context(), &resetVolumes{nodeVolumes{t: t, of: map[string][]string{"n1": {"data"}}}, resets}, log.State(), hold, &c, false, func() {})
+		if hold.Release(); err != nil || len(c.DataMissing) != missing || len(c.Data) != 1-missing {
+			t.Errorf("after %d resets, the backup has %+v and lacks %q: %v", resets, c.Data, c.DataMissing, err)
+		}
 	}
 }

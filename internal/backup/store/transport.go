@@ -6,12 +6,18 @@ import (
 	"io"
 	"net/http"
 	"regexp"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 )
 
-// transport returns a copy of http.DefaultTransport with its own connections.
-func transport() *http.Transport { return http.DefaultTransport.(*http.Transport).Clone() }
+// transport returns a copy of http.DefaultTransport with its own connections. Without pings, every retry over HTTP/2 would use the same
+// connection, even if a NAT has silently dropped it.
+func transport() *http.Transport {
+	t := http.DefaultTransport.(*http.Transport).Clone()
+	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second}
+	return t
+}
 
 // checkResponses is a transport that turns a response into an error if the library would mistake it for missing data.
 // The library reads any document, such as a proxy's maintenance page, as an empty listing, and any 404 as a missing bucket

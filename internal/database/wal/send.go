@@ -24,6 +24,9 @@ const (
 	// sends each new file at once. The others send only after such a check, which completes the copies if that node is lost.
 	relistInterval = 10 * time.Minute
 	maxRetry       = 20 * time.Second
+	// sharedTurn limits a send of those others, unless the destination has got nothing from elsewhere since the last one. All nodes send the
+	// same files in the same order, so over a shared link the backlog might never shrink.
+	sharedTurn = time.Minute
 )
 
 // target is a node's state for a destination. Only one send uses it at a time, and holds project.state to change has, limit and began.
@@ -34,6 +37,7 @@ type target struct {
 	source   bool      // whether this node had a primary or was leaving at that time
 	sent     uint64    // local.changes when everything had last been sent
 	began    time.Time // of the send in progress, or zero
+	yielded  bool      // the last send ended after sharedTurn
 	failures int
 	retryAt  time.Time
 	err      error
@@ -49,7 +53,7 @@ func (a *Archive) send(ctx context.Context, p *project, s *fsm.State, of *fsm.Pr
 	p.state.Unlock()
 	source, version := p.isSource() || leaving || t.sent < p.stoppedAt.Load(), p.changes()
 	current := t.has != nil && time.Since(t.listed) < relistInterval && (t.source || !source)
-	if time.Now().Before(t.retryAt) || t.err == nil && t.has != nil && (t.sent == version && (current || !source) || !source && current) {
+	if time.Now().Before(t.retryAt) || t.err == nil && t.has != nil && (t.sent == version && !t.yielded && (current || !source) || !source && current) {
 		return t.err
 	}
 	wanted := func(spool.File) bool { return true }
@@ -57,7 +61,9 @@ func (a *Archive) send(ctx context.Context, p *project, s *fsm.State, of *fsm.Pr
 		wanted = neededBy(s, of.Name)
 	}
 	read := func(f spool.File) ([]byte, error) { return a.readIntact(ctx, p, of.Name, f) }
-	if t.err = p.sendFiles(ctx, to, t, read, wanted, !current, source); t.err != nil {
+	if t.err = p.sendFiles(ctx, to, t, read, wanted, !current, source); t.err == errTurnOver {
+		t.failures, t.err = 0, nil
+	} else if t.err != nil {
 		t.failures++
 		t.retryAt, t.err = time.Now().Add(backoff.Exponential(pollInterval, t.failures, maxRetry)), fmt.Errorf("failed to send WAL to %s: %w", to, t.err)
 	} else {
@@ -66,7 +72,10 @@ func (a *Archive) send(ctx context.Context, p *project, s *fsm.State, of *fsm.Pr
 	return t.err
 }
 
-var errDamaged = errors.New("the WAL file is damaged")
+var (
+	errDamaged  = errors.New("the WAL file is damaged")
+	errTurnOver = errors.New("the remaining files wait for the next listing")
+)
 
 // readIntact returns a sealed file after authenticating it. If the file is damaged, it hides it and returns errDamaged.
 func (a *Archive) readIntact(ctx context.Context, own *project, project string, f spool.File) ([]byte, error) {
@@ -100,6 +109,7 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, read func(
 	}
 	setBegan(time.Now())
 	defer setBegan(time.Time{})
+	shared := false
 	if relist {
 		var l listing
 		if len(files) > 0 {
@@ -107,6 +117,7 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, read func(
 				return err
 			}
 		}
+		shared, t.yielded = !source && (!t.yielded || slices.ContainsFunc(l.Files, func(f spool.File) bool { return !t.has[f] })), false
 		has := holdings(l, files)
 		for _, f := range files {
 			has[f] = has[f] || !wanted(f)
@@ -118,6 +129,10 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, read func(
 	for _, f := range files {
 		if t.has[f] {
 			continue
+		}
+		if shared && time.Since(t.listed) > sharedTurn {
+			t.yielded = true
+			return errTurnOver
 		}
 		sealed, err := read(f)
 		if errors.Is(err, errDamaged) {

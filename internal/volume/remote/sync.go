@@ -35,6 +35,7 @@ type pass struct {
 	dirs    map[string]*inventory // by URL
 	failed  map[string]error      // the directories that cannot be listed, by URL
 	source  string                // the node that supplied the last file
+	stored  int                   // files that the pass has uploaded
 
 	catalogOnly   bool // see updateCatalog
 	keepsCatalogs bool // with catalogOnly: a check has used the request that would delete an old catalog
@@ -239,7 +240,7 @@ func (p *pass) verify(ctx context.Context, v *fsm.VolumeSnapshot) error {
 	return p.commit(ctx, fsm.SnapshotS3Copy{Ref: v.Ref()})
 }
 
-// uploadAll uploads the snapshots that the directory lacks, always the newest first. One that fails does not hold up the others.
+// uploadAll uploads the snapshots that the directory lacks, the newest first, apart from progress.resume. One that fails without progress does not hold up the others.
 // It returns early if a newer snapshot has appeared, which the next pass uploads first. Otherwise, garbage collection and
 // verification would never run while snapshots are created faster than they are uploaded.
 func (p *pass) uploadAll(ctx context.Context, own *inventory) (failed error) {
@@ -247,19 +248,24 @@ func (p *pass) uploadAll(ctx context.Context, own *inventory) (failed error) {
 	for tried := map[uint64]bool{}; ctx.Err() == nil; {
 		s, all, err := p.current()
 		slices.Reverse(all)
-		i := slices.IndexFunc(all, func(v *fsm.VolumeSnapshot) bool {
+		due := slices.DeleteFunc(all, func(v *fsm.VolumeSnapshot) bool {
 			_, started := own.sizes[v.Root]
-			return v.Status == fsm.SnapshotComplete && v.S3 != own.url && !tried[v.Number] && !s.InTransit(v) && (len(v.Copies) > 0 || started)
+			return v.Status != fsm.SnapshotComplete || v.S3 == own.url || tried[v.Number] || s.InTransit(v) || len(v.Copies) == 0 && !started
 		})
-		if i < 0 || first != 0 && all[i].Number > first || s.S3Project() == p.project.Name {
+		i := max(0, slices.IndexFunc(due, func(v *fsm.VolumeSnapshot) bool { return v.Number == p.resume }))
+		if p.resume = 0; len(due) == 0 || first != 0 && due[i].Number > first || s.S3Project() == p.project.Name {
 			return cmp.Or(failed, err)
 		}
-		v := all[i]
+		v := due[i]
 		tried[v.Number], first = true, cmp.Or(first, v.Number)
 		err = p.upload(ctx, own, v)
 		now := p.Replica.State().VolumeSnapshot(v.Project, v.Number)
 		if err != nil && now != nil && (len(now.Copies) > 0 || !lost(err)) { // a snapshot that is gone or lost everywhere is not a failure
 			failed = cmp.Or(failed, fmt.Errorf("failed to upload snapshot %d: %w", v.Number, err))
+			if v.Number == first && p.stored > 0 && !lost(err) {
+				p.resume = v.Number
+				return failed
+			}
 			for _, newer := range p.Replica.State().VolumeSnapshots(v.Project) { // or slow failures would never end the pass
 				tried[newer.Number] = tried[newer.Number] || newer.Number > v.Number
 			}
@@ -306,6 +312,7 @@ func (p *pass) uploadFile(ctx context.Context, own *inventory, v *fsm.VolumeSnap
 		return err
 	}
 	own.sizes[f.Digest], own.good[f.Digest], own.archived[f.Digest] = f.Size, true, false
+	p.stored++
 	if p.yield != nil {
 		p.yield()
 	}

@@ -62,8 +62,11 @@ type progress struct {
 	contents *contents             // nil if the last full pass left work to do
 	roots    map[string][]blob.Ref // the files of each snapshot whose root has been read, by digest
 	// good holds inventory.good by URL while passes fail, so that a retry does not read the same files back again.
-	good  map[string]map[string]bool
-	yield func() // if set, lets the projects that wait for a slot go first
+	good map[string]map[string]bool
+	// resume is the newest snapshot of the last pass, if its upload failed after some progress. It goes first, or none would be completed
+	// on a link that fails more often than an upload takes.
+	resume uint64
+	yield  func() // if set, lets the projects that wait for a slot go first
 	// idle is the last state that was seen without a pending snapshot of the project. Lead also sets it while a pass is running.
 	idle atomic.Pointer[history]
 }

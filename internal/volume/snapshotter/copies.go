@@ -14,6 +14,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/volume/snapshot"
 )
@@ -271,7 +272,7 @@ func (m *Snapshotter) downloader(v *fsm.VolumeSnapshot, needed bool) snapshot.Do
 	without := func(source string) []string {
 		return slices.DeleteFunc(slices.Clone(sources), func(s string) bool { return s == source })
 	}
-	return func(ctx context.Context, digest string) error {
+	try := func(ctx context.Context, digest string) error {
 		var failed error = errs.New(errs.Digest, "snapshot %d is damaged or incomplete: no intact copy of %s is available", v.Number, digest).
 			WithHint("start the nodes that have a copy, or choose another snapshot")
 		for _, source := range sources {
@@ -293,6 +294,26 @@ func (m *Snapshotter) downloader(v *fsm.VolumeSnapshot, needed bool) snapshot.Do
 			}
 		}
 		return failed
+	}
+	if !needed {
+		return try
+	}
+	return retryInterrupted(try)
+}
+
+// resetPatience is how long a download is retried after earlier ones have succeeded.
+const resetPatience = 5 * time.Second
+
+// retryInterrupted keeps a connection reset or brief throttling from failing a transfer that may have run for hours.
+func retryInterrupted(download snapshot.Download) snapshot.Download {
+	started := false
+	return func(ctx context.Context, digest string) error {
+		err := download(ctx, digest)
+		for failed := time.Now(); started && errs.CodeOf(err) == errs.Unavailable && time.Since(failed) < resetPatience && backoff.For(ctx, time.Second) == nil; {
+			err = download(ctx, digest)
+		}
+		started = started || err == nil
+		return err
 	}
 }
 

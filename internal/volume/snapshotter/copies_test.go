@@ -258,3 +258,21 @@ func TestASubstituteCopiesOnlyWhileItIsNeeded(t *testing.T) {
 		}
 	})
 }
+
+func TestATransferSurvivesRepeatedResets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		requests, down := 0, false
+		download := retryInterrupted(func(context.Context, string) error {
+			if requests++; down || requests%3 == 0 {
+				return errs.New(errs.Unavailable, "connection reset by peer")
+			}
+			return nil
+		})
+		for range 10 {
+			must(t, download(t.Context(), ""))
+		}
+		if down = true; download(t.Context(), "") == nil {
+			t.Error("a source that stays down is not reported")
+		}
+	})
+}
