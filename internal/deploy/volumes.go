@@ -44,7 +44,8 @@ func ServiceVolumes(s *fsm.State, live *fsm.Deployment, after []fsm.VolumeUse, s
 			changes = append(changes, c)
 		}
 	}
-	return slices.Concat(changes, returningVolumes(s, s.Project(live.Project), after), lostSupervision(s, live, after))
+	added := slices.DeleteFunc(slices.Clone(after), func(u fsm.VolumeUse) bool { return mounts(before, u.Name) })
+	return slices.Concat(changes, returningVolumes(s, s.Project(live.Project), added), lostSupervision(s, live, after))
 }
 
 // UnusedVolumes warns about the volumes of a live single container that spec still lists, but that none of the services in after mounts.
@@ -70,9 +71,9 @@ func volumesOf(uses []fsm.VolumeUse, service string, fallback fsm.VolumeUserKind
 	return c, kind
 }
 
-// returningVolumes warns about the volumes in after that an earlier deployment has written to, and that the live one does not use.
-func returningVolumes(s *fsm.State, p *fsm.Project, after []fsm.VolumeUse) (changes []api.PlanChange) {
-	for _, u := range after {
+// returningVolumes warns about those of a deployment's added volumes that an earlier one has written to.
+func returningVolumes(s *fsm.State, p *fsm.Project, added []fsm.VolumeUse) (changes []api.PlanChange) {
+	for _, u := range added {
 		last := s.FormerUser(p, u.Name)
 		if last == nil || u.ReadOnly || last.Attached != "" || last.DataIsDisposable() || p.VolumeWriters[u.Name].Restored ||
 			slices.ContainsFunc(changes, func(c api.PlanChange) bool { return c.Name == u.Name }) {

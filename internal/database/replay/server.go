@@ -249,6 +249,8 @@ func (t tail) failure(what string, err error) error {
 	exit, ok := errors.AsType[*exec.ExitError](err)
 	if ok && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGKILL || strings.Contains(string(t), "was terminated by signal 9") {
 		return errKilled
+	} else if errors.Is(err, disk.ErrReserve) {
+		return err
 	}
 	return fmt.Errorf("PostgreSQL %s: %s", what, t.errors())
 }

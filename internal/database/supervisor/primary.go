@@ -134,7 +134,7 @@ func (m *member) lead(ctx context.Context) error {
 	}
 	c := config{standbys: true, baseBacklog: server.baseBacklog}
 	if m.Synchronous {
-		c.standbyNames = m.standbyNames()
+		c.standbyNames, c.awaitsStandby = m.standbyNames(), server.replicated == 0
 	}
 	if server.replicated != 0 {
 		c.unreplicated = max(int64(m.r.Position.LSN)-int64(server.replicated), 0)

@@ -134,13 +134,14 @@ func (s *supervisor) fixedSettings(l launch) map[string]string {
 
 // config is the part of a server's configuration that a reload changes.
 type config struct {
-	clients      bool   // accept the user's network connections
-	standbys     bool   // accept other members
-	primary      string // primary_conninfo
-	slot         string
-	standbyNames string
-	unreplicated int64 // bytes of WAL that no standby has
-	baseBacklog  int64 // bytes of WAL that a base backup needs
+	clients       bool   // accept the user's network connections
+	standbys      bool   // accept other members
+	primary       string // primary_conninfo
+	slot          string
+	standbyNames  string
+	unreplicated  int64 // bytes of WAL that no standby has
+	baseBacklog   int64 // bytes of WAL that a base backup needs
+	awaitsStandby bool  // a new primary does not know yet how far its standbys are behind
 }
 
 // slotLimit returns how many bytes of WAL a slot may retain on a disk, where walSize returns what the WAL already takes. While the disk has room,
@@ -151,6 +152,9 @@ func (c config) slotLimit(free, total int64, walSize func() int64) int64 {
 	limit, backlog := min(max(total/10, step), 32<<30), max(c.unreplicated, c.baseBacklog)
 	if free >= limit+almostFull {
 		return limit + backlog - backlog%(limit/4)
+	}
+	if c.awaitsStandby {
+		return limit
 	}
 	fits := max(walSize()+free-2*copyReserve(total), c.unreplicated+2*step) // PostgreSQL enforces the limit only at a checkpoint
 	return min(limit, fits-fits%step)

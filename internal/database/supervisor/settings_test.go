@@ -16,6 +16,7 @@ func TestSlotsLeaveRoomOnALowDisk(t *testing.T) {
 		"it stays down":                {free: 2 * gib, wal: 14 * gib, want: 14 * gib},
 		"a snapshot takes long":        {config{baseBacklog: 14 * gib}, gib, 15 * gib, 14 * gib},
 		"both standbys are behind":     {config{unreplicated: 15 * gib}, gib, 15 * gib, 15*gib + gib/2},
+		"after a promotion":            {config{awaitsStandby: true}, gib, 2 * gib, 20 * gib},
 		"other data has filled it":     {free: gib, wal: gib / 4, want: gib / 2},
 	} {
 		if got := c.slotLimit(c.free, 200*gib, func() int64 { return c.wal }); got != c.want {

@@ -33,20 +33,28 @@ func basesOf(s *fsm.State, project string, match func(*fsm.VolumeSnapshot) bool)
 
 // neededBy is like needed for a project. Each of these sets of snapshots has its own window, so that it displaces none of the others.
 func neededBy(s *fsm.State, project string) func(spool.File) bool {
-	var windows []func(spool.File) bool
-	stopped := s.StoppedSince(s.Project(project))
+	windows := []func(spool.File) bool{neededBeforeStop(s, project)}
 	for _, match := range []func(*fsm.VolumeSnapshot) bool{s.HasCopy, (*fsm.VolumeSnapshot).Restorable,
 		// Their copies cannot be read at the moment, or are in a bucket that is no longer configured.
 		func(v *fsm.VolumeSnapshot) bool { return !v.Restorable() && (s.Repairable(v) || len(v.OtherS3) > 0) },
 		// They survive the loss of their node, even while newer ones cannot be copied.
 		func(v *fsm.VolumeSnapshot) bool { return s.WithS3Status(v).Replicated() },
-		// The application has been stopped since, perhaps to investigate damage.
-		func(v *fsm.VolumeSnapshot) bool { return v.Restorable() && v.CreatedAt < stopped },
 	} {
 		windows = append(windows, needed(basesOf(s, project, match)))
 	}
 	return func(f spool.File) bool {
 		return slices.ContainsFunc(windows, func(needs func(spool.File) bool) bool { return needs(f) })
+	}
+}
+
+// neededBeforeStop is like needed for the time before the project's application was stopped, perhaps to investigate damage. That
+// ends at the first later base.
+func neededBeforeStop(s *fsm.State, project string) func(spool.File) bool {
+	stopped := s.StoppedSince(s.Project(project))
+	before := needed(basesOf(s, project, func(v *fsm.VolumeSnapshot) bool { return v.Restorable() && v.CreatedAt < stopped }))
+	after := basesOf(s, project, func(v *fsm.VolumeSnapshot) bool { return v.CreatedAt >= stopped })
+	return func(f spool.File) bool {
+		return before(f) && !slices.ContainsFunc(after, func(b Base) bool { return b.Archive == f.Archive && b.Position < f.Start })
 	}
 }
 

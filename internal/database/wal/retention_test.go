@@ -143,8 +143,15 @@ func TestStartingOnlyTheDatabaseKeepsTheWALFromBeforeALongStop(t *testing.T) {
 			l.startDatabase()
 			l.snapshot(60_000, true)
 			l.expire()
+			for range 40 {
+				l.snapshot(oneDay, true)
+				l.expire()
+			}
+			if len(l.files) > 25 {
+				t.Errorf("%d segments are kept while only the database runs", len(l.files))
+			}
 			if l.covering(wanted) == 0 {
-				t.Errorf("one minute after the start, the time is not recoverable; its base is kept: %v; segments %d -> %d", l.State().VolumeSnapshot("shop", base) != nil, before, len(l.files))
+				t.Errorf("after the start, the time is not recoverable; its base is kept: %v; segments %d -> %d", l.State().VolumeSnapshot("shop", base) != nil, before, len(l.files))
 			}
 		})
 	}

@@ -37,6 +37,7 @@ type target struct {
 	source   bool      // whether this node had a primary or was leaving at that time
 	sent     uint64    // local.changes when everything had last been sent
 	began    time.Time // of the send in progress, or zero
+	shared   bool      // sharedTurn applies until the next listing
 	yielded  bool      // the last send ended after sharedTurn
 	failures int
 	retryAt  time.Time
@@ -109,7 +110,6 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, read func(
 	}
 	setBegan(time.Now())
 	defer setBegan(time.Time{})
-	shared := false
 	if relist {
 		var l listing
 		if len(files) > 0 {
@@ -117,7 +117,7 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, read func(
 				return err
 			}
 		}
-		shared, t.yielded = !source && (!t.yielded || slices.ContainsFunc(l.Files, func(f spool.File) bool { return !t.has[f] })), false
+		t.shared, t.yielded = !source && (!t.yielded || slices.ContainsFunc(l.Files, func(f spool.File) bool { return !t.has[f] })), false
 		has := holdings(l, files)
 		for _, f := range files {
 			has[f] = has[f] || !wanted(f)
@@ -129,10 +129,6 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, read func(
 	for _, f := range files {
 		if t.has[f] {
 			continue
-		}
-		if shared && time.Since(t.listed) > sharedTurn {
-			t.yielded = true
-			return errTurnOver
 		}
 		sealed, err := read(f)
 		if errors.Is(err, errDamaged) {
@@ -156,6 +152,10 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, read func(
 		p.state.Lock()
 		t.has[f] = true
 		p.state.Unlock()
+		if t.shared && time.Since(t.listed) > sharedTurn {
+			t.yielded = true
+			return errTurnOver
+		}
 	}
 	return nil
 }

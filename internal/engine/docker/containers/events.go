@@ -187,6 +187,9 @@ func (x *exits) note(m events.Message) {
 		x.by[m.Actor.ID] = last
 	case events.ActionDie:
 		died := time.Unix(0, m.TimeNano)
+		if died.Equal(last.died) { // replayExits repeats events
+			return
+		}
 		last.code, last.oom, last.died = m.Actor.Attributes["exitCode"], last.lastOOM.After(last.died) && died.Sub(last.lastOOM) < oomDelay, died
 		x.by[m.Actor.ID] = last
 	case events.ActionDestroy:

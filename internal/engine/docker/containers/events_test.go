@@ -28,8 +28,10 @@ func TestOnlyARecentKillExplainsAnExit(t *testing.T) {
 	for age, want := range map[time.Duration]bool{time.Second: true, time.Hour: false} {
 		var x exits
 		actor := events.Actor{ID: "c", Attributes: map[string]string{"exitCode": "1"}}
-		x.note(events.Message{Action: events.ActionOOM, Actor: actor, TimeNano: 1})
-		x.note(events.Message{Action: events.ActionDie, Actor: actor, TimeNano: int64(age)})
+		for range 2 { // as after the event stream has reconnected
+			x.note(events.Message{Action: events.ActionOOM, Actor: actor, TimeNano: 1})
+			x.note(events.Message{Action: events.ActionDie, Actor: actor, TimeNano: int64(age)})
+		}
 		if got := x.last("c"); strings.Contains(got, "memory") != want {
 			t.Errorf("%s after the kill: %s", age, got)
 		}
