@@ -98,17 +98,22 @@ type Disk struct {
 	LowInodes bool `json:"low_inodes,omitempty"`
 }
 
-// Fits reports whether there is space to restore volumes from a snapshot. It is true if either size is unknown.
-func (d Disk) Fits(v *fsm.VolumeSnapshot, volumes []string) bool {
-	free, total, size := d.Free, d.Total, int64(0)
-	if d.DockerTotal > 0 {
-		free, total = d.DockerFree, d.DockerTotal
-	}
+// RestoredSize returns how many bytes volumes take when they are restored from a snapshot, or 0 if that is unknown.
+func RestoredSize(v *fsm.VolumeSnapshot, volumes []string) (size int64) {
 	for _, name := range volumes {
 		size += v.Sizes[name]
 	}
 	if len(volumes) == len(v.Volumes) { // Sizes omits PostgreSQL's WAL
 		size = max(size, v.Size)
+	}
+	return size
+}
+
+// Fits reports whether there is space to restore volumes from a snapshot. It is true if either size is unknown.
+func (d Disk) Fits(v *fsm.VolumeSnapshot, volumes []string) bool {
+	free, total, size := d.Free, d.Total, RestoredSize(v, volumes)
+	if d.DockerTotal > 0 {
+		free, total = d.DockerFree, d.DockerTotal
 	}
 	return total <= 0 || size == 0 || size <= free-disk.ReserveOf(total)
 }

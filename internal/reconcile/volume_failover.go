@@ -31,10 +31,14 @@ func (p *planner) planVolumeFailovers() {
 			if project == nil || p.o.LeaseSilent[n.ID] < (lease.Projects[name]+fsm.LeaseMargin).Std() {
 				continue
 			}
-			if last := project.Failover; last != nil && last.Phase == fsm.FailoverFailed && p.o.Now < last.FinishedAt+failoverRetry && !last.FinishedAt.Ahead(p.o.Now) {
+			last := project.Failover
+			failed := last != nil && last.Phase == fsm.FailoverFailed
+			if failed && p.o.Now < last.FinishedAt+failoverRetry && !last.FinishedAt.Ahead(p.o.Now) {
 				continue
 			}
-			if f := p.scheduler().PlanFailover(project, n.ID, "", 0); f.CheckAutomatic(lease.RenewedAt) == nil {
+			// Compressed or sparse data may fit after all, so it gets one attempt. Further ones would fill the other nodes' disks in turn.
+			f := p.scheduler().PlanFailover(project, n.ID, "", 0)
+			if f.CheckAutomatic(lease.RenewedAt) == nil && (!failed || last.FinishedAt <= lease.RenewedAt || p.o.Hosts[f.To].Disk.Fits(f.Snapshot, f.Volumes)) {
 				p.emit(fsm.FailoverStart{Project: name, From: n.ID, To: f.To, Snapshot: f.Snapshot.Number, Expired: lease.RenewIndex})
 			}
 		}

@@ -150,7 +150,7 @@ func (s Spool) checkRoom() error {
 		return fmt.Errorf("the spool has reached its limit of %s", bytesize.Format(limit))
 	}
 	free, total, err := disk.Space(s.Dir)
-	if err == nil && free < disk.ReserveOf(total) {
+	if err == nil && free < disk.ReserveOf(total)/2 { // a restore stops at the whole reserve, and must not cause a gap
 		err = errors.New("the disk is almost full")
 	}
 	return err

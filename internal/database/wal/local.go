@@ -17,12 +17,10 @@ import (
 	"kontiki/internal/database/spool"
 )
 
-// A project's WAL takes at most a tenth of a node's disk, within these bounds. It stops growing when the free space falls below a
-// tenth of the disk or maxReserve, whichever is less.
+// A project's WAL takes at most a tenth of a node's disk, within these bounds.
 const (
-	minLimit   = 128 << 20
-	maxLimit   = 20 << 30
-	maxReserve = 5 << 30
+	minLimit = 128 << 20
+	maxLimit = 20 << 30
 	// Timeline histories are never evicted, so they have their own limits: for one file, and for all.
 	maxHistory   = 64 << 10
 	maxHistories = minLimit / 2
@@ -142,6 +140,10 @@ func (l *local) changes() uint64 {
 
 func (l *local) path(f spool.File) string { return filepath.Join(l.dir, f.String()) }
 
+// reserve returns the free space at which the WAL stops growing. The limits of many projects add up to more than the disk, so it is
+// more than snapshots and deployments require.
+func reserve(total int64) int64 { return min(total/8, max(10<<30, total/100*6)) }
+
 // evictionSlack is more than an eviction frees beyond what it must: one segment of the default size.
 const evictionSlack = 32 << 20
 
@@ -167,7 +169,7 @@ func (l *local) put(f spool.File, sealed []byte) error {
 		return err
 	}
 	// If other data is filling the disk, keep the size from when that began. Eviction leaves less than the limit, so the current size would shrink.
-	spare := free - min(total/10, maxReserve)
+	spare := free - reserve(total)
 	if spare >= 0 || !l.short {
 		room := l.used + max(spare, 0)
 		if l.evicted != nil && l.limit-l.used < evictionSlack {

@@ -97,7 +97,7 @@ func TestFilesThatWereDeletedByHandAreNotListedAndCanBeStoredAgain(t *testing.T)
 func TestASlowlyFillingDiskDoesNotShrinkTheArchive(t *testing.T) {
 	const total, held = 40 << 30, 2 * minLimit
 	l, random := newLocal(t, new([]Base)), rand.New(rand.NewPCG(1, 1))
-	other := int64(total - total/10 - held - 8<<20)
+	other := total - reserve(total) - held - 8<<20
 	l.space = func() (int64, int64, error) { return total - other - l.used, total, nil }
 	putLarge(t, l, held, segments(first, 1, 1000)...) // it is evicted last
 	var reached int64

@@ -14,10 +14,11 @@ import (
 // Scheduler selects nodes from one view of the cluster. It remembers its choices, so that those of one pass do not all fall on
 // the same node. It is not safe for concurrent use.
 type Scheduler struct {
-	State  *fsm.State
-	Nodes  []*fsm.Node     // all members, sorted by ID
-	Hosts  map[string]Host // keyed by node ID; a missing node counts as having disk space and a working engine
-	ledger *ledger
+	State    *fsm.State
+	Nodes    []*fsm.Node     // all members, sorted by ID
+	Hosts    map[string]Host // keyed by node ID; a missing node counts as having disk space and a working engine
+	ledger   *ledger
+	incoming map[string]int64 // see promised
 }
 
 // New returns a scheduler for the members of a cluster.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"kontiki/fsm"
+	"kontiki/inventory"
 )
 
 // PlanMove is like fsm.State.PlanMove, but chooses the target if b names none.
@@ -25,6 +26,7 @@ func (s *Scheduler) PlanFailover(p *fsm.Project, from, to string, snapshot uint6
 	f := s.State.PlanFailover(p, from, to, snapshot)
 	if to == "" && f.To != "" {
 		f.To = s.placeVolumes(p, f.Volumes, s.takesOver(p, f), s.failoverScores(p, f)...)
+		s.promise(f.To, f.Snapshot, f.Volumes)
 		f.OtherArchitecture = s.State.ArchitectureWarning(p, f.Volumes, from, f.To)
 	}
 	return f
@@ -43,7 +45,27 @@ func (s *Scheduler) takesOver(p *fsm.Project, f fsm.FailoverPlan) func(*fsm.Node
 	return func(n *fsm.Node) bool { return n.ID != f.From && s.State.CheckVolumeTarget(p, f.Volumes, n.ID) == nil }
 }
 
-// failoverScores avoids the node on which the last attempt failed. It prefers the nodes that have disk space for the volumes,
+// promise counts the volumes of a failover against the free space of its target in later decisions.
+func (s *Scheduler) promise(node string, v *fsm.VolumeSnapshot, volumes []string) {
+	if v != nil {
+		s.promised()[node] += inventory.RestoredSize(v, volumes)
+	}
+}
+
+// promised returns how many bytes the failovers that are planned or in progress write to each node.
+func (s *Scheduler) promised() map[string]int64 {
+	if s.incoming == nil {
+		s.incoming = map[string]int64{}
+		for p := range s.State.Projects("") {
+			if f := p.Failover; f.Active() {
+				s.promise(f.To, s.State.VolumeSnapshot(p.Name, f.Snapshot), f.Volumes)
+			}
+		}
+	}
+	return s.incoming
+}
+
+// failoverScores prefers the nodes that have disk space for the volumes, then those on which the last attempt has not failed,
 // then those with the same platform, then those with a copy of the snapshot, and among them one that has the images.
 func (s *Scheduler) failoverScores(p *fsm.Project, f fsm.FailoverPlan) []Score {
 	var standbys []string
@@ -52,9 +74,13 @@ func (s *Scheduler) failoverScores(p *fsm.Project, f fsm.FailoverPlan) []Score {
 	}
 	return []Score{
 		Prefer(func(n *fsm.Node) bool {
+			d, promised := s.Hosts[n.ID].Disk, s.promised()[n.ID]
+			d.Free, d.DockerFree = d.Free-promised, d.DockerFree-promised
+			return d.Fits(f.Snapshot, f.Volumes)
+		}),
+		Prefer(func(n *fsm.Node) bool {
 			return p.Failover == nil || p.Failover.Phase != fsm.FailoverFailed || p.Failover.To != n.ID
 		}),
-		Prefer(func(n *fsm.Node) bool { return s.Hosts[n.ID].Disk.Fits(f.Snapshot, f.Volumes) }),
 		s.platformOf(f.From), In(f.Snapshot.Copies), In(standbys),
 	}
 }

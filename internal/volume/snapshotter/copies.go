@@ -2,6 +2,7 @@ package snapshotter
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -30,6 +31,8 @@ const (
 	abandonAfter = time.Hour
 	// copyTurn is how long one project's copies may delay those of the others, and garbage collection.
 	copyTurn = 15 * time.Second
+	// copyPass is shared among the projects that use up their turns, as all do after a restart. Each still gets a second.
+	copyPass = time.Minute
 )
 
 // assigned reports whether a node should have a copy of a snapshot. All snapshots of a project prefer the same nodes, so that
@@ -57,6 +60,7 @@ type maintenance struct {
 	resume    map[string]fsm.SnapshotRef
 	fullSince map[fsm.SnapshotRef]time.Time // when each copy that does not fit first failed
 	abandoned []fsm.SnapshotRef             // the partial copies to remove
+	turn      time.Duration                 // of the current pass; 0 for copyTurn
 	expiry    time.Time
 	losses    uint64 // snapshot.Store.Losses when next was last cleared
 	collected string // hash of the snapshot list at the last garbage collection
@@ -65,39 +69,47 @@ type maintenance struct {
 // maintain fetches and verifies each project's copies in turn, and then collects garbage. It repeats that until ctx is done.
 func (m *Snapshotter) maintain(ctx context.Context) {
 	var w maintenance
+	busy := 0 // projects that ran out of time in the last pass
 	for ctx.Err() == nil {
 		if losses := m.Store.Losses(); time.Now().After(w.expiry) || losses != w.losses {
 			w = maintenance{next: map[fsm.SnapshotRef]time.Time{}, resume: map[string]fsm.SnapshotRef{}, fullSince: map[fsm.SnapshotRef]time.Time{},
 				expiry: time.Now().Add(verifyInterval), losses: losses}
+			busy = len(slices.Collect(m.Replica.State().Projects("")))
 		}
-		changed, unfinished := m.Replica.Changed(), false
+		changed := m.Replica.Changed()
+		w.turn, busy = min(copyTurn, max(copyPass/time.Duration(max(busy, 1)), time.Second)), 0
 		verified := sync.OnceValue(func() map[string]bool { return m.Store.Verified(time.Now()) })
 		for p := range m.Replica.State().Projects("") {
-			unfinished = m.takeTurn(ctx, &w, p.Name, verified) || unfinished
+			if m.takeTurn(ctx, &w, p.Name, verified) {
+				busy++
+			}
 		}
 		m.fetchNewRoots(ctx, &w)
 		if err := m.collect(ctx, &w); err != nil && ctx.Err() == nil {
 			m.Logger.Warn("cannot remove unused snapshot data", "error", err)
 		}
-		if !unfinished {
+		if busy == 0 {
 			awaitChange(ctx, changed, retryDelay)
 		}
 	}
 }
 
 // turn is a project's share of a pass. It begins after the first file, so that waiting for an unresponsive source does not use it up.
-type turn struct{ end time.Time }
+type turn struct {
+	length time.Duration
+	end    time.Time
+}
 
 func (t *turn) over() bool {
 	if t.end.IsZero() {
-		t.end = time.Now().Add(copyTurn)
+		t.end = time.Now().Add(t.length)
 	}
 	return time.Now().After(t.end)
 }
 
 // takeTurn fetches and verifies a project's copies, newest first. It reports whether it ran out of time.
 func (m *Snapshotter) takeTurn(ctx context.Context, w *maintenance, project string, verified func() map[string]bool) (unfinished bool) {
-	s, t := m.Replica.State(), new(turn)
+	s, t := m.Replica.State(), &turn{length: cmp.Or(w.turn, copyTurn)}
 	queue := slices.DeleteFunc(s.VolumeSnapshots(project), func(v *fsm.VolumeSnapshot) bool { return v.Root == "" || s.InTransit(v) })
 	slices.Reverse(queue)
 	if i := slices.IndexFunc(queue, func(v *fsm.VolumeSnapshot) bool { return v.Ref() == w.resume[project] }); i > 0 {

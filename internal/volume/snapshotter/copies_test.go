@@ -5,10 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -275,4 +277,34 @@ func TestATransferSurvivesRepeatedResets(t *testing.T) {
 			t.Error("a source that stays down is not reported")
 		}
 	})
+}
+
+func TestManyBusyProjectsDelayANewCopyByAboutAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, spec := newSlowLink(t), fsm.DefaultSpec()
+		spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+		for i := range 20 {
+			name := fmt.Sprint("a", i)
+			l.log.DeployImage(t, name, "n1", spec)
+			var packs []string
+			for j := range 20 {
+				packs = append(packs, fmt.Sprint(name, " ", j))
+			}
+			l.add(name, packs...)
+		}
+		l.m.Peers.Client.HTTP = &http.Client{Transport: secondPerFile{frozenPeers{l.source}}}
+		l.add("blog", "post")
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		if l.m.maintain(ctx); !slices.Contains(l.log.State().VolumeSnapshot("blog", 1).Copies, "n3") {
+			t.Error("the small snapshot has no copy")
+		}
+	})
+}
+
+type secondPerFile struct{ next http.RoundTripper }
+
+func (s secondPerFile) RoundTrip(r *http.Request) (*http.Response, error) {
+	time.Sleep(time.Second)
+	return s.next.RoundTrip(r)
 }

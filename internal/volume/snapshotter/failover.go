@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
 )
 
@@ -51,6 +52,7 @@ func (w *stageWriter) replaceWithLatest(ctx context.Context, v *fsm.VolumeSnapsh
 		return nil, w.replace(ctx, v)
 	}
 	planned, w.unreadable = slices.Clone(planned), map[string]unreadableWAL{}
+	hadNoRoom := false
 	stage := func() error {
 		for {
 			err := retryScan(func() (err error) {
@@ -64,6 +66,10 @@ func (w *stageWriter) replaceWithLatest(ctx context.Context, v *fsm.VolumeSnapsh
 			name := planned[failed.index].Volume
 			if bad, ok := errors.AsType[unreadableWAL](err); ok && w.unreadable[name].error == nil {
 				w.unreadable[name] = bad
+				continue
+			}
+			if errors.Is(err, disk.ErrReserve) && !hadNoRoom { // another project's failover may have filled the disk, and failed
+				hadNoRoom = true
 				continue
 			}
 			w.m.Logger.Warn("cannot roll a database forward; using its snapshot", "project", w.project, "volume", name, "error", err)

@@ -15,6 +15,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/database/replay"
 	"kontiki/internal/database/spool"
@@ -200,6 +201,9 @@ func (w *stageWriter) replay(ctx context.Context, database *fsm.Deployment, r wa
 	}
 	if err == nil && code == replay.ExitKilled { // retryScan retries this code
 		return errs.New(errs.DockerError, "the replay of the WAL was killed, probably for lack of memory").WithHint("free up memory on node %s, and try again", w.m.Node)
+	}
+	if err == nil && code != 0 && strings.Contains(string(stderr), disk.ErrReserve.Error()) {
+		return errs.New(errs.Invalid, "failed to replay the WAL: %w", disk.ErrReserve).WithHint("free up disk space on node %s, and try again", w.m.Node)
 	}
 	if err == nil && code != 0 {
 		return errs.New(errs.Invalid, "failed to replay the WAL (exit code %d): %s", code, strings.TrimPrefix(stderr.masked(nil), "kontiki: "))

@@ -20,7 +20,9 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/blob"
+	"kontiki/internal/database/replay"
 	"kontiki/internal/database/spool"
 	"kontiki/internal/database/wal"
 	"kontiki/internal/engine"
@@ -371,6 +373,43 @@ func TestAFailoverDoesNotSkipTheWALForAStalledEngineOrAPrunedImage(t *testing.T)
 		w := &stageWriter{StageWriter: n, m: n.m, project: "shop", volumes: n.v.Volumes}
 		if _, err := w.replaceWithLatest(t.Context(), n.v, []fsm.Replay{{Volume: "orders"}}); errs.CodeOf(err) != want {
 			t.Errorf("after %s, the failover returned %v", code, err)
+		}
+	}
+}
+
+// failingOnce is an engine whose first replay ends with an exit code and a message.
+type failingOnce struct {
+	*replayNode
+	failure *failedReplay
+}
+
+type failedReplay struct {
+	exited
+	status  int
+	message string
+}
+
+func (p failedReplay) Wait(_ context.Context, _, stderr io.Writer) (int, error) {
+	_, err := io.WriteString(stderr, p.message)
+	return p.status, err
+}
+
+func (f *failingOnce) StartOnStage(ctx context.Context, d *fsm.Deployment, s engine.Stage, c api.ExecCommand, line func(string) []string) (engine.Process, error) {
+	if failure := f.failure; failure != nil {
+		f.failure = nil
+		return failure, nil
+	}
+	return f.replayNode.StartOnStage(ctx, d, s, c, line)
+}
+
+func TestABriefShortageDoesNotMakeAFailoverSkipTheWAL(t *testing.T) {
+	for _, failure := range []failedReplay{{status: 1, message: "kontiki: " + disk.ErrReserve.Error()}, {status: replay.ExitKilled}} {
+		n := newReplayNode(t)
+		n.archive(1, 2)
+		n.m.Databases.Stages = &failingOnce{n, &failure}
+		w := &stageWriter{StageWriter: n, m: n.m, project: "shop", volumes: n.v.Volumes}
+		if results, err := w.replaceWithLatest(t.Context(), n.v, []fsm.Replay{{Volume: "orders"}}); err != nil || results[0].Until == 0 || results[0].Error != "" {
+			t.Errorf("after exit code %d, the result is %+v, %v", failure.status, results, err)
 		}
 	}
 }
