@@ -55,7 +55,9 @@ func (p *planner) copies(b *fsm.Blob) {
 			return
 		}
 		host := p.o.Hosts[n.ID]
-		host.Disk.Free -= b.Size // a spare copy must not fill the disk of running services
+		if have > 0 { // a spare copy must not fill the disk of running services
+			host.Disk.Free -= b.Size
+		}
 		if holds(n.ID) || n.State != fsm.NodeReady || host.Full() || p.open(n.ID, fsm.RepairFetchBlob, "", b.Digest) {
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 )
 
 // failoverRetry is the delay before an automatic failover that has failed is attempted again.
@@ -32,13 +33,14 @@ func (p *planner) planVolumeFailovers() {
 				continue
 			}
 			last := project.Failover
-			failed := last != nil && last.Phase == fsm.FailoverFailed
-			if failed && p.o.Now < last.FinishedAt+failoverRetry && !last.FinishedAt.Ahead(p.o.Now) {
+			if last != nil && last.Phase == fsm.FailoverFailed && p.o.Now < last.FinishedAt+failoverRetry && !last.FinishedAt.Ahead(p.o.Now) {
 				continue
 			}
 			// Compressed or sparse data may fit after all, so it gets one attempt. Further ones would fill the other nodes' disks in turn.
 			f := p.scheduler().PlanFailover(project, n.ID, "", 0)
-			if f.CheckAutomatic(lease.RenewedAt) == nil && (!failed || last.FinishedAt <= lease.RenewedAt || p.o.Hosts[f.To].Disk.Fits(f.Snapshot, f.Volumes)) {
+			tried := placement.LackedSpace(last) && last.FinishedAt > lease.RenewedAt
+			if f.CheckAutomatic(lease.RenewedAt) == nil && (!tried || p.o.Hosts[f.To].Disk.Fits(f.Snapshot, f.Volumes)) {
+				p.scheduler().Promise(f.To, f.Snapshot, f.Volumes)
 				p.emit(fsm.FailoverStart{Project: name, From: n.ID, To: f.To, Snapshot: f.Snapshot.Number, Expired: lease.RenewIndex})
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
@@ -55,11 +56,7 @@ func TestAFailoverThatFitsNowhereWaitsForSpace(t *testing.T) {
 	for i := range 8 {
 		for _, b := range startFailovers(t, log, w, now.Add(time.Duration(i+2)*time.Hour), 200, 200) {
 			to = append(to, b.To)
-			report := fsm.NewCommand(fsm.FailoverReport{Project: b.Project, ID: b.ID, Error: "not enough disk space"}, "test")
-			report.Time += 120_000 // the lease has expired
-			if r := log.Append(report)[0]; r.Err != nil {
-				t.Fatal(r.Err)
-			}
+			failFailover(t, log, b, disk.ErrReserve.Error())
 		}
 	}
 	if len(to) != 1 {
@@ -86,5 +83,41 @@ func TestFailoversShareTheFreeSpace(t *testing.T) {
 	}
 	if n != len(sizes) || sum["n2"] > 330 || sum["n3"] > 250 {
 		t.Errorf("%d failovers start in one pass; GiB by target %v; free: n2 330, n3 250", n, sum)
+	}
+}
+
+func TestAFailoverThatFailsForAnotherReasonIsRetriedOnEveryNode(t *testing.T) {
+	for _, n2 := range []int64{200, 400} { // compressed data may fit although its size says otherwise
+		log, w, now := sizedProjects(t, 300), new(Watch), time.Now()
+		startFailovers(t, log, w, now, n2, 200)
+		attempts := map[string]int{}
+		for i := range 4 {
+			for _, b := range startFailovers(t, log, w, now.Add(time.Duration(i+2)*time.Hour), n2, 200) {
+				attempts[b.To]++
+				failFailover(t, log, b, "Docker did not respond")
+			}
+		}
+		if attempts["n2"] != 2 || attempts["n3"] != 2 {
+			t.Errorf("with %d GiB free on n2, the attempts are %v", n2, attempts)
+		}
+	}
+}
+
+func TestAFailoverThatDoesNotStartReservesNoSpace(t *testing.T) {
+	log, w, now := sizedProjects(t, 300, 150), new(Watch), time.Now()
+	startFailovers(t, log, w, now, 200, 100)
+	for _, b := range startFailovers(t, log, w, now.Add(2*time.Hour), 200, 100) {
+		failFailover(t, log, b, "not enough disk space")
+	}
+	if got := startFailovers(t, log, w, now.Add(3*time.Hour), 200, 100); len(got) != 1 || got[0].Project != "p01" || got[0].To != "n2" {
+		t.Errorf("the failovers are %+v, want only that of p01 to n2", got)
+	}
+}
+
+func failFailover(t *testing.T, log *fsmtest.Log, b fsm.FailoverStart, message string) {
+	report := fsm.NewCommand(fsm.FailoverReport{Project: b.Project, ID: b.ID, Error: message}, "test")
+	report.Time += 120_000 // the lease has expired
+	if r := log.Append(report)[0]; r.Err != nil {
+		t.Fatal(r.Err)
 	}
 }

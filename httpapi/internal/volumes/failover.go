@@ -28,7 +28,9 @@ func (s *Handlers) PlanFailover(c *rest.Call, state *fsm.State) error {
 		return errs.New(errs.Invalid, "a target node or a snapshot can only be specified together with a project").WithField("project").WithHint("add the project parameter to the request")
 	default:
 		for _, plan := range state.PlanFailovers(node) {
-			out.Items = append(out.Items, scheduler.PlanFailover(state.Project(plan.Project), node, "", 0))
+			plan = scheduler.PlanFailover(state.Project(plan.Project), node, "", 0)
+			scheduler.Promise(plan.To, plan.Snapshot, plan.Volumes)
+			out.Items = append(out.Items, plan)
 		}
 	}
 	if state.Node(node) == nil && (len(out.Items) == 0 || len(out.Items[0].Volumes) == 0) { // the volumes of a removed node can still fail over

@@ -141,8 +141,8 @@ func (l *local) changes() uint64 {
 func (l *local) path(f spool.File) string { return filepath.Join(l.dir, f.String()) }
 
 // reserve returns the free space at which the WAL stops growing. The limits of many projects add up to more than the disk, so it is
-// more than snapshots and deployments require.
-func reserve(total int64) int64 { return min(total/8, max(10<<30, total/100*6)) }
+// more than snapshots require. The build cache shrinks before it is reached.
+func reserve(total int64) int64 { return min(total/8, 8<<30) }
 
 // evictionSlack is more than an eviction frees beyond what it must: one segment of the default size.
 const evictionSlack = 32 << 20

@@ -52,7 +52,13 @@ func neededBy(s *fsm.State, project string) func(spool.File) bool {
 func neededBeforeStop(s *fsm.State, project string) func(spool.File) bool {
 	stopped := s.StoppedSince(s.Project(project))
 	before := needed(basesOf(s, project, func(v *fsm.VolumeSnapshot) bool { return v.Restorable() && v.CreatedAt < stopped }))
-	after := basesOf(s, project, func(v *fsm.VolumeSnapshot) bool { return v.CreatedAt >= stopped })
+	var last uint64 // a snapshot with a lower number is older, even if a wrong clock dated it later
+	for _, v := range s.VolumeSnapshots(project) {
+		if v.CreatedAt < stopped {
+			last = max(last, v.Number)
+		}
+	}
+	after := basesOf(s, project, func(v *fsm.VolumeSnapshot) bool { return v.Number > last })
 	return func(f spool.File) bool {
 		return before(f) && !slices.ContainsFunc(after, func(b Base) bool { return b.Archive == f.Archive && b.Position < f.Start })
 	}

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"slices"
+	"strings"
 
 	"kontiki/fsm"
 	"kontiki/inventory"
@@ -26,7 +27,6 @@ func (s *Scheduler) PlanFailover(p *fsm.Project, from, to string, snapshot uint6
 	f := s.State.PlanFailover(p, from, to, snapshot)
 	if to == "" && f.To != "" {
 		f.To = s.placeVolumes(p, f.Volumes, s.takesOver(p, f), s.failoverScores(p, f)...)
-		s.promise(f.To, f.Snapshot, f.Volumes)
 		f.OtherArchitecture = s.State.ArchitectureWarning(p, f.Volumes, from, f.To)
 	}
 	return f
@@ -45,8 +45,8 @@ func (s *Scheduler) takesOver(p *fsm.Project, f fsm.FailoverPlan) func(*fsm.Node
 	return func(n *fsm.Node) bool { return n.ID != f.From && s.State.CheckVolumeTarget(p, f.Volumes, n.ID) == nil }
 }
 
-// promise counts the volumes of a failover against the free space of its target in later decisions.
-func (s *Scheduler) promise(node string, v *fsm.VolumeSnapshot, volumes []string) {
+// Promise counts the volumes of a failover against the free space of its target in later decisions.
+func (s *Scheduler) Promise(node string, v *fsm.VolumeSnapshot, volumes []string) {
 	if v != nil {
 		s.promised()[node] += inventory.RestoredSize(v, volumes)
 	}
@@ -58,29 +58,39 @@ func (s *Scheduler) promised() map[string]int64 {
 		s.incoming = map[string]int64{}
 		for p := range s.State.Projects("") {
 			if f := p.Failover; f.Active() {
-				s.promise(f.To, s.State.VolumeSnapshot(p.Name, f.Snapshot), f.Volumes)
+				s.Promise(f.To, s.State.VolumeSnapshot(p.Name, f.Snapshot), f.Volumes)
 			}
 		}
 	}
 	return s.incoming
 }
 
-// failoverScores prefers the nodes that have disk space for the volumes, then those on which the last attempt has not failed,
-// then those with the same platform, then those with a copy of the snapshot, and among them one that has the images.
+// LackedSpace reports whether a failover failed because its target's disk was full. Only the error's text is recorded.
+func LackedSpace(f *fsm.Failover) bool {
+	return f != nil && f.Phase == fsm.FailoverFailed &&
+		slices.ContainsFunc([]string{"not enough disk space", "no space left on device", "disk quota exceeded"}, func(s string) bool { return strings.Contains(f.Error, s) })
+}
+
+// failoverScores avoids the node on which the last attempt failed, unless that lacked space and only this node has it now. It prefers
+// the nodes that have disk space for the volumes, then those with the same platform, then those with a copy of the snapshot, and
+// among them one that has the images.
 func (s *Scheduler) failoverScores(p *fsm.Project, f fsm.FailoverPlan) []Score {
 	var standbys []string
 	for _, w := range s.mounting(p, f.Volumes) {
 		standbys = append(standbys, w.Standby)
 	}
+	fits := func(n *fsm.Node, promised int64) bool {
+		d := s.Hosts[n.ID].Disk
+		d.Free, d.DockerFree = d.Free-promised, d.DockerFree-promised
+		return d.Fits(f.Snapshot, f.Volumes)
+	}
 	return []Score{
-		Prefer(func(n *fsm.Node) bool {
-			d, promised := s.Hosts[n.ID].Disk, s.promised()[n.ID]
-			d.Free, d.DockerFree = d.Free-promised, d.DockerFree-promised
-			return d.Fits(f.Snapshot, f.Volumes)
-		}),
+		Prefer(func(n *fsm.Node) bool { return !LackedSpace(p.Failover) || fits(n, 0) }),
 		Prefer(func(n *fsm.Node) bool {
 			return p.Failover == nil || p.Failover.Phase != fsm.FailoverFailed || p.Failover.To != n.ID
 		}),
+		Prefer(func(n *fsm.Node) bool { return fits(n, s.promised()[n.ID]) }),
+		Prefer(func(n *fsm.Node) bool { return fits(n, 0) }),
 		s.platformOf(f.From), In(f.Snapshot.Copies), In(standbys),
 	}
 }
