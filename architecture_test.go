@@ -151,7 +151,7 @@ var arrows = map[string][]string{
 	"internal/network":                    {"errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "inventory"},
 	"internal/network/router":             {"fsm", "internal/network"},
 	"internal/network/veth":               {},
-	"internal/peer":                       {"errs", "internal/base/iofunc"},
+	"internal/peer":                       {"errs", "internal/base/watchdog"},
 	"internal/plantext":                   {"api", "fsm", "internal/base/bytesize"},
 	"internal/preview":                    {"errs", "fsm", "internal/base/backoff", "internal/base/fault", "internal/base/loop", "internal/forge", "internal/secret/credential"},
 	"internal/propose":                    {"errs", "fsm", "internal/base/backoff"},

@@ -99,8 +99,12 @@ func (o View) longStopped(p *fsm.Project) *fsm.Deployment {
 
 // restoring reports whether a move or restore explains why a node creates no scheduled snapshots. It also blocks those of services that
 // keep writing: on other nodes during a move, and while a restore verifies its snapshot. That lasts as long as its node is down.
+// A move's services keep writing until its last pass, so it is no excuse after longStop.
 func (o View) restoring(p *fsm.Project, node string) bool {
 	r := p.Restore
+	if r.Moving() && o.now()-r.CreatedAt > longStop && o.longStopped(p) == nil {
+		return false
+	}
 	return o.State.RestoreBlocksLive(p) && (node == r.Node || node == r.Owner) && (r.Move != nil || r.Recovery || r.Phase != fsm.RestoreVerifying)
 }
 

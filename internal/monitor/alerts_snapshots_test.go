@@ -73,3 +73,17 @@ func TestSnapshotAlerts(t *testing.T) {
 	commit(2, fsm.RestoreReport{Project: "db", ID: id, Phase: fsm.RestoreWriting, Error: "disk full"})
 	want(2*hour, "restore_failing")
 }
+
+func TestAStalledMoveDoesNotHideOverdueSnapshots(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n2", ClusterAddr: "n2:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes, spec.Snapshots.Every = []fsm.Volume{{Name: "data", Path: "/data"}}, 60_000
+	log.DeployImage(t, "db", "n1", spec)
+	log.Must(t, fsm.MoveStart{ID: fsm.NewID(), Project: "db", To: "n2"})
+	for after, want := range map[fsm.Time]int{longStop - 60_000: 0, longStop + 60_000: 1} {
+		if got := (View{State: log.State(), Now: fsm.Now() + after}).snapshotAlerts(); len(got) != want || want > 0 && got[0].Kind != "snapshot_overdue" {
+			t.Errorf("after %d ms: %+v", after, got)
+		}
+	}
+}

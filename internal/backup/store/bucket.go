@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"kontiki/errs"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 )
 
@@ -41,7 +42,7 @@ func openBucket(p Destination, name, prefix string, via http.RoundTripper) (Buck
 	if err != nil || at.Host == "" {
 		return nil, errs.New(errs.Invalid, "%q is not a valid S3 endpoint", errs.Clip(p.Endpoint)).WithField("backup_endpoint").WithHint("specify a URL, such as https://s3.example.org")
 	}
-	options := &minio.Options{Creds: credentials.NewStaticV4(p.AccessKey, p.Secret, ""), Secure: at.Scheme == "https", Transport: delayRetries{checkResponses{via}}, MaxRetries: maxAttempts}
+	options := &minio.Options{Creds: credentials.NewStaticV4(p.AccessKey, p.Secret, ""), Secure: at.Scheme == "https", Transport: delayRetries{checkResponses{limitStalls(via)}}, MaxRetries: maxAttempts}
 	// S3 Object Lock requires a checksum. The checksum is omitted for Google Cloud Storage, because the library uploads
 	// to that service in a single stream, which cannot carry one.
 	put := minio.PutObjectOptions{ContentType: "application/age-encryption", SendContentMd5: !s3utils.IsGoogleEndpoint(*at)}
@@ -87,7 +88,11 @@ func partSize(expected int64) uint64 {
 // Put implements Store.
 func (b *bucket) Put(ctx context.Context, name string, expected int64, write func(io.Writer) error) (File, error) {
 	key := b.prefix + name
-	if err := b.cleanUp(ctx, key); err != nil { // a crashed process may have left an incomplete upload
+	err := b.cleanUp(ctx, key) // a crashed process may have left an incomplete upload
+	for failures := 1; throttled(err) && failures < maxAttempts && backoff.For(ctx, retryDelay(failures)) == nil; failures++ {
+		err = b.cleanUp(ctx, key)
+	}
+	if err != nil {
 		return File{}, b.explain("look for unfinished uploads", err)
 	}
 	if err := fault.Point("backup.upload.before"); err != nil {

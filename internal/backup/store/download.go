@@ -23,7 +23,14 @@ var (
 	errCannotResume = errors.New("cannot resume the interrupted download: the file has changed, or the service does not support range requests")
 )
 
-func stalled(err error) bool { return errors.Is(err, errStalled) }
+// overloaded reports whether the service has stalled, or has asked for fewer requests.
+func overloaded(err error) bool { return errors.Is(err, errStalled) || throttled(err) }
+
+// throttled is false for other causes of the status 503, such as a proxy whose upstream is down.
+func throttled(err error) bool {
+	response := minio.ToErrorResponse(err)
+	return strings.HasPrefix(response.Code, "SlowDown") || response.StatusCode == http.StatusTooManyRequests
+}
 
 // transient reports whether a later request may succeed.
 func transient(err error) bool {

@@ -22,7 +22,7 @@ import (
 type Bucket interface {
 	Store
 	// Read calls read with the content of a file. It returns errs.NotFound only if the service reports that the file
-	// does not exist. It resumes an interrupted download, and fails if the service keeps stalling.
+	// does not exist. It resumes an interrupted download, and fails if the service keeps stalling or throttling.
 	Read(ctx context.Context, name string, read func(io.Reader) error) error
 	// Write stores a file that fits in memory, and verifies it by reading it back. It needs fewer requests than Put.
 	Write(ctx context.Context, name string, content []byte) error
@@ -50,7 +50,7 @@ func OpenBucket(p Destination, name string) (Bucket, error) {
 
 // Read implements Bucket.
 func (b *bucket) Read(ctx context.Context, name string, read func(io.Reader) error) error {
-	in, err := b.download(ctx, b.prefix+name, stalled)
+	in, err := b.download(ctx, b.prefix+name, overloaded)
 	if code := minio.ToErrorResponse(err).Code; code == "NoSuchKey" || code == "AccessDenied" && b.lacks(ctx, name) {
 		return errs.New(errs.NotFound, "%s does not exist in the bucket %s", name, b.name)
 	}

@@ -3,12 +3,15 @@ package store
 import (
 	"bytes"
 	"encoding/xml"
+	"fmt"
 	"io"
 	"net/http"
 	"regexp"
 	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"kontiki/internal/base/watchdog"
 )
 
 // transport returns a copy of http.DefaultTransport with its own connections. Without pings, every retry over HTTP/2 would use the same
@@ -17,6 +20,14 @@ func transport() *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second}
 	return t
+}
+
+// stallLimit is how long a request may make no progress. It is long, because some services are silent while they assemble a large upload.
+// Downloads and listings have shorter limits.
+const stallLimit = 5 * time.Minute
+
+func limitStalls(next http.RoundTripper) http.RoundTripper {
+	return watchdog.Transport{Next: next, Limit: stallLimit, Error: func(*http.Request) error { return fmt.Errorf("no response for %s", stallLimit) }}
 }
 
 // checkResponses is a transport that turns a response into an error if the library would mistake it for missing data.

@@ -28,6 +28,8 @@ const (
 	pollInterval = 2 * time.Second
 	// flushInterval is the longest time that a commit waits in an incomplete segment, apart from pollInterval.
 	flushInterval = 30 * time.Second
+	// pollTimeout makes a server that does not respond a reported problem.
+	pollTimeout = 2 * time.Minute
 )
 
 // Archiver serves one data directory. It is safe for concurrent use.
@@ -46,7 +48,9 @@ type Archiver struct {
 	flushed flush
 	backups map[string]*backup // by overlay
 
-	standby bool // as of the last poll; only Run uses it
+	// Only Run uses these.
+	standby bool // as of the last poll
+	backlog backlog
 }
 
 // flush describes the last complete segment.
@@ -111,14 +115,19 @@ func (a *Archiver) Run(ctx context.Context) {
 	defer func() { a.setStatus(false, nil); closeSession(conn) }()
 	for range loop.Every(ctx, pollInterval) {
 		var err error
+		ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 		if conn == nil {
 			conn, err = a.Connect(ctx)
 		}
 		if err == nil {
 			err = a.poll(ctx, conn)
 		}
+		cancel()
 		problem := ""
-		if err != nil {
+		if err == nil {
+			problem = a.backlog.check(filepath.Join(a.DataDir, "pg_wal", "archive_status"), time.Now())
+		} else {
+			a.backlog = backlog{}
 			if a.Serving != nil && a.Serving() { // otherwise it is starting or stopping, which the supervisor reports
 				problem = err.Error()
 			}

@@ -91,7 +91,7 @@ func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) er
 		}
 	}
 	if status.Error != "" && wanted(s, p, w) {
-		return fmt.Errorf("failed to complete a WAL segment on node %s: %s", a.Node, status.Error)
+		return fmt.Errorf("failed to archive the WAL on node %s: %s", a.Node, status.Error)
 	}
 	if status.Primary && !w.Preview && !w.Stopped {
 		return a.ensureBase(ctx, own, p, status.Archive, len(files) > 0)

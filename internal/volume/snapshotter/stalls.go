@@ -55,7 +55,11 @@ func (x *stalls) watch(ctx context.Context, s *fsm.State, source string, downloa
 		if x.bySource == nil {
 			x.bySource = map[string]stall{}
 		}
-		x.bySource[source] = stall{err, time.Now().Add(copyRetry), stateAt(s, source)}
+		avoid := copyRetry
+		if source == sourceS3 { // its retries take minutes, during which the copies from other nodes wait
+			avoid = max(avoid, min(4*time.Since(start), 15*time.Minute))
+		}
+		x.bySource[source] = stall{err, time.Now().Add(avoid), stateAt(s, source)}
 	}
 	return err
 }
