@@ -230,7 +230,7 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 	}
 	hasService := func(name string) bool {
 		resolves := func(w *Deployment) bool { // a single container has its project's name, also in the projects that link to it
-			return w.answersTo(name) || !b.ReuseVolume && (w.Service == "" && name == p.Name || slices.Contains(w.Spec.Network.Links, name))
+			return w.answersTo(name) || w.redirects(name) || !b.ReuseVolume && (w.Service == "" && name == p.Name || slices.Contains(w.Spec.Network.Links, name))
 		}
 		return slices.ContainsFunc(s.Workloads(live), resolves) || live != nil && live.Member(name) != nil
 	}

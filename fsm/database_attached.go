@@ -284,6 +284,9 @@ func checkBeside(databases []*Deployment, workloads ...*Deployment) *errs.Error 
 			case w.answersTo(db.Service):
 				return errs.New(errs.Conflict, "%s uses the name %s, which belongs to a database that was added with kontiki db add", w.DisplayName(), db.Service).
 					WithField("services").WithHint("use another name, %s", remove)
+			case w.redirects(db.Service):
+				return errs.New(errs.Conflict, "%s has %s in extra_hosts, which hides the database of that name", w.DisplayName(), db.Service).
+					WithField("extra_hosts").WithHint("remove the entry, %s", remove)
 			case w.Spec.SharesVolume(db.Spec):
 				return errs.New(errs.Conflict, "%s mounts volume %q, which belongs to the database %s", w.DisplayName(), db.Spec.Container.Volumes[0].Name, db.Service).
 					WithField("volumes").WithHint("rename the volume, %s", remove)
@@ -308,6 +311,14 @@ func (d *Deployment) answersTo(name string) bool {
 		names = append(names, m.Aliases...)
 	}
 	return slices.ContainsFunc(names, func(other string) bool { return strings.EqualFold(other, name) })
+}
+
+// redirects reports whether the workload's hosts file has a name, which takes precedence over the project network.
+func (d *Deployment) redirects(name string) bool {
+	return slices.ContainsFunc(d.Spec.Container.Options().ExtraHosts, func(entry string) bool {
+		host, _, _ := strings.Cut(entry, ":")
+		return strings.EqualFold(host, name)
+	})
 }
 
 // checkDatabaseVariables returns an error if env sets a variable that holds the URL of an attached database.

@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 
+	"go.yaml.in/yaml/v4"
+
 	"kontiki/fsm"
 )
 
@@ -24,6 +26,7 @@ type coolify struct {
 	port     int               // from the "# port:" comment
 	defaults map[string]string // by variable name; a default in one reference applies to all references
 	paths    map[string]string // URL paths by identifier; SERVICE_URL_API=/api maps API to /api
+	services []string          // the names of the services
 	urls     []string          // identifiers of the URLs that are referenced
 }
 
@@ -63,6 +66,15 @@ func (l *loader) detectTemplate(content []byte) {
 		}
 	}
 	l.template = t
+}
+
+// addServices records the names of a file's services, which its values may refer to. t may be nil.
+func (t *coolify) addServices(root *yaml.Node) {
+	for i := 0; t != nil && i+1 < len(root.Content); i += 2 {
+		for j, services := 0, root.Content[i+1].Content; root.Content[i].Value == "services" && j < len(services) && len(t.services) < maxEntries; j += 2 {
+			t.services = append(t.services, services[j].Value)
+		}
+	}
 }
 
 // declaresURL reports whether an environment entry asks for a generated URL instead of setting a value. The value of
@@ -133,6 +145,11 @@ func (l *loader) templateValue(name string) (string, bool) {
 		return scheme + "://" + host + l.template.paths[m[2]], true
 	}
 	if service, ok := strings.CutPrefix(name, "SERVICE_NAME_"); ok {
+		if i := slices.IndexFunc(l.template.services, func(s string) bool {
+			return strings.EqualFold(strings.NewReplacer("-", "_", ".", "_").Replace(s), service)
+		}); i >= 0 {
+			return l.template.services[i], true
+		}
 		return strings.ToLower(strings.ReplaceAll(service, "_", "-")), true
 	}
 	value, ok := l.template.defaults[name]

@@ -59,6 +59,11 @@ func (l *loader) jobsAsServices(d *document) error {
 	return nil
 }
 
+// collides reports whether merging would turn a service into a job. An entry without an image or a build only overrides the job's settings.
+func collides(job, service map[string]any) bool {
+	return job[triggersKey] != nil && service[triggersKey] == nil && (service["image"] != nil || service["build"] != nil)
+}
+
 // validateJobs checks the jobs among the services against the specification's schema of a job.
 func validateJobs(services map[string]any) error {
 	jobs := map[string]any{}

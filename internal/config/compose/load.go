@@ -146,6 +146,16 @@ func (l *loader) mergeFiles(from origin, files []string, s scope) (document, err
 
 // merge merges d over base.
 func (l *loader) merge(base *document, d document) (err error) {
+	for _, name := range slices.Sorted(maps.Keys(child(d.model, "services"))) {
+		a, b := child(base.model["services"], name), child(d.model["services"], name)
+		replaced := slices.ContainsFunc(d.replaces, func(p keyPath) bool {
+			return slices.Equal(p, keyPath{"services", name}) || slices.Equal(p, keyPath{"services"})
+		})
+		if !replaced && (collides(a, b) || collides(b, a)) {
+			l.fail(d.origins.find(keyPath{"services", name}), "rename the job or the service", "the job has the same name as a service")
+			return errReported
+		}
+	}
 	for _, p := range d.replaces {
 		remove(base.model, p)
 	}

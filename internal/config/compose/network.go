@@ -82,6 +82,7 @@ func (s *service) network() {
 		for _, link := range other.in.Links {
 			if name, alias, ok := strings.Cut(link, ":"); ok && name == s.in.Name && alias != name {
 				n.Aliases = append(n.Aliases, alias)
+				s.checkLinkAlias(other, alias)
 			}
 		}
 	}

@@ -56,6 +56,7 @@ func (l *loader) parse(file string, content []byte, variables lookup) ([]documen
 		if len(documents) > 0 && l.countFile(origin{file: file, line: root.Line}) != nil {
 			return nil, errReported
 		}
+		l.template.addServices(root.Content[0])
 		d := decoder{loader: l, document: document{origins: origins{"": {file: file, line: 1}}}, file: file, lookup: variables}
 		value, err := d.value(root.Content[0], nil, 0)
 		if err != nil {

@@ -378,7 +378,9 @@ func TestConflictsAreRefusedEarly(t *testing.T) {
 
 	mounts, aliased := service("web"), service("web")
 	mounts.Spec.Container.Volumes, aliased.Spec.Network.Aliases = []fsm.Volume{{Name: "db-data", Path: "/data"}}, []string{"DB"}
-	for text, conflicting := range map[string]fsm.Service{"service db uses the name": service("db"), `mounts volume "db-data"`: mounts, "service web uses the name": aliased} {
+	redirected := service("web")
+	redirected.Spec.Container.Compose = &fsm.Compose{ExtraHosts: []string{"db:192.0.2.7"}}
+	for text, conflicting := range map[string]fsm.Service{"has db in extra_hosts": redirected, "service db uses the name": service("db"), `mounts volume "db-data"`: mounts, "service web uses the name": aliased} {
 		b := s.createCommand(fsm.DefaultSpec())
 		s.requireFailed(s.try(b, b.ID, conflicting), text)
 	}

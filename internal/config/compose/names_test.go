@@ -1,0 +1,53 @@
+package compose
+
+import (
+	"fmt"
+	"testing"
+)
+
+func TestALinkAliasReachesOnlyItsService(t *testing.T) {
+	const databases = "\n  db: {image: app}\n  db2: {image: app}\n"
+	wantInvalid(t, `services:
+  web: {image: app, links: ["db:database"]}
+  staging: {image: app, links: ["db2:database"]}`+databases, "the alias database would resolve to both")
+	wantInvalid(t, `services:
+  web: {image: app, links: ["db2:db"]}`+databases, "the alias db would resolve to both db2 and db")
+	for _, text := range []string{
+		`services:
+  web: {image: app, links: ["db:database"]}
+  worker: {image: app, links: ["db:database", "db2:db2"]}` + databases,
+		`services:
+  proxy: {image: app, links: ["db:backend", "db2:backend"]}` + databases,
+		`networks: {a: {}, b: {}}
+services:
+  web: {image: app, links: ["db:database"], networks: [a]}
+  staging: {image: app, links: ["db2:database"], networks: [b]}
+  db: {image: app, networks: [a]}
+  db2: {image: app, networks: [b]}`,
+	} {
+		mustLoad(t, files{"compose.yaml": text}, Options{})
+	}
+}
+
+func TestAJobInAnotherFileDoesNotReplaceAService(t *testing.T) {
+	const job, service = "jobs: {sync: {image: app, triggers: {manual: true}}}\n", "services: {sync: {image: app}}\n"
+	for _, f := range []files{
+		{"compose.yaml": service, "compose.override.yaml": job},
+		{"compose.yaml": "include: [jobs.yaml]\n" + service, "jobs.yaml": job},
+	} {
+		_, err := Load(f.tree(), Options{})
+		contains(t, fmt.Sprint(err), "the job has the same name as a service")
+	}
+	mustLoad(t, files{"compose.yaml": "services: {web: {image: app}}\n" + job, "compose.override.yaml": "jobs: {sync: {image: other}}"}, Options{})
+}
+
+func TestATemplateGetsTheActualNameOfAService(t *testing.T) {
+	for _, name := range []string{"shop_db", "shop-db"} {
+		app := mustLoad(t, files{"compose.yaml": `services:
+  web: {image: app, environment: ["KEY=${SERVICE_PASSWORD_WEB}", "DB_HOST=${SERVICE_NAME_SHOP_DB}"]}
+  ` + name + ": {image: app}"}, Options{})
+		if got := app.get(t, "web").Env["DB_HOST"]; got != name {
+			t.Errorf("the host of %s is %q", name, got)
+		}
+	}
+}
