@@ -136,7 +136,7 @@ func applyDeploymentStart(t *tx, cmd Command, b DeploymentStart) (any, error) {
 		c.connect(databases) // the build and a compose file may use the URLs
 		c.Unplaced = true
 	}
-	if err := cmp.Or(s.CheckStateful(c), s.checkBesideDatabases(c)); err != nil { // the live deployment may have changed while this deployment was queued
+	if err := cmp.Or(s.checkInherited(c), s.CheckStateful(c), s.checkBesideDatabases(c)); err != nil { // the live deployment may have changed while this deployment was queued
 		t.giveUp(c, "", errs.From(err))
 	} else if c.IsParent() {
 		t.startRollback(c)

@@ -37,6 +37,7 @@ type group struct {
 
 // replica is a fake node that implements everything in Deps.
 type replica struct {
+	uploaded func() // if set, it is called at the end of each upload
 	*fsm.FSM
 	id      string
 	group   *group
@@ -161,6 +162,9 @@ func (r *replica) CheckHead(head []byte, _ string) error {
 }
 
 func (r *replica) DetectFormat(_ context.Context, digest, _ string) (string, error) {
+	if r.uploaded != nil {
+		r.uploaded()
+	}
 	r.blobsMu.Lock()
 	defer r.blobsMu.Unlock()
 	if !bytes.HasPrefix(r.blobs[digest], []byte{0x1f, 0x8b}) {

@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"net/http"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 )
@@ -162,5 +164,72 @@ func TestPullAlwaysIsInheritedOnlyFromTheProjectFile(t *testing.T) {
 	}
 	if pull := g.readFile(t, g.push(t, commitB), always).Spec.Compose.Pull; pull != fsm.PullAlways {
 		t.Errorf("the project file is ignored: %q", pull)
+	}
+}
+
+func TestAnUploadInheritsWhatChangedMeanwhile(t *testing.T) {
+	g := hooked(t, 1)
+	c := g.client(t, adminSecret, 0)
+	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	deploy := func(url string, networks ...string) fsm.Spec {
+		spec := fsm.DefaultSpec()
+		spec.Edge.Access.Networks = networks
+		spec.Env, _ = g.replicas[0].SealEnv(t.Context(), map[string]string{"DATABASE_URL": url}) // never fails
+		create := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "app", Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "nginx"}}, Spec: spec}
+		g.must(t, create)
+		g.run(t, create.ID, "n1")
+		return spec
+	}
+	deploy("old")
+	changed := make(chan fsm.Spec, 1)
+	g.replicas[0].uploaded = func() { changed <- deploy("new", "10.0.0.0/8") }
+	d, err := c.DeployUpload(t.Context(), client.Upload{Project: "app", Deploy: api.Deploy{Inherit: api.InheritLive, Label: "ci"}, Archive: bytes.NewReader(archive("x"))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, got := <-changed, g.State().Deployment(d.ID)
+	if !cmp.Equal(want.Env, got.Spec.Env) || !got.Spec.Edge.Access.Restricted() || got.Source.Digest == "" || got.Source.Label != "ci" {
+		t.Errorf("the deployment has %+v from %+v", got.Spec, got.Source)
+	}
+}
+
+func TestAPushDoesNotKeepWhatACanceledDeploymentDropped(t *testing.T) {
+	for name, c := range map[string]struct {
+		flags, file api.Spec
+		want        string
+	}{
+		"access rules":       {flags: api.Spec{Edge: &api.EdgeSpec{Access: &fsm.Access{Networks: []string{"10.0.0.0/8"}}}}, want: "lacks the access rules"},
+		"a volume":           {flags: api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}, want: "lacks the volumes"},
+		"a volume in a file": {file: api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}},
+		"another setting":    {flags: api.Spec{Port: new(8080)}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := hooked(t, 1)
+			g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+			deploy := func(spec api.Spec) string {
+				d, err := g.client(t, adminSecret, 0).DeploySource(t.Context(), "app", api.Deploy{Git: &fsm.Git{URL: "https://git.example.org/app.git"}, Spec: spec})
+				if err != nil {
+					t.Fatal(err)
+				}
+				return d.ID
+			}
+			g.readFile(t, deploy(c.flags), c.file)
+			mistake := deploy(api.Spec{})
+			g.start(t, mistake)
+			push := g.push(t, commitA)
+			g.must(t, fsm.DeploymentCancel{ID: mistake})
+			if c.want == "" {
+				g.readFile(t, push, c.file)
+				return
+			}
+			g.start(t, push)
+			if d := g.State().Deployment(push); d.Failure == nil || !strings.Contains(d.Failure.Message, c.want) {
+				t.Fatalf("the push is %s: %+v", d.Status, d.Failure)
+			}
+			live := g.State().ActiveOf(g.State().Project("app"))
+			if d := g.readFile(t, g.push(t, commitB), c.file); len(d.Spec.ChangedKeys(live.Spec)) > 0 {
+				t.Errorf("the next push changes %v", d.Spec.ChangedKeys(live.Spec))
+			}
+		})
 	}
 }

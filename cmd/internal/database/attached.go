@@ -164,13 +164,22 @@ To recover it, restore its volume with kontiki volume trash restore, and run kon
 			if db.Mode == fsm.PostgresReplicated {
 				standbys, flags = " The standbys' copies become stale volumes.", flags+" --replicated"
 			}
-			if p, err := c.Project(ctx, project); err == nil && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Missing != "" && slices.Contains(db.Volumes, r.Name) }) {
+			volumes, err := volumesOf(ctx, c, db)
+			if err != nil {
+				return err
+			}
+			if slices.ContainsFunc(volumes, func(r fsm.VolumeRecord) bool { return r.Missing != "" }) {
 				a.Warn("the database's volume is missing, so the trash will not have its data. To keep the data, first restore it: see kontiki volume list " + project)
 			}
 			question := fmt.Sprintf("The application loses %s at its next deployment or restart.%s Stop the database %s of project %s, and move its data to the trash for 7 days?",
 				db.Variable, standbys, db.Service, project)
 			if err := a.Confirm(yes, question); err != nil {
 				return err
+			}
+			if !yes {
+				if err := checkSameVolumes(ctx, c, db, volumes); err != nil {
+					return err
+				}
 			}
 			created, err := c.RemoveDatabase(ctx, project, db.Service)
 			if err != nil {
@@ -185,6 +194,21 @@ To recover it, restore its volume with kontiki volume trash restore, and run kon
 	cli.AddYesFlag(c, &yes)
 	c.Flags().BoolVar(&detach, "detach", false, "do not wait for the deployment")
 	return c
+}
+
+func volumesOf(ctx context.Context, c *client.Client, db api.Database) ([]fsm.VolumeRecord, error) {
+	p, err := c.Project(client.WithConsistentReads(ctx), db.Project)
+	return slices.DeleteFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return !slices.Contains(db.Volumes, r.Name) }), err
+}
+
+// checkSameVolumes returns an error if a database has been replaced by another of its name, as in a major upgrade.
+func checkSameVolumes(ctx context.Context, c *client.Client, db api.Database, before []fsm.VolumeRecord) error {
+	now, err := volumesOf(ctx, c, db)
+	if err == nil && !slices.EqualFunc(before, now, func(a, b fsm.VolumeRecord) bool { return a.ID == "" || a.ID == b.ID }) {
+		return errs.New(errs.Conflict, "the volumes of the database %s have changed since the prompt, so it was not removed", db.Service).
+			WithHint("check it with kontiki db list %s, and run the command again", db.Project)
+	}
+	return err
 }
 
 // attached returns an attached database, so that the user confirms its name. service is "" for the project's only one.

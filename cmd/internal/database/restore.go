@@ -83,18 +83,27 @@ func (r *restoreCmd) run(ctx context.Context, args []string) (err error) {
 		return r.app.Result(v, "Recovered the database as of %s into snapshot %d. The running database is unchanged.\n  to query it: kontiki db inspect %s\n  to use it:   kontiki db restore %[3]s --switch --snapshot %[2]d",
 			zonedTime(v.Recovered.Time), v.Number, name)
 	}
-	status, err := c.DatabaseStatus(ctx, project, service)
+	check := func() (api.DatabaseStatus, error) {
+		status, err := c.DatabaseStatus(client.WithConsistentReads(ctx), project, service)
+		if err == nil && !slices.Contains(status.Database.Volumes, v.Volumes[0]) {
+			err = errs.New(errs.Conflict, "snapshot %d has the volume %s, which the database no longer uses", v.Number, v.Volumes[0]).
+				WithHint("export the data that you need: kontiki db inspect %s", name)
+		}
+		return status, err
+	}
+	status, err := check()
 	if err != nil {
 		return err
-	}
-	if !slices.Contains(status.Database.Volumes, v.Volumes[0]) {
-		return errs.New(errs.Conflict, "snapshot %d has the volume %s, which the database no longer uses", v.Number, v.Volumes[0]).
-			WithHint("export the data that you need: kontiki db inspect %s", name)
 	}
 	warnOfSharing(ctx, r.app, c, project, status.Database.Service, v.Volumes[0])
 	question := fmt.Sprintf("Stop the database of %s, and replace its data with that of %s? Later commits are only kept in a snapshot of the current data, if its volume exists.", project, zonedTime(v.Recovered.Time))
 	if err := r.app.Confirm(r.yes, question); err != nil {
 		return err
+	}
+	if !r.yes { // the prompt may have been open for long
+		if _, err := check(); err != nil {
+			return err
+		}
 	}
 	r.app.Notice("Switching to the data as of %s", zonedTime(v.Recovered.Time))
 	started, err := c.RestoreSnapshot(ctx, project, v.Number, api.RestoreSnapshot{Confirm: project})

@@ -133,7 +133,7 @@ func (v *volumeRestoreCmd) replaceFromBackup(ctx context.Context, project string
 	}
 	v.app.Say("~ replace the data of volume %s with that of %s", name, b.origin(data, name))
 	if others := mountedWith(volumes.Items, name); len(others) > 0 {
-		v.app.Say("  ! its services also use %s, which this does not restore. If the data must match, run kontiki stop %s first, and restore each volume", strings.Join(others, ", "), project)
+		v.app.Say("  ! its services also use %s, which this does not restore. If the data must match, run kontiki stop %s first, and restore each volume before the next deployment", strings.Join(others, ", "), project)
 	}
 	for _, x := range records {
 		if warnOfArchive(v.app, x); x.RollForward == "" && x.Snapshot != nil && x.Snapshot.HasBase(name) {

@@ -71,7 +71,7 @@ func (s *Handlers) deployArchive(c *rest.Call, r *request) error {
 		return err
 	}
 	r.content = r.cmd.Source.Digest
-	return s.create(c, r)
+	return s.createUploaded(c, r, "")
 }
 
 // deployJSON handles a source that the cluster fetches: a git repository or an image.
@@ -156,7 +156,7 @@ func (s *Handlers) deployPart(c *rest.Call, r *request, parts *multipart.Reader)
 		return errs.New(errs.Invalid, "the multipart request has an unexpected part after the archive").WithField("archive").WithHint("send only the deployment and archive parts, in that order")
 	}
 	r.content = rest.Confidential{Content: []any{c.Doc, r.cmd.Source.Digest}}
-	return s.create(c, r)
+	return s.createUploaded(c, r, "spec")
 }
 
 // nextPart returns the next part of the body, which must have the given name.
@@ -321,6 +321,17 @@ func (s *Handlers) beginUpload(c *rest.Call) (done func(), err error) {
 		c.ClearDeadlines()
 		s.uploads.Add(-1)
 	}, nil
+}
+
+// createUploaded is like create, but resolves the request again. What it inherits may have changed during the upload.
+func (s *Handlers) createUploaded(c *rest.Call, r *request, field string) error {
+	stored := r.cmd
+	r.cmd = fsm.DeploymentCreate{Project: stored.Project, Nodes: stored.Nodes}
+	if err := s.check(c, r, field); err != nil {
+		return err
+	}
+	r.cmd.Source = stored.Source
+	return s.create(c, r)
 }
 
 // create commits the deployment and responds with it.

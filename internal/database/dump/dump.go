@@ -186,6 +186,11 @@ func (s Server) Import(ctx context.Context, replace bool, open func() (io.Reader
 		var release func()
 		if release, err = s.LockSwitch(ctx); err == nil {
 			defer release()
+			if live.empty { // no snapshot protects what was written while a backup held the lock
+				if live, err = im.inspect(ctx); err == nil && !live.empty {
+					err = errs.New(errs.Conflict, "the database received data during the import").WithHint("stop the services that write to it, and import again")
+				}
+			}
 		}
 	}
 	if err = cmp.Or(err, ctx.Err(), fault.Point("database.import.switch.before")); err != nil {
