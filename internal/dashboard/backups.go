@@ -96,10 +96,17 @@ func (v *request) generateBackupKey(group api.SettingGroup, now fsm.Settings) er
 	if err != nil {
 		return err
 	}
-	v.PostForm.Set("backup_recipients", strings.TrimPrefix(v.submitted("backup_recipients")+","+public, ","))
 	form, err := v.submittedSettings(group, now)
 	if err != nil {
 		return err
+	}
+	for i, row := range form.Rows {
+		if row.Text != row.Was && v.PostForm.Has("was."+row.Name) { // the user has yet to see anyone else's change of an edited field
+			form.Rows[i].Was = v.submitted("was." + row.Name)
+		}
+		if row.Name == "backup_recipients" {
+			form.Rows[i].Text = strings.TrimPrefix(row.Text+","+public, ",")
+		}
 	}
 	lines := strings.Fields(file)
 	form.Key = &backupKey{Private: lines[len(lines)-1], File: template.URL("data:application/octet-stream," + url.PathEscape(file))}

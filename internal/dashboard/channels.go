@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -32,6 +33,7 @@ type channelRow struct {
 type channelForm struct {
 	Name, Kind, Project, Where string
 	Exists                     bool
+	Was                        string // see channelFingerprint
 	Key                        string // signing key of a new webhook
 	Events                     []eventChoice
 }
@@ -82,7 +84,7 @@ func channels(v *request) (view, error) {
 	}
 	p.Remove = find(q.Get("remove"))
 	if c := find(q.Get("change")); c != nil {
-		p.Form = &channelForm{Name: c.Name, Kind: string(c.Kind), Project: c.Project, Where: strings.Join(c.To, ", "), Exists: true, Events: choices(c.Events)}
+		p.Form = &channelForm{Name: c.Name, Kind: string(c.Kind), Project: c.Project, Where: strings.Join(c.To, ", "), Exists: true, Was: channelFingerprint(c.Channel), Events: choices(c.Events)}
 	} else if kind := fsm.ChannelKind(q.Get("new")); slices.Contains([]fsm.ChannelKind{fsm.ChannelEmail, fsm.ChannelWebhook, fsm.ChannelChat}, kind) {
 		p.Form = &channelForm{Kind: string(kind), Events: choices(fsm.ChannelEvents)}
 		if kind == fsm.ChannelWebhook {
@@ -156,5 +158,23 @@ func saveChannel(v *request) (string, error) {
 	if name == "" {
 		return "", errs.New(errs.Invalid, "a channel name is required").WithHint("enter a name, such as ops")
 	}
+	found, err := all(client.WithConsistentReads(v.Context()), v.api.Channels)
+	if err != nil {
+		return "", err
+	}
+	var now fsm.Channel
+	if i := slices.IndexFunc(found, func(c api.Channel) bool { return c.Name == name }); i >= 0 {
+		now = found[i].Channel
+	}
+	if now.Name == "" && v.PostForm.Has("was") { // saving would create it for the whole cluster
+		return "", fsm.NotFound("channel", name)
+	} else if err := v.checkShown("channel "+name, channelFingerprint(now), channelFingerprint(fsm.Channel{Project: now.Project, To: in.To})); err != nil {
+		return "", err
+	}
 	return "/channels", errOf(v.api.SetChannel(v.Context(), name, in))
+}
+
+// channelFingerprint identifies who receives a channel's messages, and about which projects.
+func channelFingerprint(c fsm.Channel) string {
+	return fingerprint(append([]string{c.Project}, c.To...)...)
 }

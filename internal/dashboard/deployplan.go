@@ -134,6 +134,25 @@ func (v *request) checkReplaced(project string, form url.Values) error {
 	return nil
 }
 
+// checkQueued returns an error if a deployment with access rules was queued since the form's plan was made, and the form does
+// not inherit from it.
+func (v *request) checkQueued(f deployForm, number string) error {
+	planned, err := strconv.ParseUint(number, 10, 64)
+	if err != nil || f.Inherit == api.InheritLive { // a preview's form has no number
+		return nil
+	}
+	recent, err := v.api.Deployments(client.WithConsistentReads(v.Context()), client.Filter{Project: f.Project})
+	if err != nil && errs.CodeOf(err) != errs.NotFound {
+		return err
+	}
+	for _, d := range recent.Items {
+		if d.Number >= planned && !d.Preview && !d.Status.Terminal() && d.Spec.Edge.Access.Restricted() && (f.Inherit == "" || d.Inherits != f.Inherit) {
+			return errs.New(errs.Conflict, "deployment #%d has been queued since this plan was made, and has access rules", d.Number).WithHint("if that is not your deployment, review a new plan")
+		}
+	}
+	return nil
+}
+
 // inspect examines a folder or archive: it selects the files to deploy, and reads the project file and the compose files. It sets
 // the form's project if only the project file names one.
 func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error) {

@@ -63,6 +63,9 @@ func startDeploy(v *request) (string, error) {
 	if err := v.checkReplaced(form.Project, fields); err != nil {
 		return "", err
 	}
+	if err := v.checkQueued(form, fields.Get("number")); err != nil {
+		return "", err
+	}
 	if err := v.saveVariables(form.Project, &in, fields); err != nil {
 		return "", err
 	}

@@ -2,9 +2,11 @@ package dashboard
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/input"
@@ -29,6 +31,28 @@ type ssoPage struct {
 	Enabled, Saved bool
 	Editing        string     // the group that the mapping form is prefilled with
 	Grants         []grantRow // the rows of the mapping form
+}
+
+// ProviderFingerprint identifies the provider's settings.
+func (p ssoPage) ProviderFingerprint() string { return strconv.FormatUint(p.Revision, 10) }
+
+// MappingFingerprint identifies the roles that the mapping form shows.
+func (p ssoPage) MappingFingerprint() string { return rolesOfGroup(p.SSO, p.Editing) }
+
+func rolesOfGroup(sso fsm.SSO, name string) string {
+	if i := slices.IndexFunc(sso.Groups, func(g fsm.SSOGroup) bool { return g.Name == name }); i >= 0 {
+		return roleFlags(sso.Groups[i].Grants)
+	}
+	return ""
+}
+
+// currentSSO returns the configuration, which is empty if single sign-on is disabled.
+func (v *request) currentSSO() (fsm.SSO, error) {
+	sso, err := v.api.SSO(client.WithConsistentReads(v.Context()))
+	if errs.CodeOf(err) == errs.NotFound {
+		return fsm.SSO{}, nil
+	}
+	return sso, err
 }
 
 func showSSO(v *request) (view, error) {
@@ -63,6 +87,13 @@ func saveSSO(v *request) (string, error) {
 		}
 		*in.SessionLifetime = fsm.Millis(lifetime.Milliseconds())
 	}
+	now, err := v.currentSSO()
+	if err == nil {
+		err = v.checkShown("the provider's settings", ssoPage{SSO: now}.ProviderFingerprint(), "")
+	}
+	if err != nil {
+		return "", err
+	}
 	return ssoSettingsPath + "?saved", errOf(v.api.SetSSO(v.Context(), in))
 }
 
@@ -70,6 +101,15 @@ func mapGroup(v *request) (string, error) {
 	grants := grantsOf(v.PostForm)
 	if len(grants) == 0 {
 		return "", errs.New(errs.Invalid, "a role is required").WithField("role").WithHint("select a role, or remove the mapping")
+	}
+	if name := input.Trim(v.PostFormValue("group")); name == v.PostFormValue("editing") {
+		now, err := v.currentSSO()
+		if err == nil {
+			err = v.checkShown("the roles of the group", rolesOfGroup(now, name), roleFlags(grants))
+		}
+		if err != nil {
+			return "", err
+		}
 	}
 	return setGroup(v, grants)
 }

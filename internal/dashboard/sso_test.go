@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -106,6 +107,24 @@ func TestSSOPagesEscapeTheProvidersText(t *testing.T) {
 		res, body := admin.send(t, path, nil)
 		if check(t, path, http.StatusOK, res, body); strings.Contains(body, "/sso/start") {
 			t.Errorf("%s still offers single sign-on", path)
+		}
+	}
+}
+
+func TestOldSSOFormsRevertNothing(t *testing.T) {
+	testtier.Slow(t)
+	admin, p := withSSO(t)
+	mapping := url.Values{"group": {"staff"}, "role": {"admin"}}
+	admin.submit(t, "/sso/map", mapping)
+	_, page := admin.send(t, "/sso?group=staff", nil)
+	shown := regexp.MustCompile(`name="was" value="([^"]+)"`).FindAllStringSubmatch(page, -1)
+	provider := url.Values{"was": {shown[0][1]}, "issuer": {p.Issuer}, "client_id": {p.ClientID}, "ca": {p.CA}, "allow_private": {"on"}}
+	mapping["editing"], mapping["was"] = []string{"staff"}, []string{shown[1][1]}
+	admin.submit(t, "/sso", provider)
+	admin.submit(t, "/sso/map", url.Values{"group": {"staff"}, "role": {"viewer"}, "editing": {"staff"}, "was": mapping["was"]})
+	for path, form := range map[string]url.Values{"/sso": provider, "/sso/map": mapping} {
+		if res, body := admin.send(t, path, form); res.StatusCode != http.StatusConflict {
+			t.Errorf("%s: status %d with\n%s", path, res.StatusCode, body)
 		}
 	}
 }

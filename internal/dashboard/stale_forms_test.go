@@ -82,3 +82,61 @@ func TestNothingIsDeployedOverADeploymentThatThePlanLacked(t *testing.T) {
 	res, body = submit("2")
 	c.created(t, res, body)
 }
+
+func TestAResetDoesNotRemoveAccessRulesThatThePlanLacked(t *testing.T) {
+	c := newServicesCluster(t)
+	c.image(t, "shop")
+	spec := fsm.DefaultSpec()
+	spec.Edge.Access.Networks = []string{"10.0.0.0/8"}
+	c.Must(t, fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "nginx"}}})
+	submit := func(number string) (*http.Response, string) {
+		return c.post(t, fsmtest.Secret, "/deploy", formField{name: "project", value: "shop"}, formField{name: "from", value: "image"}, formField{name: "image", value: "nginx"},
+			formField{name: "reset", value: "1"}, formField{name: "replaces", value: "1"}, formField{name: "number", value: number})
+	}
+	res, body := submit("2")
+	check(t, "an earlier plan", http.StatusConflict, res, body)
+	res, body = submit("3")
+	c.created(t, res, body)
+}
+
+func TestAnOldWebhookFormRevertsNothing(t *testing.T) {
+	c := newServicesCluster(t)
+	c.addHook(t, fsm.Hook{Git: fsm.Git{URL: repository}, Branches: []string{"main", "release/*"}})
+	const page, action = "/projects/shop", "/projects/shop/hook"
+	old := c.shownValue(t, page, "was")
+	for range 2 { // the same form again
+		res, body := c.submit(t, c.signIn(t), page, action, url.Values{"was": old["was"], "branches": {"main"}})
+		check(t, "the change", http.StatusOK, res, body)
+	}
+	res, body := c.submit(t, c.signIn(t), page, action, url.Values{"was": old["was"], "branches": {"main, release/*"}})
+	check(t, "the old form", http.StatusConflict, res, body)
+}
+
+func TestAnOldChannelFormRevertsNothing(t *testing.T) {
+	c := newServicesCluster(t)
+	c.Must(t, fsm.ProjectCreate{Name: "shop"})
+	form := url.Values{"kind": {"email"}, "name": {"ops"}, "project": {"shop"}, "where": {"a@example.org, b@example.org"}, "events": {"alerts"}}
+	res, body := c.postForm(t, c.signIn(t), "/channels", form)
+	wantRedirect(t, "a new channel", res, body, "/channels")
+	form.Del("project")
+	form["was"] = c.shownValue(t, "/channels?change=ops", "was")["was"]
+	res, body = c.submit(t, c.signIn(t), "/channels?change=ops", "/channels", url.Values{"where": {"a@example.org"}, "events": {"alerts"}})
+	wantRedirect(t, "a change", res, body, "/channels")
+	res, body = c.postForm(t, c.signIn(t), "/channels", form)
+	check(t, "after the change", http.StatusConflict, res, body)
+	c.Must(t, fsm.ChannelDelete{Name: "ops"})
+	res, body = c.postForm(t, c.signIn(t), "/channels", form)
+	check(t, "after the removal", http.StatusNotFound, res, body)
+}
+
+func TestGeneratingAKeyRestoresNoRevokedOne(t *testing.T) {
+	const page = "/settings/backups"
+	c := newCluster(t)
+	c.useNewestLevel(t)
+	res, body := c.submit(t, c.signIn(t), page, page, url.Values{"generate": {"key"}, "backup_recipients": {"age1revoked"}, "was.backup_recipients": {"age1revoked"},
+		"backup_every": {"24h"}, "was.backup_every": {"12h"}})
+	check(t, "a new key", http.StatusOK, res, body)
+	if strings.Contains(body, "age1revoked") || !strings.Contains(body, `name="was.backup_every" value="12h"`) {
+		t.Errorf("the form has the revoked key, or would overwrite the schedule:\n%s", body)
+	}
+}

@@ -8,7 +8,6 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -58,8 +57,8 @@ func setRoles(v *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if now := roleFlags(user.Grants); v.PostForm.Has("was") && now != v.PostForm.Get("was") && now != roleFlags(grants) {
-		return "", errs.New(errs.Conflict, "someone else has changed the roles of %s", name).WithHint("reload the page to see them")
+	if err := v.checkShown("the roles of "+name, roleFlags(user.Grants), roleFlags(grants)); err != nil {
+		return "", err
 	}
 	return "/people", errOf(v.api.SetUser(v.Context(), name, api.UserSet{Grants: grants}))
 }

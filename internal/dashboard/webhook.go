@@ -1,10 +1,12 @@
 package dashboard
 
 import (
+	"cmp"
 	"net/url"
 	"strings"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/internal/base/input"
 )
@@ -51,13 +53,26 @@ func (h hookPart) Repository() string {
 	return strings.TrimSuffix(strings.TrimPrefix(h.Git.URL, "https://"), ".git")
 }
 
+// Fingerprint identifies the settings that the form shows. h may be nil.
+func (h *hookPart) Fingerprint() string {
+	return hookFingerprint(hookSettings(cmp.Or(h, &hookPart{}).Hook))
+}
+
+func hookSettings(h api.Hook) api.HookSet {
+	return api.HookSet{Git: h.Git, Branches: h.Branches, Environment: h.Environment, StatusCredential: h.StatusCredential}
+}
+
+func hookFingerprint(h api.HookSet) string {
+	return fingerprint(append([]string{h.Git.URL, h.Git.Credential, h.Environment, h.StatusCredential}, h.Branches...)...)
+}
+
 // setHook applies the submitted fields to the project's webhook, and generates a new secret.
 func setHook(v *request) (string, error) {
-	hook, err := v.api.Hook(v.Context(), v.project())
+	hook, err := v.api.Hook(client.WithConsistentReads(v.Context()), v.project())
 	if err != nil && errs.CodeOf(err) != errs.NotFound {
 		return "", err
 	}
-	in := api.HookSet{Git: hook.Git, Branches: hook.Branches, Environment: hook.Environment, StatusCredential: hook.StatusCredential}
+	in := hookSettings(hook)
 	for name, value := range map[string]*string{"url": &in.Git.URL, "credential": &in.Git.Credential, "environment": &in.Environment, "status_credential": &in.StatusCredential} {
 		if v.PostForm.Has(name) {
 			*value = v.submitted(name)
@@ -65,6 +80,9 @@ func setHook(v *request) (string, error) {
 	}
 	if v.PostForm.Has("branches") {
 		in.Branches = input.List(v.submitted("branches"))
+	}
+	if err := v.checkShown("the webhook", hookFingerprint(hookSettings(hook)), hookFingerprint(in)); err != nil {
+		return "", err
 	}
 	made, err := v.api.SetHook(v.Context(), v.project(), in)
 	if err != nil {
