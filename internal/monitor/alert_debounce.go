@@ -85,8 +85,9 @@ func (w *Watch) Evaluate(o View, at time.Time) []fsm.AlertNote {
 	}
 	for s, x := range before {
 		// A crash loop alternates between project_unhealthy and project_degraded, so neither may last long enough to be
-		// raised. Keep the hold timer of each alert running until the project has recovered.
-		pending := (s.kind == "project_unhealthy" || s.kind == "project_degraded") && x.severity != "" && now[s].Kind == "" && open[s] == nil
+		// raised. Keep the hold timer of each alert running until the project has recovered. Likewise, each retry
+		// of a failover interrupts failover_blocked.
+		pending := (s.kind == "project_unhealthy" || s.kind == "project_degraded" || s.kind == "failover_blocked") && x.severity != "" && now[s].Kind == "" && open[s] == nil
 		if pending && !o.canResolve(&fsm.Alert{Kind: s.kind, Object: s.object}, at.Sub(w.began)) {
 			w.seen[s] = x
 		}

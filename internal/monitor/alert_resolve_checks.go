@@ -25,7 +25,7 @@ var resolveChecks = map[string]resolveCheck{
 	"authority_ends":        fromAuthority, "node_certificate_ends": fromAuthority,
 	"snapshot_upload_failing": fromState, "job_failed": fromState, "job_missed": fromState,
 	api.AlertWALFailing: fromState, api.AlertWALGap: fromState, api.AlertWALReplayIncomplete: fromState, api.AlertDatabaseConverted: fromState,
-	"failed_over": fromState, "failover_blocked": fromState, "failover_unavailable": fromState,
+	"failed_over": fromState, "failover_blocked": fromFailover, "failover_unavailable": fromState,
 	api.AlertFailoverPending: fromState, api.AlertLeaseExpiring: fromState, api.AlertSnapshotDamaged: fromState,
 	"backup_failing": fromState, "backup_overdue": fromBackup, "bucket_in_cluster": fromState, "snapshot_failing": fromState, "snapshot_overdue": fromState, "restore_failing": fromState,
 	"certificate_ends": fromCertificate, "certificate_fails": fromCertificate, "certificate_authority_away": fromState,
@@ -61,6 +61,12 @@ func (o View) canResolve(a *fsm.Alert, led time.Duration) bool {
 }
 
 func fromState(View, *fsm.Alert, time.Duration) bool { return true }
+
+// fromFailover requires that no failover is in progress, because it may fail like the last.
+func fromFailover(o View, a *fsm.Alert, _ time.Duration) bool {
+	p := o.State.Project(a.Object)
+	return p == nil || !p.Failover.Active()
+}
 
 // fromHealth requires a healthy project, because the absence of the alert does not prove recovery. A degraded project
 // may have become unhealthy instead, and a crash loop may continue with restarts that are too far apart to reach the

@@ -41,6 +41,11 @@ func (o View) failoverAlerts() (out []api.Alert) {
 // failoverProblem checks whether a project's services on one node fail over automatically.
 func (o View) failoverProblem(p *fsm.Project, n *fsm.Node) (api.Alert, bool) {
 	plan, lease, last := o.State.PlanFailover(p, n.ID, "", 0), o.State.Lease(n.ID), p.Failover
+	if last.Active() && last.From == n.ID && o.now()-last.CreatedAt > longStop {
+		return api.Alert{Severity: api.SeverityCritical, Kind: "failover_blocked",
+			Message: fmt.Sprintf("the failover of project %s to node %s has not finished after %d minutes", p.Name, last.To, longStop/60_000),
+			Hint:    fmt.Sprintf("a large volume can take that long. Otherwise, check the disks and the Docker engine of node %s", last.To)}, true
+	}
 	if len(plan.Services) == 0 || last.Active() {
 		return api.Alert{}, false
 	}

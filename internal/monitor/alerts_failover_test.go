@@ -72,8 +72,27 @@ func TestFailoverAlerts(t *testing.T) {
 		t.Errorf("the hint for the lost node is %q", lostHint())
 	}
 
-	id := fsm.NewID()
-	commit(minute, fsm.FailoverStart{ID: id, Project: "db", From: "n1", Expired: log.State().Lease("n1").RenewIndex})
+	var watch Watch
+	id, raised := "", false
+	now += minute
+	for range 3 { // no pause between attempts is as long as alerts.hold
+		if id != "" {
+			commit(0, fsm.FailoverReport{Project: "db", ID: id, Error: "Docker did not respond"})
+		}
+		for second := range 25 {
+			if now += 1000; second == 20 {
+				id = fsm.NewID()
+				commit(0, fsm.FailoverStart{ID: id, Project: "db", From: "n1", To: "n2", Expired: log.State().Lease("n1").RenewIndex})
+			}
+			for _, n := range watch.Evaluate(View{State: log.State(), Leader: leader, Now: now}, now.Std()) {
+				raised = raised || n.Kind == "failover_blocked"
+			}
+		}
+	}
+	if !raised {
+		t.Error("a failover that keeps failing raises no alert")
+	}
+	want(31*minute, "failover_blocked", "has not finished")
 	commit(0, fsm.FailoverReport{Project: "db", ID: id})
 	want(0, "failed_over", "to node n2")
 	if strings.Contains(lostHint(), "failover") {

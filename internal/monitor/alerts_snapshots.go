@@ -99,10 +99,10 @@ func (o View) longStopped(p *fsm.Project) *fsm.Deployment {
 
 // restoring reports whether a move or restore explains why a node creates no scheduled snapshots. It also blocks those of services that
 // keep writing: on other nodes during a move, and while a restore verifies its snapshot. That lasts as long as its node is down.
-// A move's services keep writing until its last pass, so it is no excuse after longStop.
+// After longStop it is no excuse, unless restore_failing reports it.
 func (o View) restoring(p *fsm.Project, node string) bool {
 	r := p.Restore
-	if r.Moving() && o.now()-r.CreatedAt > longStop && o.longStopped(p) == nil {
+	if r.Active() && r.Error == "" && o.now()-r.CreatedAt > longStop && o.longStopped(p) == nil {
 		return false
 	}
 	return o.State.RestoreBlocksLive(p) && (node == r.Node || node == r.Owner) && (r.Move != nil || r.Recovery || r.Phase != fsm.RestoreVerifying)
@@ -111,15 +111,21 @@ func (o View) restoring(p *fsm.Project, node string) bool {
 // uploadGrace is how long a snapshot may take to reach S3.
 const uploadGrace = fsm.Millis(3 * 3_600_000)
 
-// awaitingUpload returns the oldest scheduled snapshot that is newer than all in S3, if it has waited for too long.
+// awaitingUpload returns the oldest scheduled snapshot that is newer than all of its volumes in S3, if it has waited for too long.
 func (o View) awaitingUpload(p *fsm.Project) (oldest *fsm.VolumeSnapshot) {
 	if o.State.Settings().SnapshotsTo == "" || p.LastSnapshot == 0 || o.State.S3Project() == p.Name {
 		return nil
 	}
+	uploaded := map[string]bool{} // by volume; the volumes on another node are in other snapshots
 	for _, v := range slices.Backward(o.State.VolumeSnapshots(p.Name)) {
+		waits := slices.ContainsFunc(v.Volumes, func(name string) bool {
+			return !uploaded[name] && (len(uploaded) == 0 || o.State.VolumeInUse(p.Name, name))
+		})
 		if v.S3 != "" {
-			break
-		} else if v.Trigger == fsm.SnapshotSchedule && len(v.Copies) > 0 {
+			for _, name := range v.Volumes {
+				uploaded[name] = true
+			}
+		} else if waits && v.Trigger == fsm.SnapshotSchedule && len(v.Copies) > 0 {
 			oldest = v
 		}
 	}

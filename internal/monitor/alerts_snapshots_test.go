@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"slices"
 	"testing"
 
 	"kontiki/fsm"
@@ -84,6 +85,34 @@ func TestAStalledMoveDoesNotHideOverdueSnapshots(t *testing.T) {
 	for after, want := range map[fsm.Time]int{longStop - 60_000: 0, longStop + 60_000: 1} {
 		if got := (View{State: log.State(), Now: fsm.Now() + after}).snapshotAlerts(); len(got) != want || want > 0 && got[0].Kind != "snapshot_overdue" {
 			t.Errorf("after %d ms: %+v", after, got)
+		}
+	}
+}
+
+func TestUploadsOfOneNodeDoNotHideAnother(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n2", ClusterAddr: "n2:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+	log.SetSnapshotsTo(t, "s3://bucket")
+	spec, db, web := fsm.DefaultSpec(), fsmtest.Service("postgres", "a"), fsmtest.Service("web", "c")
+	spec.Snapshots.Every = 60_000
+	db.Spec.Container.Volumes, web.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}, []fsm.Volume{{Name: "files", Path: "/files"}}
+	log.DeployServices(t, "db", "n1", spec, db, web)
+	log.MoveVolume(t, "db", "files", "n2")
+	var refs []fsm.SnapshotRef
+	for _, node := range []string{"n1", "n2"} {
+		log.Must(t, fsm.SnapshotOrder{Project: "db", Node: node})
+		ref := log.State().VolumeSnapshot("db", log.State().Project("db").LastSnapshot).Ref()
+		log.Must(t, fsm.SnapshotReport{Ref: ref, Root: aDigest})
+		refs = append(refs, ref)
+	}
+	for log.State().Uptime() < 2*uploadGrace {
+		log.Must(t, fsm.ClusterUptime{Uptime: log.State().Uptime() + fsm.UptimeStep})
+	}
+	for i, ref := range slices.Backward(refs) {
+		log.Must(t, fsm.SnapshotS3Copy{Ref: ref, S3: "s3://bucket/db"})
+		o := View{State: log.State(), Now: fsm.Now() + 2*fsm.Time(uploadGrace)}
+		if waits := o.awaitingUpload(log.State().Project("db")) != nil; waits != (i > 0) {
+			t.Errorf("with %d snapshots left to upload, one waits: %t", i, waits)
 		}
 	}
 }
