@@ -2,36 +2,68 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 
 	"kontiki/errs"
 	"kontiki/internal/base/feature"
 )
 
-// checkInherited returns an error if d has taken its settings from a deployment that was in progress and did not go live, and therefore
-// lacks the live access rules or volumes. Settings from a project file are not considered, because d reads its own.
+// checkInherited returns an error if d has taken its settings from a deployment that was in progress and did not go live, and would
+// carry out a risky part of it. Settings from a project file are not considered, because d reads its own.
 func (s *State) checkInherited(d *Deployment) error {
 	base, live := s.Deployment(d.Inherits), s.ActiveOf(s.Project(d.Project))
-	if !s.Has(feature.AbandonedSettings) || base == nil || live == nil || d.Preview || d.RollbackOf != "" || !base.Status.InVain() || base.ModifyIndex < d.CreateIndex {
+	if !s.Has(feature.QueueChecks) || base == nil || live == nil || d.Preview || d.RollbackOf != "" || d.Rebuilds != "" ||
+		!base.Status.InVain() || base.ModifyIndex < d.CreateIndex {
 		return nil
 	}
+	what := droppedProtection(live, base, d)
+	if what == "" && base.canceledByUser() {
+		what = s.canceledChange(live, base, d)
+	}
+	if what == "" {
+		return nil
+	}
+	return errs.New(errs.Conflict, "the settings were inherited from deployment #%d, which did not go live and %s", base.Number, what).
+		WithHint("deploy or push again, to inherit from #%d", live.Number)
+}
+
+// droppedProtection describes the live access rules or volumes that both base and d lack, or returns "".
+func droppedProtection(live, base, d *Deployment) string {
 	lacks := func(key string, has func(Spec) bool) bool {
 		return has(live.Spec) && live.SetBy[key] != SetByFile && !has(base.Spec) && !has(d.Spec)
 	}
 	open := !d.Spec.Edge.Access.Restricted() && !base.Spec.Edge.Access.Restricted()
-	what := ""
-	switch {
-	case open && lacks("access.users", func(s Spec) bool { return len(s.Edge.Access.Users) > 0 }),
-		open && lacks("access.networks", func(s Spec) bool { return len(s.Edge.Access.Networks) > 0 }):
-		what = "access rules"
-	case slices.ContainsFunc(live.Spec.Container.NamedVolumes(), func(v Volume) bool {
-		return lacks("volumes", func(s Spec) bool {
-			return slices.ContainsFunc(s.Container.Volumes, func(o Volume) bool { return o.Name == v.Name })
-		})
-	}):
-		what = "volumes"
-	default:
-		return nil
+	if open && (lacks("access.users", func(s Spec) bool { return len(s.Edge.Access.Users) > 0 }) ||
+		lacks("access.networks", func(s Spec) bool { return len(s.Edge.Access.Networks) > 0 })) {
+		return "lacks the live access rules"
 	}
-	return errs.New(errs.Conflict, "the settings were inherited from deployment #%d, which did not go live and lacks the %s of the live deployment", base.Number, what).
-		WithHint("deploy or push again, to inherit from #%d", live.Number)
+	for _, v := range live.Spec.Container.NamedVolumes() {
+		if lacks("volumes", func(s Spec) bool {
+			return slices.ContainsFunc(s.Container.Volumes, func(o Volume) bool { return o.Name == v.Name })
+		}) {
+			return "lacks the live volume " + v.Name
+		}
+	}
+	return ""
+}
+
+// canceledChange describes a change to the live access rules or variables that d shares with base, or returns "".
+func (s *State) canceledChange(live, base, d *Deployment) string {
+	ofFile := func(key string) bool { return live.SetBy[key] == SetByFile || base.SetBy[key] == SetByFile }
+	for _, key := range live.Spec.ChangedKeys(base.Spec) {
+		if strings.HasPrefix(key, "access.") && !ofFile(key) && !slices.Contains(base.Spec.ChangedKeys(d.Spec), key) {
+			return "changed the access rules"
+		}
+	}
+	for _, name := range sortedKeys(base.Spec.Env) {
+		value := base.Spec.Env[name]
+		if !value.equal(live.Spec.Env[name]) && value.equal(d.Spec.Env[name]) && !value.equal(s.Project(d.Project).Env[name]) && !ofFile(EnvKey(name)) && !IsSourceFile(name) {
+			return "may have changed the variable " + name
+		}
+	}
+	return ""
+}
+
+func (d *Deployment) canceledByUser() bool {
+	return slices.ContainsFunc(d.Events, func(e Event) bool { return strings.HasPrefix(e.Coded, eventCancelledBy.with("")) })
 }

@@ -69,6 +69,9 @@ func (s *State) revert(p *Project, target *Deployment, b DeploymentRollback) (*D
 func (s *State) StatefulChanges(d *Deployment) (out []*Deployment) {
 	p, target := s.Project(d.Project), s.Deployment(cmp.Or(d.RollbackOf, d.Reverts))
 	active := s.ActiveOf(p)
+	if target == nil && s.KeepsEdits(d) && d.Rebuilds != p.Active { // a deployment has gone live since env apply was queued
+		target = s.Deployment(d.Rebuilds)
+	}
 	if target == nil || active == nil {
 		return nil
 	}
@@ -107,15 +110,36 @@ func (s *State) CheckStateful(d *Deployment) error {
 	var names []string
 	for _, w := range s.StatefulChanges(d) {
 		live := slices.Contains(s.ActiveWorkloads(s.Project(d.Project)), w)
-		if m := d.Member(w.Service); !d.ConfirmStateful && (!d.Automatic || !live || m == nil || m.OneShot) {
+		confirmed := d.ConfirmStateful && !(live && s.upgradedWhileQueued(w, d))
+		if m := d.Member(w.Service); !confirmed && (!d.Automatic || !live || m == nil || m.OneShot) {
 			names = append(names, w.DisplayName())
 		}
 	}
 	if len(names) == 0 {
 		return nil
 	}
+	if d.RollbackOf == "" && d.Reverts == "" {
+		return errs.New(errs.Conflict, "a newer deployment has changed the image of %s, and the older image may not be able to read the current data", join(names)).
+			WithHint("apply the variables to the newer deployment: kontiki env apply %s", d.Project)
+	}
 	return errs.New(errs.Conflict, "the rollback would change the image of %s, and the older image may not be able to read the current data", join(names)).
 		WithField("confirm_stateful").WithHint("back up the data, then confirm with: kontiki rollback %s --confirm-stateful", cmp.Or(d.RollbackOf, d.Reverts))
+}
+
+// upgradedWhileQueued reports whether w is a live database that got its image after the rollback d was confirmed.
+func (s *State) upgradedWhileQueued(w, d *Deployment) bool {
+	if !s.Has(feature.QueueChecks) || d.CreateIndex == 0 || !w.RunsDatabase() {
+		return false
+	}
+	then := s.ActiveOf(s.Project(d.Project))
+	for then != nil {
+		if i := slices.IndexFunc(then.Events, func(e Event) bool { return e.Phase == PhaseActive }); i < 0 || then.Events[i].Index < d.CreateIndex {
+			break
+		}
+		then = s.Deployment(then.Replaced)
+	}
+	old := s.Workload(then, w.Service)
+	return old != nil && !old.SameImage(w)
 }
 
 // ownVolumes returns the names of the volumes that the services of d write to, apart from attached databases.

@@ -195,13 +195,16 @@ func TestAnUploadInheritsWhatChangedMeanwhile(t *testing.T) {
 
 func TestAPushDoesNotKeepWhatACanceledDeploymentDropped(t *testing.T) {
 	for name, c := range map[string]struct {
-		flags, file api.Spec
-		want        string
+		flags, file, mistake api.Spec
+		want                 string
 	}{
-		"access rules":       {flags: api.Spec{Edge: &api.EdgeSpec{Access: &fsm.Access{Networks: []string{"10.0.0.0/8"}}}}, want: "lacks the access rules"},
-		"a volume":           {flags: api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}, want: "lacks the volumes"},
+		"access rules":       {flags: api.Spec{Edge: &api.EdgeSpec{Access: &fsm.Access{Networks: []string{"10.0.0.0/8"}}}}, want: "lacks the live access rules"},
+		"a volume":           {flags: api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}, want: "lacks the live volume data"},
 		"a volume in a file": {file: api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}},
-		"another setting":    {flags: api.Spec{Port: new(8080)}},
+		"a variable":         {flags: api.Spec{Env: map[string]string{"DB": "production"}}, mistake: api.Spec{Env: map[string]string{"DB": "staging"}}, want: "the variable DB"},
+		"other access rules": {flags: api.Spec{Edge: &api.EdgeSpec{Access: &fsm.Access{Networks: []string{"10.0.0.0/8"}}}},
+			mistake: api.Spec{Edge: &api.EdgeSpec{Access: &fsm.Access{Networks: []string{"0.0.0.0/0"}}}}, want: "changed the access rules"},
+		"another setting": {flags: api.Spec{Port: new(8080)}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := hooked(t, 1)
@@ -214,7 +217,7 @@ func TestAPushDoesNotKeepWhatACanceledDeploymentDropped(t *testing.T) {
 				return d.ID
 			}
 			g.readFile(t, deploy(c.flags), c.file)
-			mistake := deploy(api.Spec{})
+			mistake := deploy(c.mistake)
 			g.start(t, mistake)
 			push := g.push(t, commitA)
 			g.must(t, fsm.DeploymentCancel{ID: mistake})
@@ -231,5 +234,25 @@ func TestAPushDoesNotKeepWhatACanceledDeploymentDropped(t *testing.T) {
 				t.Errorf("the next push changes %v", d.Spec.ChangedKeys(live.Spec))
 			}
 		})
+	}
+}
+
+func TestAnImageKeepsTheSettingsOfAFileThatIsYetToBeRead(t *testing.T) {
+	g := hooked(t, 1)
+	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	deploy := func(in api.Deploy) *fsm.Deployment {
+		d, err := g.client(t, adminSecret, 0).DeploySource(t.Context(), "app", in)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return g.State().Deployment(d.ID)
+	}
+	git := &fsm.Git{URL: "https://git.example.org/app.git"}
+	g.readFile(t, deploy(api.Deploy{Git: git}).ID, api.Spec{Port: new(80), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}, Env: map[string]string{"A": "file"},
+		Edge: &api.EdgeSpec{Access: &fsm.Access{Networks: []string{"10.0.0.0/8"}}}})
+	g.start(t, deploy(api.Deploy{Git: git, Spec: api.Spec{Port: new(8080)}}).ID)
+	got := deploy(api.Deploy{Image: &fsm.Image{Reference: "nginx"}, Inherit: api.InheritLive}).Spec
+	if !got.Edge.Access.Restricted() || len(got.Container.Volumes) != 1 || got.Container.Port != 8080 || len(got.Env) != 1 {
+		t.Errorf("the image has %+v", got)
 	}
 }

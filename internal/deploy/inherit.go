@@ -44,6 +44,7 @@ func Inherit(state *fsm.State, base *fsm.Deployment, preview bool) Inheritance {
 		return Inheritance{Spec: fsm.DefaultSpec()}
 	}
 	project := state.Project(base.Project)
+	base = withExpectedFile(base, state.ActiveOf(project))
 	spec, setBy := declared(base)
 	// A preview mounts the live deployment's volumes only if the request asks for them.
 	if preview && !base.Preview {
@@ -76,6 +77,33 @@ func Inherit(state *fsm.State, base *fsm.Deployment, preview bool) Inheritance {
 		}
 	}
 	return Inheritance{From: base.ID, Spec: spec, SetBy: setBy}
+}
+
+// withExpectedFile returns d with the settings that live has from its project file, if d has yet to read its own. A deployment
+// without a project file would otherwise inherit neither.
+func withExpectedFile(d, live *fsm.Deployment) *fsm.Deployment {
+	if live == nil || d.Status.Terminal() || d.Artifact != nil || len(d.Members) > 0 || len(d.SetBy) > 0 || d.Inherits != "" || len(d.Requested) == 0 || d.Source.Type == fsm.SourceImage {
+		return d
+	}
+	_, setBy := declared(d)
+	given := d.Spec.ChangedKeys(fsm.DefaultSpec())
+	expected := *d
+	expected.Spec.Env = map[string]fsm.Sealed{}
+	for _, key := range live.SetBy.Keys(fsm.SetByFile) {
+		if !slices.Contains(given, key) {
+			expected.Spec, setBy[key] = expected.Spec.WithKeys(live.Spec, key), fsm.SetByFile
+		}
+	}
+	for name, value := range live.Spec.Env {
+		if _, set := d.Spec.Env[name]; set {
+			delete(setBy, fsm.EnvKey(name))
+		} else if setBy[fsm.EnvKey(name)] == fsm.SetByFile {
+			expected.Spec.Env[name] = value
+		}
+	}
+	maps.Copy(expected.Spec.Env, d.Spec.Env)
+	expected.SetBy = setBy
+	return &expected
 }
 
 // declared returns the settings of d that a user specified, without the values that the cluster filled in. It also

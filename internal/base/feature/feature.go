@@ -108,5 +108,5 @@ const (
 	CompactImports     Feature = 9 // the import of a project has each variable once, and one spec for all replicas of a service
 	ProjectAlerts      Feature = 9 // a project's alerts and silences end when it is deleted
 	Machines           Feature = 9 // each node's machine is recorded, so that a copy of the cluster starts a new generation in S3
-	AbandonedSettings  Feature = 9 // a queued deployment does not drop access rules or volumes because the one that it inherits from did
+	QueueChecks        Feature = 9 // a queued deployment keeps no settings of an abandoned one, and reverts no database that was upgraded meanwhile
 )

@@ -23,7 +23,12 @@ func (s shop) deployTags(others ...fsm.Service) *fsm.Deployment {
 	s.t.Helper()
 	b := s.createCommand(fsm.DefaultSpec())
 	s.Must(s.t, b)
-	return s.Run(s.t, b.ID, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
+	return s.runTags(b.ID, others...)
+}
+
+func (s shop) runTags(id string, others ...fsm.Service) *fsm.Deployment {
+	s.t.Helper()
+	return s.Run(s.t, id, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
 		switch {
 		case r.Artifact == nil:
 		case w.Parent == "":
@@ -210,4 +215,24 @@ func TestSharingOnlyTheHostNetworkDoesNotShareData(t *testing.T) {
 			t.Errorf("%d containers stop first, and the data is on %v", len(displaced), nodes)
 		}
 	}, database("b"))
+}
+
+func TestAQueuedRedeploymentDoesNotRevertAnUpgrade(t *testing.T) {
+	for _, b := range []fsm.DeploymentRollback{{Variables: true}, {ConfirmStateful: true}} {
+		for image, want := range map[string]fsm.Status{"mariadb:10.11": fsm.StatusActive, "mariadb:11.4": fsm.StatusFailed} {
+			s, old := newShop(t), databaseService("db", "mariadb:10.11")
+			s.deployTags(old)
+			s.deployTags(old, service("worker"))
+			s.Must(t, fsm.ProjectEnv{Project: "shop", Set: seal(map[string]string{"X": "1"})})
+			upgrade := s.createCommand(fsm.DefaultSpec())
+			b.ID, b.Project = fsm.NewID(), "shop"
+			settings := s.State().Settings()
+			settings.Queue = "all"
+			s.Must(t, fsm.SettingsPut{From: s.State().Cluster().ModifyIndex, Settings: settings}, upgrade, b)
+			s.runTags(upgrade.ID, databaseService("db", image))
+			if d := s.runTags(b.ID, old); d.Status != want || want == fsm.StatusFailed && !strings.Contains(d.Failure.Message, "older image") {
+				t.Errorf("%+v behind %s is %s: %+v", b, image, d.Status, d.Failure)
+			}
+		}
+	}
 }
