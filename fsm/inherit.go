@@ -11,20 +11,28 @@ import (
 // checkInherited returns an error if d has taken its settings from a deployment that was in progress and did not go live, and would
 // carry out a risky part of it. Settings from a project file are not considered, because d reads its own.
 func (s *State) checkInherited(d *Deployment) error {
-	base, live := s.Deployment(d.Inherits), s.ActiveOf(s.Project(d.Project))
-	if !s.Has(feature.QueueChecks) || base == nil || live == nil || d.Preview || d.RollbackOf != "" || d.Rebuilds != "" ||
-		!base.Status.InVain() || base.ModifyIndex < d.CreateIndex {
+	live := s.ActiveOf(s.Project(d.Project))
+	if !s.Has(feature.QueueChecks) || live == nil || d.Preview || d.RollbackOf != "" || d.Rebuilds != "" {
 		return nil
 	}
-	what := droppedProtection(live, base, d)
-	if what == "" && base.canceledByUser() {
-		what = s.canceledChange(live, base, d)
+	for heir := d; ; {
+		base := s.Deployment(heir.Inherits)
+		if base == nil || !base.Status.InVain() || base.ModifyIndex < heir.CreateIndex || base.Number >= heir.Number {
+			return nil
+		}
+		what := ""
+		if !base.hasEvent(eventReplacedInQueue) { // nobody has abandoned such a deployment's settings
+			what = droppedProtection(live, base, d)
+		}
+		if what == "" && base.hasEvent(eventCancelledBy) {
+			what = s.canceledChange(live, base, d)
+		}
+		if what != "" {
+			return errs.New(errs.Conflict, "the settings were inherited from deployment #%d, which did not go live and %s", base.Number, what).
+				WithHint("deploy or push again, to inherit from #%d", live.Number)
+		}
+		heir = base
 	}
-	if what == "" {
-		return nil
-	}
-	return errs.New(errs.Conflict, "the settings were inherited from deployment #%d, which did not go live and %s", base.Number, what).
-		WithHint("deploy or push again, to inherit from #%d", live.Number)
 }
 
 // droppedProtection describes the live access rules or volumes that both base and d lack, or returns "".
@@ -64,6 +72,7 @@ func (s *State) canceledChange(live, base, d *Deployment) string {
 	return ""
 }
 
-func (d *Deployment) canceledByUser() bool {
-	return slices.ContainsFunc(d.Events, func(e Event) bool { return strings.HasPrefix(e.Coded, eventCancelledBy.with("")) })
+// hasEvent reports whether the timeline has an event that takes arguments.
+func (d *Deployment) hasEvent(code eventCode) bool {
+	return slices.ContainsFunc(d.Events, func(e Event) bool { return strings.HasPrefix(e.Coded, code.with("")) })
 }

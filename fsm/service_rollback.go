@@ -69,7 +69,7 @@ func (s *State) revert(p *Project, target *Deployment, b DeploymentRollback) (*D
 func (s *State) StatefulChanges(d *Deployment) (out []*Deployment) {
 	p, target := s.Project(d.Project), s.Deployment(cmp.Or(d.RollbackOf, d.Reverts))
 	active := s.ActiveOf(p)
-	if target == nil && s.KeepsEdits(d) && d.Rebuilds != p.Active { // a deployment has gone live since env apply was queued
+	if target == nil && s.KeepsEdits(d) && active != nil && d.Rebuilds != active.ID && d.Rebuilds != active.Rebuilds { // another source has gone live since env apply was queued
 		target = s.Deployment(d.Rebuilds)
 	}
 	if target == nil || active == nil {

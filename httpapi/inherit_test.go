@@ -219,6 +219,7 @@ func TestAPushDoesNotKeepWhatACanceledDeploymentDropped(t *testing.T) {
 			g.readFile(t, deploy(c.flags), c.file)
 			mistake := deploy(c.mistake)
 			g.start(t, mistake)
+			g.push(t, strings.Repeat("d", 40)) // the next one replaces it in the queue
 			push := g.push(t, commitA)
 			g.must(t, fsm.DeploymentCancel{ID: mistake})
 			if c.want == "" {
@@ -254,5 +255,21 @@ func TestAnImageKeepsTheSettingsOfAFileThatIsYetToBeRead(t *testing.T) {
 	got := deploy(api.Deploy{Image: &fsm.Image{Reference: "nginx"}, Inherit: api.InheritLive}).Spec
 	if !got.Edge.Access.Restricted() || len(got.Container.Volumes) != 1 || got.Container.Port != 8080 || len(got.Env) != 1 {
 		t.Errorf("the image has %+v", got)
+	}
+}
+
+func TestAPushCarriesOutTheDeploymentThatItReplacesInTheQueue(t *testing.T) {
+	g := hooked(t, 1)
+	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	for i, access := range []fsm.Access{{Networks: []string{"10.0.0.0/8"}}, {}} {
+		d, err := g.client(t, adminSecret, 0).DeploySource(t.Context(), "app", api.Deploy{Git: &fsm.Git{URL: "https://git.example.org/app.git"}, Spec: api.Spec{Edge: &api.EdgeSpec{Access: &access}}})
+		if err != nil {
+			t.Fatal(err)
+		} else if i == 0 {
+			g.readFile(t, d.ID, api.Spec{})
+		}
+	}
+	if d := g.readFile(t, g.push(t, commitA), api.Spec{}); d.Spec.Edge.Access.Restricted() {
+		t.Error("the access rules were not removed")
 	}
 }

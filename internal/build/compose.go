@@ -249,16 +249,20 @@ func (a application) identifySharedFiles(app *compose.App, tree *source.Folder) 
 
 // existing returns the behaviors that a service keeps from its live deployment.
 func (a application) existing(state *fsm.State, service string) compose.Existing {
+	live := a.liveService(state, service)
+	var aliases []string
+	if live != nil {
+		aliases = live.Spec.Network.Aliases
+	}
 	if !state.Has(feature.ComposeSemantics) {
-		return compose.Existing{OneShot: true, Restarts: true, PlainFiles: true}
+		return compose.Existing{OneShot: true, Restarts: true, PlainFiles: true, Aliases: aliases}
 	}
 	// A preview has the project's variables, and only one-shot services are kept from reaching the production database.
-	live := a.liveService(state, service)
 	if live == nil {
 		return compose.Existing{OneShot: a.d.Preview}
 	}
 	c := live.Spec.Container.Options()
-	return compose.Existing{OneShot: live.OneShot || a.d.Preview && c.AwaitExit, Restarts: !c.MayFinish && !live.OneShot, PlainFiles: c.Files != "" && !c.ExactFiles}
+	return compose.Existing{OneShot: live.OneShot || a.d.Preview && c.AwaitExit, Restarts: !c.MayFinish && !live.OneShot, PlainFiles: c.Files != "" && !c.ExactFiles, Aliases: aliases}
 }
 
 // liveService returns the first workload of a service of the project's live deployment, or nil.

@@ -168,13 +168,13 @@ func saveChannel(v *request) (string, error) {
 	}
 	if now.Name == "" && v.PostForm.Has("was") { // saving would create it for the whole cluster
 		return "", fsm.NotFound("channel", name)
-	} else if err := v.checkShown("channel "+name, channelFingerprint(now), channelFingerprint(fsm.Channel{Project: now.Project, To: in.To})); err != nil {
+	} else if err := v.checkShown("channel "+name, channelFingerprint(now), channelFingerprint(fsm.Channel{Project: now.Project, To: in.To, Events: in.Events})); err != nil {
 		return "", err
 	}
 	return "/channels", errOf(v.api.SetChannel(v.Context(), name, in))
 }
 
-// channelFingerprint identifies who receives a channel's messages, and about which projects.
+// channelFingerprint identifies who receives a channel's messages, and about what.
 func channelFingerprint(c fsm.Channel) string {
-	return fingerprint(append([]string{c.Project}, c.To...)...)
+	return fingerprint(slices.Concat([]string{c.Project}, c.To, slices.Sorted(slices.Values(c.Events)))...)
 }

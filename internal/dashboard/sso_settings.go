@@ -1,8 +1,8 @@
 package dashboard
 
 import (
+	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"kontiki/api"
@@ -34,7 +34,14 @@ type ssoPage struct {
 }
 
 // ProviderFingerprint identifies the provider's settings.
-func (p ssoPage) ProviderFingerprint() string { return strconv.FormatUint(p.Revision, 10) }
+func (p ssoPage) ProviderFingerprint() string { return providerFingerprint(p.SSOProvider) }
+
+func providerFingerprint(p fsm.SSOProvider) string {
+	if p.Issuer == "" { // the page has only suggestions
+		return ""
+	}
+	return fingerprint(fmt.Sprint(p))
+}
 
 // MappingFingerprint identifies the roles that the mapping form shows.
 func (p ssoPage) MappingFingerprint() string { return rolesOfGroup(p.SSO, p.Editing) }
@@ -88,8 +95,10 @@ func saveSSO(v *request) (string, error) {
 		*in.SessionLifetime = fsm.Millis(lifetime.Milliseconds())
 	}
 	now, err := v.currentSSO()
-	if err == nil {
-		err = v.checkShown("the provider's settings", ssoPage{SSO: now}.ProviderFingerprint(), "")
+	if err == nil { // a field that was left empty gets a default, so it may not match when the form is submitted twice
+		err = v.checkShown("the provider's settings", providerFingerprint(now.SSOProvider), providerFingerprint(fsm.SSOProvider{Issuer: *in.Issuer, ClientID: *in.ClientID,
+			RedirectURL: *in.RedirectURL, DisplayName: *in.DisplayName, Scopes: *in.Scopes, UsernameClaim: *in.UsernameClaim, GroupsClaim: *in.GroupsClaim,
+			SessionLifetime: *in.SessionLifetime, CA: *in.CA, AllowPrivate: *in.AllowPrivate}))
 	}
 	if err != nil {
 		return "", err

@@ -121,6 +121,7 @@ func TestOldSSOFormsRevertNothing(t *testing.T) {
 	provider := url.Values{"was": {shown[0][1]}, "issuer": {p.Issuer}, "client_id": {p.ClientID}, "ca": {p.CA}, "allow_private": {"on"}}
 	mapping["editing"], mapping["was"] = []string{"staff"}, []string{shown[1][1]}
 	admin.submit(t, "/sso", provider)
+	provider.Set("display_name", "an older name")
 	admin.submit(t, "/sso/map", url.Values{"group": {"staff"}, "role": {"viewer"}, "editing": {"staff"}, "was": mapping["was"]})
 	for path, form := range map[string]url.Values{"/sso": provider, "/sso/map": mapping} {
 		if res, body := admin.send(t, path, form); res.StatusCode != http.StatusConflict {

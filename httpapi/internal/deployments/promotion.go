@@ -54,7 +54,7 @@ func (s *Handlers) promotion(c *rest.Call, in api.Promotion) (cmd fsm.Deployment
 		Deploy: api.Deploy{Create: true, Inherit: api.InheritLive, Environment: in.Environment, ReplaceEnvironment: in.ReplaceEnvironment}}
 	if live := deploy.Upcoming(state, project); live != nil {
 		r.Environment = cmp.Or(in.Environment, live.Environment)
-		if active := state.ActiveOf(state.Project(project)); active != nil && len(active.Members) > 0 && len(live.Members) == 0 && live.Artifact == nil && live.Source.Type == fsm.SourceUpload {
+		if active := state.ActiveOf(state.Project(project)); active != nil && len(active.Members) > 0 && len(live.Members) == 0 && live.Artifact == nil && live.Rebuilds == "" && live.Source.Type == fsm.SourceUpload {
 			if files, err := uploadedFiles(c, active); err != nil || len(files) > 0 {
 				return cmd, plan, cmp.Or(err, error(errs.New(errs.Conflict, "deployment #%d has yet to read its env files, which the promotion keeps", live.Number).WithHint("try again when it has finished")))
 			}

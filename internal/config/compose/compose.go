@@ -77,9 +77,10 @@ type Options struct {
 
 // Existing lists the behaviors that a service keeps from its live deployment, or because the cluster has nothing newer.
 type Existing struct {
-	OneShot    bool // restart: "no" is enough to make it a one-shot service
-	Restarts   bool // it is restarted even if it finishes
-	PlainFiles bool // its mounted files have the modes 0644 and 0755, and are not shared
+	OneShot    bool     // restart: "no" is enough to make it a one-shot service
+	Restarts   bool     // it is restarted even if it finishes
+	PlainFiles bool     // its mounted files have the modes 0644 and 0755, and are not shared
+	Aliases    []string // they may also name other services
 }
 
 func (o Options) has(f feature.Feature) bool { return cmp.Or(o.Level, fsm.LevelNewest).Has(f) }

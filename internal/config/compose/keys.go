@@ -90,7 +90,7 @@ var table = []row{
 	{inService + ".networks.*", "ipv4_address ipv6_address link_local_ips mac_address interface_name driver_opts", refused, "the cluster assigns IP addresses and network interfaces automatically", "remove the key, and connect to services by name"},
 	{inService + ".networks.*", "use_service_name_alias", noEffect, "services can already reach each other by name", ""},
 	{inService, "hostname", supported, "It is also a DNS name in the project's network. The default host name is generated, and stays the same across deployments.", ""},
-	{inService, "container_name links", adapted, "These names become DNS names in the project's network. A link's alias that would also reach another service is refused. Kontiki generates the actual container name.", ""},
+	{inService, "container_name links", adapted, "These names become DNS names in the project's network. A new alias that would also reach another service is refused. Kontiki generates the actual container name.", ""},
 	{inService, "network_mode", adapted, "`host` requires permission to access the host (`kontiki host-rights grant`). `bridge` uses the project's network, and `none` uses a network without other services. `service:` and `container:` are refused.", ""},
 	{inService, "external_links", refused, "containers outside the project are not reachable", "remove the key: services of this file reach each other by name, and x-kontiki.links connects to another project"},
 	{inService, "dns_search dns_opt domainname mac_address", refused, "the cluster configures DNS and the network interface", "remove the key, and use fully qualified host names or network aliases"},

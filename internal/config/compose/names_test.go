@@ -7,11 +7,18 @@ import (
 
 func TestALinkAliasReachesOnlyItsService(t *testing.T) {
 	const databases = "\n  db: {image: app}\n  db2: {image: app}\n"
-	wantInvalid(t, `services:
-  web: {image: app, links: ["db:database"]}
-  staging: {image: app, links: ["db2:database"]}`+databases, "the alias database would resolve to both")
-	wantInvalid(t, `services:
-  web: {image: app, links: ["db2:db"]}`+databases, "the alias db would resolve to both db2 and db")
+	having := func(aliases ...string) Options {
+		return Options{Existing: func(string) Existing { return Existing{Aliases: aliases} }}
+	}
+	for alias, services := range map[string]string{
+		"database": `web: {image: app, links: ["db:database"]}` + "\n  " + `staging: {image: app, links: ["db2:database"]}`,
+		"db":       `web: {image: app, links: ["db2:db"]}`,
+	} {
+		f, want := files{"compose.yaml": "services:\n  " + services + databases}, "the alias "+alias+" resolves to both"
+		_, err := Load(f.tree(), having())
+		contains(t, fmt.Sprint(err), want)
+		contains(t, fmt.Sprint(mustLoad(t, f, having(alias)).Warnings), want)
+	}
 	for _, text := range []string{
 		`services:
   web: {image: app, links: ["db:database"]}
@@ -25,7 +32,7 @@ services:
   db: {image: app, networks: [a]}
   db2: {image: app, networks: [b]}`,
 	} {
-		mustLoad(t, files{"compose.yaml": text}, Options{})
+		mustLoad(t, files{"compose.yaml": text}, having())
 	}
 }
 
