@@ -157,6 +157,21 @@ func TestStartingOnlyTheDatabaseKeepsTheWALFromBeforeALongStop(t *testing.T) {
 	}
 }
 
+func TestASnapshotThatWasDatedAheadDoesNotEndWhatAStopKeeps(t *testing.T) {
+	l := newTimed(t)
+	l.now += 365 * oneDay
+	l.snapshot(oneHour, true)
+	l.now -= 365 * oneDay
+	for range 8 {
+		l.snapshot(oneDay, true)
+	}
+	l.pass(oneHour)
+	l.do(fsm.ProjectStop{Project: "shop"})
+	if f := l.files[len(l.files)-2]; !neededBeforeStop(l.State(), "shop")(f) {
+		t.Errorf("the stop does not keep %v", f)
+	}
+}
+
 func TestTheWALOfTheLastCopiedBaseIsKept(t *testing.T) {
 	l := newTimed(t)
 	copied := l.snapshot(oneHour, true)
