@@ -255,6 +255,9 @@ func (b DatabaseAdd) checkNames(s *State, p *Project) error {
 	case b.ReuseVolume && (hasService(db.Service) || mounted(volume)):
 		return errs.New(errs.Exists, "cannot reuse volume %s: project %q already has a service named %s, or one that mounts it", volume, p.Name, db.Service).WithField("name").
 			WithHint("see which service uses the volume: kontiki volume list %s", p.Name)
+	case hasService(db.Service) && live.Member(db.Service) == nil && (db.Service != p.Name || len(live.Members) > 0):
+		return errs.New(errs.Exists, "project %q already uses the name %s as a host name, an alias, a link or in extra_hosts", p.Name, db.Service).WithField("name").
+			WithHint("use another name: %s", offer)
 	case hasService(db.Service):
 		return errs.New(errs.Exists, "project %q already has a service named %s", p.Name, db.Service).WithField("name").WithHint("use another name: %s", offer)
 	case hasVariable(db.Variable) && b.ReuseVolume: // another name would start an empty database

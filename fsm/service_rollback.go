@@ -122,6 +122,10 @@ func (s *State) CheckStateful(d *Deployment) error {
 		return errs.New(errs.Conflict, "a newer deployment has changed the image of %s, and the older image may not be able to read the current data", join(names)).
 			WithHint("apply the variables to the newer deployment: kontiki env apply %s", d.Project)
 	}
+	if d.ConfirmStateful {
+		return errs.New(errs.Conflict, "a newer deployment has changed the image of %s since the rollback was confirmed, and the older image may not be able to read the current data", join(names)).
+			WithHint("back up the data, then confirm again with: kontiki rollback %s --confirm-stateful", cmp.Or(d.RollbackOf, d.Reverts))
+	}
 	return errs.New(errs.Conflict, "the rollback would change the image of %s, and the older image may not be able to read the current data", join(names)).
 		WithField("confirm_stateful").WithHint("back up the data, then confirm with: kontiki rollback %s --confirm-stateful", cmp.Or(d.RollbackOf, d.Reverts))
 }

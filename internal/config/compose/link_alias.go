@@ -24,7 +24,9 @@ func (s *service) checkLinkAlias(linker *service, alias string) {
 			return client != s && client != other && client.sharesNetwork(s) && client.sharesNetwork(other)
 		}) {
 			problem := fmt.Sprintf("the alias %s resolves to both %s and %s, because aliases apply to the whole project", alias, s.in.Name, other.in.Name)
-			if s.Existing == nil || slices.Contains(s.existing.Aliases, alias) {
+			if s.Existing == nil {
+				s.warn(linker.at("links"), "%s. Use another alias: the deployment fails unless this one is already live", problem)
+			} else if slices.Contains(s.existing.Aliases, alias) {
 				s.warn(linker.at("links"), "%s. Use another alias", problem)
 			} else {
 				s.fail(linker.at("links"), "use another alias, or connect to "+s.in.Name+" by its name", "%s", problem)
