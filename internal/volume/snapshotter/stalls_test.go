@@ -37,7 +37,8 @@ func TestCopiesSkipAStalledSourceAndRestoresDoNot(t *testing.T) {
 						t.Errorf("the download took %s, want %s: %v", time.Since(start), delay, err)
 					}
 				}
-				for _, wait := range []time.Duration{time.Minute, time.Minute} {
+				wait := map[string]time.Duration{"n2": time.Minute, "S3": 4 * time.Minute}[source]
+				for range 2 {
 					want(false, time.Minute)
 					<-time.After(wait - time.Second)
 					want(false, 0)
