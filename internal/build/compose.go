@@ -250,19 +250,17 @@ func (a application) identifySharedFiles(app *compose.App, tree *source.Folder) 
 // existing returns the behaviors that a service keeps from its live deployment.
 func (a application) existing(state *fsm.State, service string) compose.Existing {
 	live := a.liveService(state, service)
-	var aliases []string
+	// A preview has the project's variables, and only one-shot services are kept from reaching the production database.
+	e := compose.Existing{OneShot: a.d.Preview}
 	if live != nil {
-		aliases = live.Spec.Network.Aliases
+		c := live.Spec.Container.Options()
+		e = compose.Existing{Service: !live.IsJob(), OneShot: live.OneShot || a.d.Preview && c.AwaitExit, Restarts: !c.MayFinish && !live.OneShot,
+			PlainFiles: c.Files != "" && !c.ExactFiles, Aliases: live.Spec.Network.Aliases}
 	}
 	if !state.Has(feature.ComposeSemantics) {
-		return compose.Existing{OneShot: true, Restarts: true, PlainFiles: true, Aliases: aliases}
+		e.OneShot, e.Restarts, e.PlainFiles = true, true, true
 	}
-	// A preview has the project's variables, and only one-shot services are kept from reaching the production database.
-	if live == nil {
-		return compose.Existing{OneShot: a.d.Preview}
-	}
-	c := live.Spec.Container.Options()
-	return compose.Existing{OneShot: live.OneShot || a.d.Preview && c.AwaitExit, Restarts: !c.MayFinish && !live.OneShot, PlainFiles: c.Files != "" && !c.ExactFiles, Aliases: aliases}
+	return e
 }
 
 // liveService returns the first workload of a service of the project's live deployment, or nil.

@@ -77,6 +77,7 @@ type Options struct {
 
 // Existing lists the behaviors that a service keeps from its live deployment, or because the cluster has nothing newer.
 type Existing struct {
+	Service    bool     // it is live, and not a job
 	OneShot    bool     // restart: "no" is enough to make it a one-shot service
 	Restarts   bool     // it is restarted even if it finishes
 	PlainFiles bool     // its mounted files have the modes 0644 and 0755, and are not shared

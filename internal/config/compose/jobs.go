@@ -64,6 +64,16 @@ func collides(job, service map[string]any) bool {
 	return job[triggersKey] != nil && service[triggersKey] == nil && (service["image"] != nil || service["build"] != nil)
 }
 
+// serviceBecomesJob refuses a merge that would stop a live service. Otherwise it warns, because the entry may be meant to override the job's image.
+func (l *loader) serviceBecomesJob(at origin, name string) error {
+	if l.Existing != nil && l.Existing(name).Service {
+		l.fail(at, "rename the job, or remove the service", "the job has the same name as a service")
+		return errReported
+	}
+	l.warn(at, "%s is both a job and a service, and runs only as a job. Rename one of them, or move the service's settings under jobs", name)
+	return nil
+}
+
 // validateJobs checks the jobs among the services against the specification's schema of a job.
 func validateJobs(services map[string]any) error {
 	jobs := map[string]any{}

@@ -152,8 +152,9 @@ func (l *loader) merge(base *document, d document) (err error) {
 			return slices.Equal(p, keyPath{"services", name}) || slices.Equal(p, keyPath{"services"})
 		})
 		if !replaced && (collides(a, b) || collides(b, a)) {
-			l.fail(d.origins.find(keyPath{"services", name}), "rename the job or the service", "the job has the same name as a service")
-			return errReported
+			if err := l.serviceBecomesJob(d.origins.find(keyPath{"services", name}), name); err != nil {
+				return err
+			}
 		}
 	}
 	for _, p := range d.replaces {

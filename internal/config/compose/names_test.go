@@ -37,13 +37,21 @@ services:
 }
 
 func TestAJobInAnotherFileDoesNotReplaceAService(t *testing.T) {
-	const job, service = "jobs: {sync: {image: app, triggers: {manual: true}}}\n", "services: {sync: {image: app}}\n"
+	const job, service = "jobs: {sync: {image: app, triggers: {manual: true}}}\n", "services: {sync: {image: app}, web: {image: app}}\n"
 	for _, f := range []files{
 		{"compose.yaml": service, "compose.override.yaml": job},
 		{"compose.yaml": "include: [jobs.yaml]\n" + service, "jobs.yaml": job},
 	} {
-		_, err := Load(f.tree(), Options{})
+		_, err := Load(f.tree(), Options{Existing: func(string) Existing { return Existing{Service: true} }})
 		contains(t, fmt.Sprint(err), "the job has the same name as a service")
+		// Version 0.3.0 runs these files, as a job.
+		for _, o := range []Options{{}, {Existing: func(string) Existing { return Existing{} }}} {
+			app := mustLoad(t, f, o)
+			contains(t, fmt.Sprint(app.Warnings), "sync is both a job and a service")
+			if len(app.get(t, "sync").Spec.Jobs) != 1 {
+				t.Error("sync is not a job")
+			}
+		}
 	}
 	mustLoad(t, files{"compose.yaml": "services: {web: {image: app}}\n" + job, "compose.override.yaml": "jobs: {sync: {image: other}}"}, Options{})
 }
