@@ -24,6 +24,7 @@ func (t *tx) migrate(c *Cluster, before Level) {
 	}
 	if !before.Has(feature.Lineage) && c.Level.Has(feature.Lineage) {
 		t.adoptLineages()
+		t.adoptRenumbered()
 		for _, p := range collect(t.state().Projects("")) {
 			t.dropInferredOverlap(p.Name)
 			t.abandonRestorePlacements(p)
@@ -112,6 +113,29 @@ func (t *tx) adoptLineages() {
 	}
 }
 
+// adoptRenumbered sets VolumeSnapshot.Renumbered when the cluster reaches Level9.
+func (t *tx) adoptRenumbered() {
+	for _, p := range collect(t.state().Projects("")) {
+		for _, old := range OutOfOrder(t.state().VolumeSnapshots(p.Name)) {
+			v := *old
+			v.Renumbered = true
+			put(t, tableVolumeSnapshots, &v, &v.Indexes)
+		}
+	}
+}
+
+// OutOfOrder returns those of a project's snapshots that were created before one with a lower number. Below Level9, nothing else
+// shows that an import has renumbered them. snapshots must be in the order of their numbers.
+func OutOfOrder(snapshots []*VolumeSnapshot) (out []*VolumeSnapshot) {
+	var newest Time
+	for _, v := range snapshots {
+		if newest = max(newest, v.CreatedAt); v.CreatedAt < newest {
+			out = append(out, v)
+		}
+	}
+	return out
+}
+
 // adoptOriginals marks the volumes of added replicas when the cluster reaches Level9. The last deployment with one replica had the original
 // data. If it has been pruned, all copies count as originals.
 func (t *tx) adoptOriginals(project string) {
@@ -153,16 +177,19 @@ func (t *tx) adoptWriters(project *Project) {
 	}
 }
 
-// snapshotForFailover requests the snapshots that an automatic failover requires from Level9 on, if the project has run a migration
-// since its last ones.
+// snapshotForFailover requests the snapshots that a failover requires from Level9 on: if the data in all others has been replaced, or,
+// for an automatic failover, if the project has run a migration since.
 func (t *tx) snapshotForFailover(project string) {
 	s := t.state()
 	p, nodes, err := s.snapshotNodes(project)
-	if err != nil || s.FailoverPolicy(p).MaxLoss == 0 {
+	if err != nil {
 		return
 	}
 	for _, node := range nodes {
-		if s.PlanFailover(p, node, "", 0).Migration != 0 {
+		c := s.ChooseSnapshot(SnapshotQuery{Project: project, Node: node, Volumes: s.SnapshotVolumes(p, node)})
+		if c.Snapshot == nil && slices.ContainsFunc(c.Skipped, func(x SkippedSnapshot) bool { return x.Reason == skippedDiscarded }) {
+			t.snapshotAfter(project, node, SnapshotPostRestore)
+		} else if s.FailoverPolicy(p).MaxLoss != 0 && s.PlanFailover(p, node, "", 0).Migration != 0 {
 			t.snapshotAfter(project, node, SnapshotPostMigration)
 		}
 	}

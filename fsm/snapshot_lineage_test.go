@@ -107,6 +107,26 @@ func TestUpgradeDerivesTheLineage(t *testing.T) {
 	l.wantChoice(1, 3, 2)
 }
 
+func TestUpgradeSnapshotsImportedData(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.snapshotTo("n3")
+	l.replaceData(fsm.VolumeImport{ID: fsm.NewID(), Project: "db", Volume: "data", Node: "n1", Root: "sha256:" + strings.Repeat("b", 64)})
+	last := l.project().LastSnapshot
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	l.replicate("n3")
+	l.wantChoice(last + 1)
+}
+
+func TestUpgradeRecognizesRenumberedSnapshots(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.snapshotTo("n3")
+	l.Must(t, catalogOf(1000))
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	if own, imported := l.State().VolumeSnapshot("db", 1), l.State().VolumeSnapshot("db", 2); own.Renumbered || !imported.Renumbered {
+		t.Errorf("the snapshots are %+v and %+v", own, imported)
+	}
+}
+
 func TestUpgradeDerivesTheLineageOfARestoreFromARemovedNode(t *testing.T) {
 	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
 	l.snapshotTo("n3")

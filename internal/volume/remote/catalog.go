@@ -129,7 +129,21 @@ func readCatalog(ctx context.Context, dir directory, key []byte) (*catalog, erro
 		return nil, errs.New(errs.Digest, "the snapshot catalog %s/%s is damaged: %w", dir.url, name, err).
 			WithHint("delete the damaged catalog file from the bucket; the previous catalog will then be used")
 	}
+	if catalogLogID(all[len(all)-1]) == "" {
+		c.markRenumbered()
+	}
 	return &c, nil
+}
+
+// markRenumbered adds the marks that the catalog of an earlier version lacks.
+func (c *catalog) markRenumbered() {
+	var snapshots []*fsm.VolumeSnapshot
+	for i := range c.Snapshots {
+		snapshots = append(snapshots, &c.Snapshots[i])
+	}
+	for _, v := range fsm.OutOfOrder(snapshots) {
+		v.Renumbered = true
+	}
 }
 
 // deletion returns the marker of a deleted project's directory, or nil.
