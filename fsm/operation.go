@@ -330,6 +330,9 @@ func (s *State) checkScale(w *Deployment, n Replicas) error {
 		if s.Has(feature.ProcfileServices) && w.Spec.Build.Auto {
 			return err.WithHint("if several containers can safely share the volumes and ports, set overlap: true in kontiki.yaml and deploy")
 		}
+		if s.Has(feature.ExplicitOverlap) {
+			return err.WithHint("if several containers can safely share the volumes and ports, deploy a compose file that sets deploy.update_config.order to start-first")
+		}
 		return err.WithHint("if several containers can safely share the volumes and ports, set deploy.update_config.order to start-first in the compose file")
 	}
 	return nil

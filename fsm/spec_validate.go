@@ -63,11 +63,16 @@ func (s Spec) checkEnvName(level Level, field, name string) error {
 	if s.Container.Compose == nil {
 		return level.checkEnvName(field, name)
 	}
-	if utf8.RuneCountInString(name) <= 255 && composeEnvName.MatchString(name) {
+	if IsComposeEnvName(name) {
 		return nil
 	}
 	return invalid(field, "invalid variable name %q", clip(name)).
 		WithHint("use at most 255 letters, digits and the characters _ . : - [ ], beginning with a letter, a digit or an underscore")
+}
+
+// IsComposeEnvName reports whether a service of a compose file can have a variable of that name.
+func IsComposeEnvName(name string) bool {
+	return utf8.RuneCountInString(name) <= 255 && composeEnvName.MatchString(name)
 }
 
 // checkShellName validates the name of a build argument.

@@ -110,6 +110,8 @@ type App struct {
 	Referenced map[string]bool `json:"-"`
 	// exposing lists the variables that ports and routes refer to, except those in Options.Variables. It is set with Options.Partial.
 	exposing []string
+	// idle lists the services that have 0 replicas and are not live.
+	idle []string
 	// Missing lists the variables that are used without a value or a default, sorted by name. It is set even if Load fails.
 	Missing []MissingVariable `json:"-"`
 }
@@ -139,8 +141,21 @@ type Inputs struct {
 
 // Load reads and converts a Compose application. Errors have the code Invalid, name the file and line, and never contain the
 // value of a variable. The App is returned even with an error, but only its Files, Inputs and Incomplete are then meaningful.
-func Load(tree Tree, o Options) (app *App, err error) {
-	l := &loader{tree: tree, Options: o, app: &App{Generated: map[string]string{}, Referenced: map[string]bool{}}, origins: origins{}, used: map[string][]string{},
+func Load(tree Tree, o Options) (*App, error) {
+	app, err := loadApp(tree, o, nil)
+	if err != nil && !app.Incomplete && len(app.idle) > 0 { // version 0.3.0 does not check these services
+		if without, errWithout := loadApp(tree, o, app.idle); errWithout == nil {
+			message, _ := hintOf(err)
+			without.Warnings = append(without.Warnings, "the services with 0 replicas are not deployed, and cannot be scaled: "+message)
+			return without, nil
+		}
+	}
+	return app, err
+}
+
+// loadApp is like Load, but omits the given services.
+func loadApp(tree Tree, o Options, omit []string) (app *App, err error) {
+	l := &loader{tree: tree, Options: o, omit: omit, app: &App{Generated: map[string]string{}, Referenced: map[string]bool{}}, origins: origins{}, used: map[string][]string{},
 		unset: map[string]origin{}, required: map[string]origin{}}
 	defer func() {
 		if recover() != nil { // compose-go can panic on a type assertion even if the input matches its schema

@@ -119,7 +119,10 @@ func (c *converter) zeroReplicas() {
 		trial.spec, trial.compose = &trial.out.Spec, &fsm.Compose{}
 		trial.lifecycle()
 		c.app.Notes, c.problems = c.app.Notes[:notes], c.problems[:problems]
-		if s.out.ZeroReplicas = anyRuns && !trial.out.OneShot && c.has(feature.ComposeSemantics); s.out.ZeroReplicas {
+		if s.out.ZeroReplicas = anyRuns && !trial.out.OneShot && c.has(feature.ComposeSemantics) && !slices.Contains(c.omit, s.in.Name); s.out.ZeroReplicas {
+			if !s.existing.Service {
+				c.app.idle = append(c.app.idle, s.in.Name)
+			}
 			c.note(s.at(), "the service has 0 replicas; to run it, use kontiki scale")
 		} else {
 			c.note(s.at(), "the service is not deployed, because it has 0 replicas")
@@ -356,7 +359,11 @@ func (s *service) environment() {
 			env[name] = *value
 		} else if s.has(feature.ComposeSemantics) {
 			delete(env, name)
-			s.compose.UnsetEnv = append(s.compose.UnsetEnv, name)
+			if fsm.IsComposeEnvName(name) {
+				s.compose.UnsetEnv = append(s.compose.UnsetEnv, name)
+			} else {
+				s.warn(s.at("environment"), "an entry has no = and is not a variable's name, so it is ignored. Write NAME=VALUE")
+			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(env)) {

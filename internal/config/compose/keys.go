@@ -62,7 +62,7 @@ var table = []row{
 	{inService, "labels label_file", adapted, "Labels are set on the containers. Traefik and Caddy labels do not create routes.", ""},
 	{inService, "pull_policy", adapted, "`daily`, `weekly` and `every_*` are treated as `always`: the image is checked at each deployment. `--pull` overrides the key.", ""},
 	{inService, "restart", adapted, "A service is restarted unless it has [finished](../COMPOSE.md#finished-services). A [one-shot service](../COMPOSE.md#one-shot-services) is retried with `on-failure`.", ""},
-	{inService, "scale", supported, "A service with 0 replicas is deployed but stopped until you run `kontiki scale`; a one-shot service is omitted. If a service has volumes, all its replicas run on the same node.", ""},
+	{inService, "scale", supported, "A service with 0 replicas is deployed but stopped until you run `kontiki scale`; a one-shot service is omitted, and so is a new one with invalid settings. If a service has volumes, all its replicas run on the same node.", ""},
 	{inService, "depends_on", supported, "", ""},
 	{inService + ".depends_on.*", "condition required restart", supported, "", ""},
 	{inService, "healthcheck", adapted, "A deployment goes live once this check passes. The default is the image's health check. If the image has none, a TCP check on the service's HTTP port is used. For other services, see [Readiness](../COMPOSE.md#readiness).", ""},

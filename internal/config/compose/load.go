@@ -32,6 +32,7 @@ import (
 type loader struct {
 	routeRequired bool     // the route could not be inferred
 	disabled      []string // the services that no active profile enables
+	omit          []string // services with 0 replicas that are not converted
 
 	Options
 	tree     Tree

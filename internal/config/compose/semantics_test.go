@@ -107,6 +107,25 @@ services:
 	equal(t, "services before the upgrade is finished", mustLoad(t, f, Options{Level: fsm.Level8}).Names(), []string{"web"})
 }
 
+// Version 0.3.0 deploys these files.
+func TestMistakesWithoutEffectAreWarnings(t *testing.T) {
+	for mistake, warning := range map[string]string{
+		"debug: {image: a, scale: 0, env_file: debug.env}":                 "debug.env",
+		"debug: {build: missing, scale: 0}":                                "cannot be scaled",
+		"debug: {image: a, scale: 0, ports: ['5000:5000/udp']}":            "cannot be scaled",
+		"debug: {image: a, environment: ['TZ:Europe/Berlin', 'DEBUG on']}": "Write NAME=VALUE",
+	} {
+		f := files{"compose.yaml": "services:\n  web: {image: a, ports: ['80:80', '5000:5000/udp']}\n  " + mistake}
+		contains(t, fmt.Sprint(mustLoad(t, f, Options{}).Warnings), warning)
+		if !strings.Contains(mistake, "scale") {
+			continue
+		}
+		if _, err := Load(f.tree(), Options{Existing: func(string) Existing { return Existing{Service: true} }}); err == nil {
+			t.Errorf("%s: a live service, which may have been scaled, is omitted", mistake)
+		}
+	}
+}
+
 func TestAVariableWithoutAValueIsUnset(t *testing.T) {
 	f := files{"app.env": "DEBUG=1", "compose.yaml": "services: {web: {image: a, env_file: app.env, environment: {DEBUG: null, GIVEN: null, EMPTY: ''}}}"}
 	web := mustLoad(t, f, Options{Variables: map[string]string{"GIVEN": "x"}}).get(t, "web")
