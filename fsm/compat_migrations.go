@@ -137,7 +137,7 @@ func OutOfOrder(snapshots []*VolumeSnapshot) (out []*VolumeSnapshot) {
 }
 
 // adoptOriginals marks the volumes of added replicas when the cluster reaches Level9. The last deployment with one replica had the original
-// data. If it has been pruned, all copies count as originals.
+// data. If it has been pruned, or its volume has moved, all copies count as originals.
 func (t *tx) adoptOriginals(project string) {
 	seen := map[string]bool{}
 	for _, w := range collect(t.state().WorkloadsOf(project)) {
@@ -157,15 +157,26 @@ func (t *tx) adoptOriginals(project string) {
 	}
 }
 
-// keptVolume reports whether a node has the volume, and did not recreate it after a move.
+// keptVolume reports whether a node has always had the volume. After a move, it may have another replica's.
 func (p *Project) keptVolume(name, node string) bool {
-	i := p.volume(name, node)
-	return i >= 0 && (p.VolumeGeneration(name, node) == 0 || p.Volumes[i].Epoch > 0)
+	return p.volume(name, node) >= 0 && p.VolumeGeneration(name, node) == 0
 }
 
 // adoptWriters records a project's running databases as the writers of their volumes when the cluster reaches Level9. A stopped one
-// is recorded when it starts, because its data may have been restored from a snapshot of another image.
+// is recorded when it starts, because its data may have been restored from a snapshot of another image. An unused volume gets the
+// database that had it last.
 func (t *tx) adoptWriters(project *Project) {
+	for _, r := range project.Volumes {
+		w := t.state().FormerUser(project, r.Name)
+		if w == nil || w.Stopped || project.Restore != nil && slices.Contains(project.Restore.Targets(), r.Name) {
+			continue
+		}
+		for _, v := range w.createdVolumes() {
+			if v.Name == r.Name && w.RunsDatabase() {
+				t.editVolumes(project.Name, func(p *Project) { t.recordWriter(p, w, v) })
+			}
+		}
+	}
 	for _, db := range t.state().Databases(project) {
 		if w := db.Workload; !w.Stopped {
 			t.editVolumes(project.Name, func(p *Project) {

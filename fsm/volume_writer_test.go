@@ -30,6 +30,16 @@ func TestUpgradeDerivesVolumeWriters(t *testing.T) {
 	l.Must(t, restore)
 }
 
+func TestUpgradeDerivesTheWriterOfAnUnusedVolume(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
+	l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), postgresService("postgres:16-bookworm"))
+	l.DeployServices(t, "db", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "web"))
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	if w := l.project().VolumeWriters["data"]; w.Image != "postgres:16-bookworm" || w.Major != "16" {
+		t.Errorf("the writer is %+v", w)
+	}
+}
+
 func TestAnImportChecksAndRecordsItsWriter(t *testing.T) {
 	l := newPostgresLog(t, postgresService("postgres:17-bookworm"))
 	from := func(engine fsm.DatabaseEngine, image string) fsm.VolumeImport {
