@@ -100,6 +100,16 @@ func TestAStoppedRestoreRequiresAClusterThatCanStopJobs(t *testing.T) {
 	}
 }
 
+func TestAProjectIsNotRestoredIntoAnEarlierVersion(t *testing.T) {
+	args := append([]string{"projects", "restore", "--no-snapshots", "shop"}, backupArgs(t, backup.Content{Manifest: backup.Manifest{Level: fsm.Level9}})...)
+	for level, refused := range map[fsm.Level]bool{fsm.Level8: true, fsm.Level9: false} {
+		_, _, messages := cmdline{args: args, env: respondingNode(t, func(*http.Request) any { return api.Me{Level: level} })}.run(t)
+		if strings.Contains(messages, "could omit some of its settings") != refused {
+			t.Errorf("at level %d, it prints %q", level, messages)
+		}
+	}
+}
+
 func TestBackupNowDoesNotCountABackupThatIsAlreadyRunning(t *testing.T) {
 	for _, tt := range []struct {
 		flags string

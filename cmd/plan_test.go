@@ -85,3 +85,24 @@ func TestAPlanDoesNotCallAPublishedPortPrivate(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAmbiguousSourceIsNotLeftToAnEarlierBuilder(t *testing.T) {
+	dir := t.TempDir()
+	for name, content := range map[string]string{"index.html": "hello", "index.php": "<?php require 'config.php';", "config.php": "<?php $password = 'x';"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for level, refused := range map[fsm.Level]bool{fsm.Level8: true, fsm.Level9: false} {
+		env := respondingNode(t, func(r *http.Request) any {
+			if r.URL.Path == "/api/me" {
+				return api.Me{Level: level}
+			}
+			return api.Plan{Project: "shop", Live: &fsm.Shape{Kind: fsm.ShapeBuilt}}
+		})
+		code, plan, messages := cmdline{args: []string{"deploy", dir, "-p", "shop", "--dry-run"}, env: env}.run(t)
+		if (code != cli.ExitOK) != refused || !strings.Contains(plan+messages, "--build-auto") {
+			t.Errorf("at level %d, it exits with %d and prints %q", level, code, messages)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -201,6 +202,10 @@ func (d *deployCmd) check(ctx context.Context, content *upload.Content, in *api.
 		in.Spec = spec
 	case plan.Live == nil: // a node of an earlier version does not ask
 		plan.Live = &fsm.Shape{Kind: ambiguous.Accepts}
+	case plan.Live.Kind == fsm.ShapeBuilt: // an earlier builder would publish the source instead
+		if me, err := c.Me(ctx); err != nil || !me.Level.Has(feature.KeptKinds) {
+			return cmp.Or(err, rejected)
+		}
 	}
 	*content = unchecked
 	content.Live = *plan.Live

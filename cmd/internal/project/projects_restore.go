@@ -60,15 +60,8 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 		return cli.ConfigError(err)
 	}
 	defer archive.Stop()
-	if len(archive.StoppedJobs) > 0 { // a node of an earlier version would ignore the list
-		me, err := c.Me(ctx)
-		if err != nil {
-			return err
-		}
-		if !me.Level.Has(feature.StoppedJobs) {
-			return errs.New(errs.UpgradePending, "the cluster cannot keep these jobs stopped: %s", strings.Join(archive.StoppedJobs, ", ")).
-				WithHint("upgrade all nodes, and finish the upgrade first: kontiki upgrade --finish")
-		}
+	if err := checkLevel(ctx, c, archive); err != nil {
+		return err
 	}
 	p.showPlan(archive)
 	if err := p.warnOfTrash(ctx, c, archive.Project); err != nil {
@@ -91,6 +84,23 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 		return nil
 	}
 	p.app.Say("  next: kontiki status %s", name)
+	return nil
+}
+
+// checkLevel refuses an archive with settings that a node of an earlier version would silently ignore.
+func checkLevel(ctx context.Context, c *client.Client, archive *projectbackup.Archive) error {
+	if len(archive.StoppedJobs) == 0 && !archive.Manifest.Level.Has(feature.StoppedJobs) {
+		return nil
+	}
+	const hint = "upgrade all nodes, and finish the upgrade first: kontiki upgrade --finish"
+	switch me, err := c.Me(ctx); {
+	case err != nil:
+		return err
+	case len(archive.StoppedJobs) > 0 && !me.Level.Has(feature.StoppedJobs):
+		return errs.New(errs.UpgradePending, "the cluster cannot keep these jobs stopped: %s", strings.Join(archive.StoppedJobs, ", ")).WithHint(hint)
+	case archive.Manifest.Level > me.Level:
+		return errs.New(errs.UpgradePending, "the backup is from a cluster with a later version, so this cluster could omit some of its settings").WithHint(hint)
+	}
 	return nil
 }
 

@@ -103,6 +103,7 @@ const (
 	RemovedLeases      Feature = 9 // a failover or restore of a removed node's volume waits for its lease
 	ResumingReplicas   Feature = 9 // a replica's volume stays current until the replica has started again after a move
 	PrivatePorts       Feature = 9 // every builder keeps the ports of database consoles and internal networks private
+	KeptKinds          Feature = 9 // every builder keeps the kind of the live deployment if the source is ambiguous
 	PrivateImages      Feature = 9 // a private image stays private through rollbacks, operations and the restore of its project
 	ImportedOrigins    Feature = 9 // a restored deployment remembers that it inherited its settings, and whether its build was generated
 	CompactImports     Feature = 9 // the import of a project has each variable once, and one spec for all replicas of a service
