@@ -363,7 +363,7 @@ func (b DatabaseUpdate) Derive(s *State) (*Deployment, error) {
 		return nil, invalid("replicated", "only PostgreSQL can be replicated, and service %s runs %s", w.Service, w.Attached).WithHint("omit the setting")
 	case b.Image == nil && change.Spec.Container.Postgres == w.Spec.Container.Postgres:
 		return live, nil
-	case w.Stopped && !unreplicates:
+	case w.Stopped && !unreplicates && (b.Image == nil || w.Replicated()): // it may be stopped because it cannot start with its image
 		return nil, stoppedError(w.DisplayName(), w.Project+" "+w.Service)
 	}
 	if b.Image != nil {
@@ -429,7 +429,8 @@ func (b DatabaseRemove) Derive(s *State) (*Deployment, error) {
 		return nil, errs.New(errs.Conflict, "database %s is the only service of project %q", w.Service, p.Name).WithHint("start the restored database first: %s", s.restoredAddCommand(p))
 	case s.hasOneService(p.Name):
 		return nil, errs.New(errs.Conflict, "database %s is the only service of project %q", w.Service, p.Name).
-			WithHint("delete the project, which moves the data to the trash and permanently deletes its snapshots: kontiki projects delete %s", p.Name)
+			WithHint("to keep its snapshots and WAL, first add a database with another --name and --variable. "+
+				"Otherwise delete the project, which moves the data to the trash and permanently deletes its snapshots: kontiki projects delete %s", p.Name)
 	default:
 		return s.databaseOperation(s.ActiveOf(p), b.ID, OperationRemoveDatabase, w.Service), nil
 	}
@@ -441,7 +442,11 @@ func (s *State) hasOneService(project string) bool {
 	return p != nil && s.ActiveOf(p) != nil && len(s.ActiveOf(p).Members) == 1
 }
 
-// addCommand returns the command line that adds a database with the name and variable of the attached one that d runs.
+// addCommand returns the command line that adds a database with the name, variable and replication of the attached one that d runs.
 func (d *Deployment) addCommand(project string, engine DatabaseEngine) string {
-	return "kontiki db add " + project + " " + string(engine) + " --name " + d.Service + " --variable " + d.Variable()
+	command := "kontiki db add " + project + " " + string(engine) + " --name " + d.Service + " --variable " + d.Variable()
+	if d.Replicated() && engine == EnginePostgres {
+		command += " --replicated"
+	}
+	return command
 }

@@ -195,8 +195,11 @@ func (s *State) checkStoppedDependencies(d *Deployment) *errs.Error {
 	for _, c := range s.children(d) {
 		for _, dep := range d.Member(c.Service).DependsOn {
 			if w := s.Workload(d, dep.Service); w != nil && w.Stopped && !c.Stopped && s.TaskCount(c) > 0 {
-				return errs.New(errs.Conflict, "the %s depends on service %s, which is stopped", c.TaskName(0), dep.Service).
-					WithHint("start the stopped service with `kontiki start %s %s`, then try again", d.Project, dep.Service)
+				hint := "start the stopped service with `kontiki start %s %s`, then try again"
+				if s.Has(feature.ReplacedData) { // its restored data may require this deployment's image
+					hint += ". If it cannot start as it is, run `kontiki stop %[1]s` and deploy again, which starts all services"
+				}
+				return errs.New(errs.Conflict, "the %s depends on service %s, which is stopped", c.TaskName(0), dep.Service).WithHint(hint, d.Project, dep.Service)
 			}
 		}
 	}

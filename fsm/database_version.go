@@ -213,15 +213,12 @@ func (s *State) refuseUpgrade(w *Deployment, change string) *errs.Error {
 			"copy the keys with a client, and remove %s last", w.Project, w.Source.Image.Reference, w.Service)
 	}
 	options := " --image " + w.Source.Image.Reference
-	if w.Replicated() {
-		options += " --replicated"
-	}
 	if s.hasOneService(w.Project) { // it cannot be removed
 		return err.WithHint("nothing was stopped. To change the version: add a database to another project with `%s`, stop the clients, save the data with `kontiki db dump %s %s`, "+
 			"and load the dump there with `kontiki db import`", w.addCommand("<other-project>", w.Attached)+options, w.Project, w.Service)
 	}
 	add := w.addCommand(w.Project, w.Attached) + options
-	return err.WithHint("nothing was stopped. To change the version: stop the other services and jobs with `kontiki stop`, save the data with `kontiki db dump %[1]s %[2]s`, "+
+	return err.WithHint("nothing was stopped. To change the version: "+stopClients+", save the data with `kontiki db dump %[1]s %[2]s`, "+
 		"run `kontiki db remove %[1]s %[2]s`, add it again with `%[3]s`, load the dump with `kontiki db import`, and run `kontiki start`", w.Project, w.Service, add)
 }
 

@@ -271,6 +271,10 @@ func (t *tx) stopResorting(project string, f Failover) {
 	}
 }
 
+// stopClients is the step that keeps an application from using an empty database. Stopping the project would not: its jobs resume
+// when the new database starts.
+const stopClients = "stop the other services and every job by name with `kontiki stop`"
+
 // checkRestorable is checkWriter with the steps that avoid the conflict. elsewhere says how to restore the data into another project.
 func (s *State) checkRestorable(project, volume string, w VolumeWriter, elsewhere string) error {
 	const hint = "restore it into a database that runs the earlier image: "
@@ -285,7 +289,7 @@ func (s *State) checkRestorable(project, volume string, w VolumeWriter, elsewher
 	case s.hasOneService(project):
 		return err.WithHint(hint+"run `%s --image %s`, and %s", db.addCommand("<other-project>", w.Engine), w.Image, elsewhere)
 	default:
-		return err.WithHint(hint+"run `kontiki db remove %s %s` and `%s --image %s` first, or add that database to another project and %s",
+		return err.WithHint(hint+stopClients+", and run `kontiki db remove %s %s` and `%s --image %s` first. Or add that database to another project, and %s",
 			project, db.Service, db.addCommand(project, w.Engine), w.Image, elsewhere)
 	}
 }
@@ -310,16 +314,16 @@ func (s *State) checkRecoverable(v *VolumeSnapshot, volumes []string) error {
 // manualRecovery returns the steps that restore a snapshot's volume which the attached database db cannot open.
 func (s *State) manualRecovery(v *VolumeSnapshot, volume string, db *Deployment) string {
 	w, restore := v.WrittenBy[volume], fmt.Sprintf("kontiki volume restore %s --snapshot %d --volume %s", v.Project, v.Number, volume)
-	steps := fmt.Sprintf("run `kontiki stop %s`, `kontiki db remove %[1]s %s`, `%s --image %s`, `%s` and `kontiki start %[1]s`",
-		v.Project, db.Service, db.addCommand(v.Project, w.Engine), w.Image, restore)
+	steps := fmt.Sprintf(stopClients+", and run `kontiki db remove %s %s`, `%s --image %s` and `%s`", v.Project, db.Service, db.addCommand(v.Project, w.Engine), w.Image, restore)
+	last := ". Finally, run `kontiki start " + v.Project + "`"
 	if w.needsItsService() || s.hasOneService(v.Project) {
-		steps = errs.From(s.checkRestorable(v.Project, volume, w, "run `"+restore+" --into <other-project>`")).Hint
+		steps, last = errs.From(s.checkRestorable(v.Project, volume, w, "run `"+restore+" --into <other-project>`")).Hint, ""
 	}
 	if v.HasBase(volume) {
 		steps += fmt.Sprintf(". That omits the commits that were archived after the snapshot. Before the application starts, "+
 			"find their end with `kontiki db status %s %s`, and recover them with `kontiki db restore`", v.Project, db.Service)
 	}
-	return steps
+	return steps + last
 }
 
 // checkUnusedData returns an error if w would open PostgreSQL's data with another C library, and no live service has that data, as

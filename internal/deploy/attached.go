@@ -152,6 +152,9 @@ func (l *changeList) updateDatabase(w *fsm.Deployment, change *fsm.DatabaseChang
 	default:
 		l.add(api.PlanUpdate, true, w.Service, "the database %s will restart as a single server, which does not survive the loss of its node", w.Service)
 	}
+	if w.Stopped {
+		l.add(api.PlanUpdate, true, w.Service, "the stopped database %s will start", w.Service)
+	}
 	effect := "restart"
 	if w.Spec.Container.Postgres == fsm.PostgresReplicated && change.Spec.Container.Postgres == fsm.PostgresReplicated {
 		effect = "switch over"

@@ -62,6 +62,17 @@ func TestUpdateRefusesAnImageThatCannotOpenTheData(t *testing.T) {
 	}
 }
 
+func TestAStoppedDatabaseCanGetTheImageThatItsDataRequires(t *testing.T) {
+	s := newShop(t)
+	s.add(attach.Options{Engine: fsm.EngineRedis})
+	s.Must(t, fsm.ProjectStop{Project: "shop"})
+	id, image := fsm.NewID(), "docker.io/library/redis:10"
+	s.apply(fsm.DatabaseUpdate{ID: id, Project: "shop", Image: &fsm.Image{Reference: image}}, id)
+	if w, err := s.State().AttachedDatabase("shop", ""); err != nil || w.Stopped || w.Source.Image.Reference != image {
+		t.Errorf("the database is %+v, %v", w, err)
+	}
+}
+
 func TestServicesLeaveAnExternalDatabase(t *testing.T) {
 	s := newShop(t)
 	process := service("worker", "DATABASE_URL", "external")
