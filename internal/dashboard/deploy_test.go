@@ -217,6 +217,8 @@ func TestThePlanOfAFolder(t *testing.T) {
 			http.StatusBadRequest, []string{"excludes kontiki.yaml"}},
 		{`{"files":[{"path":"index.html","size":1},{"path":"kontiki.yaml","size":1},{"path":"live.env","size":1}],
 			"texts":{"kontiki.yaml":"project: shop\nenvironments: {live: {env_file: live.env}}"}}`, http.StatusOK, []string{`data-send="0-1"`}},
+		{`{"files":[{"path":"customers.csv","size":1},{"path":"index.php","size":1},{"path":"var/a/b","size":1},{"path":"var/c","size":1}],
+			"texts":{"kontiki.yaml":"project: shop",".gitignore":"*.csv\n/var"}}`, http.StatusOK, []string{`data-send="1-1"`, "not uploaded: customers.csv, var/."}},
 		{`{"size":12000000}`, http.StatusBadRequest, []string{"A project is required"}},
 		{`{"files":[{"path":"index.html","size":1}],"texts":{"kontiki.yaml":"project: shop\nenv_file: .env\n"}}`, http.StatusBadRequest, []string{"env_file is not supported when the project file is read on a node"}},
 		{`{"files":[{"path":"a","size":1}],"texts":{"kontiki.yaml":"project: shop\nimage: nginx\n"}}`, http.StatusBadRequest, []string{"specifies the image nginx as the source"}},

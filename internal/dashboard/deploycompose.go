@@ -90,15 +90,21 @@ func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
 	return c, nil
 }
 
-// describeCompose adds a Compose application's services and warnings to the plan, and returns its missing variables.
-// The dashboard does not know the values of variables, and the browser may not have sent every file. Errors that could
-// depend on either are ignored here; the build node reports them later.
-func describeCompose(content *plantext.Content, tree *source.ListingTree, project string, spec fsm.Spec, variables map[string]string, current currentSettings) (missing []compose.MissingVariable, err error) {
+// composeOptions returns the options for a plan. They have a placeholder for each variable of the project.
+func composeOptions(project string, spec fsm.Spec, variables map[string]string, current currentSettings) compose.Options {
 	o := compose.Options{ComposeOptions: spec.Compose, Project: project, Access: spec.Edge.Access, Variables: map[string]string{}, URL: compose.ExampleURL, Volumes: current.volumes, Live: current.live}
 	for _, name := range current.variables {
 		o.Variables[name] = "${" + name + "}"
 	}
 	maps.Copy(o.Variables, variables)
+	return o
+}
+
+// describeCompose adds a Compose application's services and warnings to the plan, and returns its missing variables.
+// The dashboard does not know the values of variables, and the browser may not have sent every file. Errors that could
+// depend on either are ignored here; the build node reports them later.
+func describeCompose(content *plantext.Content, tree *source.ListingTree, project string, spec fsm.Spec, variables map[string]string, current currentSettings) (missing []compose.MissingVariable, err error) {
+	o := composeOptions(project, spec, variables, current)
 	app, err := compose.Load(tree, o)
 	content.Warnings = append(content.Warnings, compose.UnusedSettings(spec)...)
 	certain := !slices.ContainsFunc(tree.Unknown, func(name string) bool { return path.Base(name) == ".env" || !slices.Contains(app.Inputs.Secret, name) })

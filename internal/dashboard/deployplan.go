@@ -134,19 +134,21 @@ func (v *request) checkReplaced(project string, form url.Values) error {
 	return nil
 }
 
-// checkQueued returns an error if a deployment with access rules was queued since the form's plan was made, and the form does
-// not inherit from it.
-func (v *request) checkQueued(f deployForm, number string) error {
+// checkQueued returns an error if a deployment was queued since the plan of the given deployment number was made, and has access rules
+// that would not be inherited. Those from a project file never are.
+func (v *request) checkQueued(project, inherit, number string) error {
 	planned, err := strconv.ParseUint(number, 10, 64)
-	if err != nil || f.Inherit == api.InheritLive { // a preview's form has no number
+	if err != nil { // a preview's form has no number
 		return nil
 	}
-	recent, err := v.api.Deployments(client.WithConsistentReads(v.Context()), client.Filter{Project: f.Project})
+	recent, err := v.api.Deployments(client.WithConsistentReads(v.Context()), client.Filter{Project: project})
 	if err != nil && errs.CodeOf(err) != errs.NotFound {
 		return err
 	}
 	for _, d := range recent.Items {
-		if d.Number >= planned && !d.Preview && !d.Status.Terminal() && d.Spec.Edge.Access.Restricted() && (f.Inherit == "" || d.Inherits != f.Inherit) {
+		fromFile := slices.ContainsFunc(d.SetBy.Keys(fsm.SetByFile), func(key string) bool { return strings.HasPrefix(key, "access.") })
+		inherited := inherit == api.InheritLive && !fromFile || inherit != "" && d.Inherits == inherit
+		if d.Number >= planned && !d.Preview && !d.Status.Terminal() && d.Spec.Edge.Access.Restricted() && !inherited {
 			return errs.New(errs.Conflict, "deployment #%d has been queued since this plan was made, and has access rules", d.Number).WithHint("if that is not your deployment, review a new plan")
 		}
 	}
@@ -194,6 +196,10 @@ func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error
 		isEnvFile := slices.ContainsFunc(l.file.EnvFiles, func(secret string) bool { return path.Clean(secret) == f.Path })
 		return isEnvFile && (kind != source.KindCompose || !composeMayRead(folder, f.Path))
 	})
+	if kind == source.KindCompose {
+		app, _ := compose.Load(folder.Tree(chosen), composeOptions(f.Project, spec, l.file.Spec.Env, current)) // describeCompose reports errors
+		folder.OmitGitIgnored(&chosen, app.Inputs.Data...)
+	}
 	bytes := int64(0)
 	for _, one := range chosen.Files {
 		bytes += one.Size
@@ -258,6 +264,7 @@ func chooseFiles(folder source.Listing, spec fsm.Spec, hasServices bool) (source
 	}
 	if has := in(folder.Files); detect.Recognizes(has) && detect.Applies(spec, has, source.FindCompose(has) != nil, folder.Unbuilt()) {
 		chosen, err := folder.ChooseCompose()
+		folder.OmitGitIgnored(&chosen, ".")
 		return chosen, kindDetected, err
 	}
 	if spec.Build.Context != "" { // the build node applies the context's own .dockerignore

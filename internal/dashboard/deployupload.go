@@ -63,7 +63,7 @@ func startDeploy(v *request) (string, error) {
 	if err := v.checkReplaced(form.Project, fields); err != nil {
 		return "", err
 	}
-	if err := v.checkQueued(form, fields.Get("number")); err != nil {
+	if err := v.checkQueued(form.Project, form.Inherit, fields.Get("number")); err != nil {
 		return "", err
 	}
 	if err := v.saveVariables(form.Project, &in, fields); err != nil {

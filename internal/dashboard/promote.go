@@ -16,6 +16,7 @@ type promotePage struct {
 	Targets  []string
 	Planned  api.PlanDeployment
 	Replaces uint64 // see replacedNumber
+	Number   uint64 // of the planned deployment
 	Lines    []plantext.Line
 	Refused  *errs.Error
 }
@@ -42,7 +43,7 @@ func planPromotion(v *request) (view, error) {
 		if plan, err := v.api.PlanPromotion(v.Context(), p.To, p.Promotion); err != nil {
 			p.Refused = errs.From(err)
 		} else {
-			p.Planned, p.Replaces, p.Lines = plan.From, replacedNumber(plan.Plan), plantext.Promotion(plan, p.From)
+			p.Planned, p.Replaces, p.Number, p.Lines = plan.From, replacedNumber(plan.Plan), plan.Plan.Number, plantext.Promotion(plan, p.From)
 		}
 	}
 	return view{name: "promote", title: "Promote " + p.From, data: p}, nil
@@ -53,6 +54,9 @@ func promote(v *request) (string, error) {
 	in := promotionOf(v.project(), v.PostForm)
 	in.Deployment = v.PostForm.Get("deployment")
 	if err := v.checkReplaced(v.PostForm.Get("to"), v.PostForm); err != nil {
+		return "", err
+	}
+	if err := v.checkQueued(v.PostForm.Get("to"), api.InheritLive, v.PostForm.Get("number")); err != nil {
 		return "", err
 	}
 	created, err := v.api.Promote(v.Context(), v.PostForm.Get("to"), in)

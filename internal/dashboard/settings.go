@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/plantext"
 )
 
 // settingsRoute is the route that saves settings.
@@ -25,6 +26,14 @@ type settingsPart struct {
 
 // Intro describes the group.
 func (p settingsPart) Intro() string { return groupIntros[p.Name] }
+
+// Accept identifies the warning that the form shows, so that saving it again confirms that warning and no other.
+func (p settingsPart) Accept() string {
+	if p.Problem == nil || p.Problem.Field != "accept" {
+		return ""
+	}
+	return fingerprint(p.Problem.Message)
+}
 
 // Section returns the advanced rows, or the others.
 func (p settingsPart) Section(advanced bool) []settingRow {
@@ -204,6 +213,12 @@ func changeSettings(v *request) (string, error) {
 			if err := x.SettingsChange(changes, submitted); err != nil {
 				problems[x.Name] = errs.From(err)
 			}
+		}
+	}
+	if losses := plantext.SettingsLosses(settings, changes); len(problems) == 0 && len(losses) > 0 {
+		warning := errs.New(errs.Conflict, "this change is not saved yet: %s", strings.Join(losses, "; ")).WithField("accept").WithHint("save again to confirm it")
+		if v.PostForm.Get("accept") != fingerprint(warning.Message) {
+			problems[warning.Field] = warning
 		}
 	}
 	if len(problems) == 0 && len(changes) > 0 {

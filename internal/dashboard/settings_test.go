@@ -63,6 +63,24 @@ func TestValidationErrorIsShownAtItsFieldAndKeepsInput(t *testing.T) {
 	}
 }
 
+func TestASettingThatDeletesHistoryIsSavedAfterAWarning(t *testing.T) {
+	c := newCluster(t)
+	me, before := c.signIn(t), c.State().Settings().Keep
+	const path = "/settings/deployments"
+	accept := ""
+	for _, keep := range []string{"3", "2"} { // confirming one warning does not confirm another
+		res, body := c.submit(t, me, path, path, url.Values{"keep": {keep}, "accept": {accept}})
+		check(t, "keep "+keep, http.StatusConflict, res, body)
+		if !strings.Contains(body, "older deployments of all projects are deleted") || c.State().Settings().Keep != before {
+			t.Fatalf("keep is %d, and the page is\n%s", c.State().Settings().Keep, body)
+		}
+		_, accept, _ = strings.Cut(body, `name="accept" value="`)
+		accept, _, _ = strings.Cut(accept, `"`)
+	}
+	res, body := c.submit(t, me, path, path, url.Values{"keep": {"2"}, "accept": {accept}})
+	wantRedirect(t, "the confirmation", res, body, path+"?saved")
+}
+
 func TestConcurrentSettingChangeIsNotLost(t *testing.T) {
 	c := newCluster(t)
 	me := c.signIn(t)
@@ -72,13 +90,13 @@ func TestConcurrentSettingChangeIsNotLost(t *testing.T) {
 		c.Must(t, fsm.SettingsPut{From: c.State().Cluster().ModifyIndex, Settings: s})
 	}
 	change(func(s *fsm.Settings) { s.Keep, s.Builds = 9, 3 })
-	form := url.Values{"was.keep": {"5"}, "keep": {"7"}, "was.builds": {"16"}, "builds": {"16"}, "was.max_attempts": {"5"}, "max_attempts": {"6"}}
+	form := url.Values{"was.keep": {"5"}, "keep": {"12"}, "was.builds": {"16"}, "builds": {"16"}, "was.max_attempts": {"5"}, "max_attempts": {"6"}}
 	res, body := c.postForm(t, me, "/settings/deployments", form)
 	check(t, "a conflict", http.StatusConflict, res, body)
 	if s := c.State().Settings(); s.Keep != 9 || s.Builds != 3 || s.MaxAttempts != 5 {
 		t.Errorf("the change was partly applied: %+v", s)
 	}
-	for _, has := range []string{`name="was.keep" value="9"`, `name="keep" value="7"`, `name="was.max_attempts" value="5"`, `name="max_attempts" value="6"`, "Someone else changed this setting"} {
+	for _, has := range []string{`name="was.keep" value="9"`, `name="keep" value="12"`, `name="was.max_attempts" value="5"`, `name="max_attempts" value="6"`, "Someone else changed this setting"} {
 		if !strings.Contains(body, has) {
 			t.Errorf("the form lacks %q:\n%s", has, body)
 		}
@@ -86,7 +104,7 @@ func TestConcurrentSettingChangeIsNotLost(t *testing.T) {
 	form.Set("was.keep", "9") // the value shown when the form was redisplayed
 	res, body = c.postForm(t, me, "/settings/deployments", form)
 	wantRedirect(t, "sent again", res, body, "/settings/deployments?saved")
-	if s := c.State().Settings(); s.Keep != 7 || s.Builds != 3 || s.MaxAttempts != 6 {
+	if s := c.State().Settings(); s.Keep != 12 || s.Builds != 3 || s.MaxAttempts != 6 {
 		t.Errorf("the settings are %+v", s)
 	}
 }

@@ -99,6 +99,22 @@ func TestAResetDoesNotRemoveAccessRulesThatThePlanLacked(t *testing.T) {
 	c.created(t, res, body)
 }
 
+func TestAPromotionDoesNotRemoveAccessRulesThatAQueuedFileAdds(t *testing.T) {
+	for setter, status := range map[fsm.Setter]int{fsm.SetByFile: http.StatusConflict, fsm.SetByRequest: http.StatusSeeOther} {
+		c := newServicesCluster(t)
+		c.image(t, "staging")
+		c.image(t, "shop")
+		const page = "/projects/staging/promote?to=shop"
+		shown, spec := c.shownValue(t, page, "number"), fsm.DefaultSpec()
+		spec.Edge.Access.Networks = []string{"10.0.0.0/8"}
+		c.Must(t, fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Spec: spec, SetBy: fsm.SetBy{"access.networks": setter},
+			Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "nginx"}}})
+		if res, body := c.submit(t, c.signIn(t), page, "/projects/staging/promote", url.Values{"number": shown["number"]}); res.StatusCode != status {
+			t.Errorf("with rules from the %s, the status is %d:\n%s", setter, res.StatusCode, body)
+		}
+	}
+}
+
 func TestAnOldWebhookFormRevertsNothing(t *testing.T) {
 	c := newServicesCluster(t)
 	c.addHook(t, fsm.Hook{Git: fsm.Git{URL: repository}, Branches: []string{"main", "release/*"}})

@@ -84,6 +84,11 @@ func setHook(v *request) (string, error) {
 	if err := v.checkShown("the webhook", hookFingerprint(hookSettings(hook)), hookFingerprint(in)); err != nil {
 		return "", err
 	}
+	if hook.Git.URL == "" || in.Environment != hook.Environment {
+		if err := v.checkHookEnvironment(in.Environment); err != nil {
+			return "", err
+		}
+	}
 	made, err := v.api.SetHook(v.Context(), v.project(), in)
 	if err != nil {
 		return "", err
@@ -93,6 +98,16 @@ func setHook(v *request) (string, error) {
 			p.Hook.Secret = made.Secret
 		}
 	})
+}
+
+// checkHookEnvironment refuses a webhook whose pushes would replace another environment, with its access rules and variables.
+func (v *request) checkHookEnvironment(environment string) error {
+	_, err := v.api.PlanDeploy(v.Context(), v.project(), api.PlanRequest{Deploy: api.Deploy{Environment: environment}})
+	if errs.CodeOf(err) != errs.Conflict || errs.From(err).Field != "environment" {
+		return nil // the request that follows reports other errors
+	}
+	return errs.New(errs.Conflict, "the next push would replace the environment that the project runs").WithField("environment").
+		WithHint("enter the environment of the live deployment, or first deploy the other one with kontiki deploy --replace-environment")
 }
 
 func removeHook(v *request) (string, error) {

@@ -36,3 +36,19 @@ func TestWebhookFormKeepsOtherSettings(t *testing.T) {
 		t.Errorf("the webhook is %+v", hook)
 	}
 }
+
+func TestANewWebhookKeepsTheLiveEnvironment(t *testing.T) {
+	c := newServicesCluster(t)
+	id := fsm.NewID()
+	c.Must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Create: true, Environment: "staging", Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
+		Source: fsm.Source{Type: fsm.SourceUpload, Digest: digest, Size: 7, Format: "tar.gz"}})
+	c.activate(t, id)
+	me := c.signIn(t)
+	res, body := c.submit(t, me, "/projects/shop", "/projects/shop/hook", url.Values{"url": {repository}, "environment": {""}})
+	check(t, "no environment", http.StatusConflict, res, body)
+	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/hook", url.Values{"url": {repository}})
+	check(t, "the form as it is shown", http.StatusOK, res, body)
+	if hook := c.State().Project("shop").Hook; hook.Environment != "staging" {
+		t.Errorf("the webhook is %+v", hook)
+	}
+}

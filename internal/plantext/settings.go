@@ -1,15 +1,26 @@
 package plantext
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 
+	"kontiki/api"
 	"kontiki/fsm"
 )
 
-// SettingsLosses describes what a change of settings deletes or stops protecting.
-func SettingsLosses(old, now fsm.Settings) (out []string) {
+// SettingsLosses describes what the changes, as in client.UpdateSettings, delete or stop protecting.
+func SettingsLosses(old fsm.Settings, changes map[string]any) []string {
+	now := api.SettingsChange{Settings: old}
+	now.PublicAddresses, now.BackupRecipients = nil, slices.Clone(old.BackupRecipients) // Unmarshal reuses slices
+	if body, err := json.Marshal(changes); err != nil || json.Unmarshal(body, &now) != nil || now.Validate(fsm.LevelNewest) != nil {
+		return nil // the node reports what is wrong
+	}
+	return settingsLosses(old, now.Settings)
+}
+
+func settingsLosses(old, now fsm.Settings) (out []string) {
 	add := func(applies bool, format string, args ...any) {
 		if applies {
 			out = append(out, fmt.Sprintf(format, args...))

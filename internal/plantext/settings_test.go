@@ -33,7 +33,7 @@ func TestSettingsLosses(t *testing.T) {
 	} {
 		now := old
 		tt.change(&now)
-		if got := SettingsLosses(old, now); len(got) != min(len(tt.want), 1) || !strings.Contains(strings.Join(got, ""), tt.want) {
+		if got := settingsLosses(old, now); len(got) != min(len(tt.want), 1) || !strings.Contains(strings.Join(got, ""), tt.want) {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}
 	}

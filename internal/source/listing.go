@@ -90,6 +90,29 @@ func (l Listing) choose(dockerfile, output string, compose bool) (Chosen, error)
 	return out, nil
 }
 
+// OmitGitIgnored removes the git-ignored files that are inside one of the folders. It warns of them, because a listing does not show
+// which of them Git tracks.
+func (l Listing) OmitGitIgnored(chosen *Chosen, folders ...string) {
+	rules := newGitIgnores(l.text)
+	var omitted []string
+	chosen.Files = slices.DeleteFunc(chosen.Files, func(f File) bool {
+		inFolder := slices.ContainsFunc(folders, func(dir string) bool { return isAncestor(dir, f.Path) })
+		if !inFolder || path.Base(f.Path) == gitignoreFile || !rules.GitIgnored(f.Path, false) {
+			return false
+		}
+		name := f.Path
+		for dir := path.Dir(name); rules.GitIgnored(dir, true); dir = path.Dir(dir) {
+			name = dir + "/"
+		}
+		omitted = append(omitted, name)
+		return true
+	})
+	if len(omitted) > 0 {
+		chosen.Warnings = append(chosen.Warnings, "git-ignored files are not uploaded: "+errs.ClipTo(strings.Join(slices.Compact(omitted), ", "), 300)+
+			". If Git tracks some of them, use kontiki deploy or an archive")
+	}
+}
+
 // ProjectFile returns the content and name of the folder's project file. text is nil if there is none.
 func (l Listing) ProjectFile() (text []byte, name string) {
 	for _, name := range []string{ProjectFile, ProjectFileShort} {

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"strings"
 
@@ -51,7 +50,9 @@ does not list unset settings. A change that deletes deployments, logs or backups
 			if err := checkHosts(old, changes); err != nil {
 				return err
 			}
-			warnOfLosses(a, old, changes)
+			for _, loss := range plantext.SettingsLosses(old, changes) { // no prompt: released scripts may run on a terminal
+				a.Warn(loss)
+			}
 			s, err := c.UpdateSettings(ctx, changes)
 			if err != nil {
 				return err
@@ -68,18 +69,6 @@ does not list unset settings. A change that deletes deployments, logs or backups
 	}
 	return cli.Group("settings", "Show and change the cluster's settings", get,
 		&cobra.Command{Use: "get", Short: "Show the settings", Args: cobra.NoArgs, RunE: get}, set)
-}
-
-// warnOfLosses says what the changes delete or stop protecting. It must not prompt: released scripts may run on a terminal.
-func warnOfLosses(a *cli.App, old fsm.Settings, changes map[string]any) {
-	now := api.SettingsChange{Settings: old}
-	now.PublicAddresses, now.BackupRecipients = nil, slices.Clone(old.BackupRecipients) // Unmarshal reuses slices
-	if body, err := json.Marshal(changes); err != nil || json.Unmarshal(body, &now) != nil || now.Validate(fsm.LevelNewest) != nil {
-		return // the node reports what is wrong
-	}
-	for _, loss := range plantext.SettingsLosses(old, now.Settings) {
-		a.Warn(loss)
-	}
 }
 
 func printSettings(a *cli.App, s fsm.Settings) error {
