@@ -116,7 +116,7 @@ func (t *tx) adoptLineages() {
 // adoptRenumbered sets VolumeSnapshot.Renumbered when the cluster reaches Level9.
 func (t *tx) adoptRenumbered() {
 	for _, p := range collect(t.state().Projects("")) {
-		for _, old := range OutOfOrder(t.state().VolumeSnapshots(p.Name)) {
+		for _, old := range OutOfOrder(t.state().VolumeSnapshots(p.Name), t.now) {
 			v := *old
 			v.Renumbered = true
 			put(t, tableVolumeSnapshots, &v, &v.Indexes)
@@ -125,10 +125,13 @@ func (t *tx) adoptRenumbered() {
 }
 
 // OutOfOrder returns those of a project's snapshots that were created before one with a lower number. Below Level9, nothing else
-// shows that an import has renumbered them. snapshots must be in the order of their numbers.
-func OutOfOrder(snapshots []*VolumeSnapshot) (out []*VolumeSnapshot) {
+// shows that an import has renumbered them. snapshots must be in the order of their numbers. Dates ahead of now are ignored.
+func OutOfOrder(snapshots []*VolumeSnapshot, now Time) (out []*VolumeSnapshot) {
 	var newest Time
 	for _, v := range snapshots {
+		if v.CreatedAt.Ahead(now) {
+			continue
+		}
 		if newest = max(newest, v.CreatedAt); v.CreatedAt < newest {
 			out = append(out, v)
 		}

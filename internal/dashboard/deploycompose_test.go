@@ -49,8 +49,8 @@ func TestPlanOfAComposeFolder(t *testing.T) {
 	}{
 		{"services", "new", "", "jobs", map[string]string{"compose.yaml": web + "    environment: [A=$UNSET]\n  job:\n    image: busybox\n    profiles: [jobs]\n    privileged: true\n"},
 			http.StatusOK, []string{"service web: image nginx", "service job: image busybox", "saved as project variables, unless someone sets them first. UNSET", "grants service job these host permissions: privileged"}},
-		{"a local database's files", "new", "", "", map[string]string{"compose.yaml": web + "    volumes: [./data:/data, './dist:/app:ro']\n", ".gitignore": "data\ndist", "data/dump.rdb": unsent, "dist/app": unsent},
-			http.StatusOK, []string{"upload 3 files", "not uploaded: data/."}},
+		{"a local database's files", "new", "", "", map[string]string{"compose.yaml": web + "    volumes: [./data:/data, './data/app.yml:/app.yml:ro', './dist:/app:ro']\n", ".gitignore": "data\ndist", "data/dump.rdb": unsent, "data/app.yml": unsent, "dist/app": unsent},
+			http.StatusOK, []string{"upload 4 files", "not uploaded: data/."}},
 		{"a Dockerfile wins", "new", "", "", map[string]string{"compose.yaml": web, "Dockerfile": unsent}, http.StatusOK, []string{"compose.yaml is not used"}},
 		{"unless the file is chosen", "new", "compose.yaml", "", map[string]string{"compose.yaml": web, "Dockerfile": unsent, ".dockerignore": "*"},
 			http.StatusOK, []string{"upload 3 files", "service web"}},

@@ -198,7 +198,7 @@ func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error
 	})
 	if kind == source.KindCompose {
 		app, _ := compose.Load(folder.Tree(chosen), composeOptions(f.Project, spec, l.file.Spec.Env, current)) // describeCompose reports errors
-		folder.OmitGitIgnored(&chosen, app.Inputs.Data...)
+		folder.OmitGitIgnored(&chosen, app.Inputs.Data, slices.Concat(app.Inputs.Files, app.Inputs.Secret))
 	}
 	bytes := int64(0)
 	for _, one := range chosen.Files {
@@ -264,7 +264,7 @@ func chooseFiles(folder source.Listing, spec fsm.Spec, hasServices bool) (source
 	}
 	if has := in(folder.Files); detect.Recognizes(has) && detect.Applies(spec, has, source.FindCompose(has) != nil, folder.Unbuilt()) {
 		chosen, err := folder.ChooseCompose()
-		folder.OmitGitIgnored(&chosen, ".")
+		folder.OmitGitIgnored(&chosen, []string{"."}, nil)
 		return chosen, kindDetected, err
 	}
 	if spec.Build.Context != "" { // the build node applies the context's own .dockerignore

@@ -153,7 +153,7 @@ func (l *changeList) updateDatabase(w *fsm.Deployment, change *fsm.DatabaseChang
 		l.add(api.PlanUpdate, true, w.Service, "the database %s will restart as a single server, which does not survive the loss of its node", w.Service)
 	}
 	if w.Stopped {
-		l.add(api.PlanUpdate, true, w.Service, "the stopped database %s will start", w.Service)
+		l.add(api.PlanUpdate, true, w.Service, "the stopped database %s will start; that resumes a stopped project's webhook, and its jobs unless they are stopped by name", w.Service)
 	}
 	effect := "restart"
 	if w.Spec.Container.Postgres == fsm.PostgresReplicated && change.Spec.Container.Postgres == fsm.PostgresReplicated {

@@ -90,14 +90,15 @@ func (l Listing) choose(dockerfile, output string, compose bool) (Chosen, error)
 	return out, nil
 }
 
-// OmitGitIgnored removes the git-ignored files that are inside one of the folders. It warns of them, because a listing does not show
-// which of them Git tracks.
-func (l Listing) OmitGitIgnored(chosen *Chosen, folders ...string) {
+// OmitGitIgnored removes the git-ignored files that are inside one of the folders, except for the project file and the needed
+// paths. It warns of them, because a listing does not show which of them Git tracks.
+func (l Listing) OmitGitIgnored(chosen *Chosen, folders, needed []string) {
+	_, project := l.ProjectFile()
 	rules := newGitIgnores(l.text)
 	var omitted []string
 	chosen.Files = slices.DeleteFunc(chosen.Files, func(f File) bool {
 		inFolder := slices.ContainsFunc(folders, func(dir string) bool { return isAncestor(dir, f.Path) })
-		if !inFolder || path.Base(f.Path) == gitignoreFile || !rules.GitIgnored(f.Path, false) {
+		if !inFolder || path.Base(f.Path) == gitignoreFile || f.Path == project || slices.Contains(needed, f.Path) || !rules.GitIgnored(f.Path, false) {
 			return false
 		}
 		name := f.Path

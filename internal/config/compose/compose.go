@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"io/fs"
 	"slices"
+	"strings"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -143,14 +144,24 @@ type Inputs struct {
 // value of a variable. The App is returned even with an error, but only its Files, Inputs and Incomplete are then meaningful.
 func Load(tree Tree, o Options) (*App, error) {
 	app, err := loadApp(tree, o, nil)
-	if err != nil && !app.Incomplete && len(app.idle) > 0 { // version 0.3.0 does not check these services
-		if without, errWithout := loadApp(tree, o, app.idle); errWithout == nil {
-			message, _ := hintOf(err)
-			without.Warnings = append(without.Warnings, "the services with 0 replicas are not deployed, and cannot be scaled: "+message)
-			return without, nil
+	if err == nil || app.Incomplete || len(app.idle) == 0 {
+		return app, err
+	}
+	// Version 0.3.0 does not check the services that have 0 replicas, so omit the invalid ones.
+	omit := app.idle
+	valid, errWithout := loadApp(tree, o, omit)
+	if errWithout != nil {
+		return app, err
+	}
+	for _, name := range app.idle {
+		fewer := slices.DeleteFunc(slices.Clone(omit), func(other string) bool { return other == name })
+		if more, err := loadApp(tree, o, fewer); err == nil {
+			valid, omit = more, fewer
 		}
 	}
-	return app, err
+	message, _ := hintOf(err)
+	valid.Warnings = append(valid.Warnings, "these services with 0 replicas are not deployed, and cannot be scaled: "+strings.Join(omit, ", ")+". "+message)
+	return valid, nil
 }
 
 // loadApp is like Load, but omits the given services.

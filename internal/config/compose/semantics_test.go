@@ -115,8 +115,10 @@ func TestMistakesWithoutEffectAreWarnings(t *testing.T) {
 		"debug: {image: a, scale: 0, ports: ['5000:5000/udp']}":            "cannot be scaled",
 		"debug: {image: a, environment: ['TZ:Europe/Berlin', 'DEBUG on']}": "Write NAME=VALUE",
 	} {
-		f := files{"compose.yaml": "services:\n  web: {image: a, ports: ['80:80', '5000:5000/udp']}\n  " + mistake}
-		contains(t, fmt.Sprint(mustLoad(t, f, Options{}).Warnings), warning)
+		f := files{"compose.yaml": "services:\n  web: {image: a, ports: ['80:80', '5000:5000/udp']}\n  spare: {image: a, scale: 0}\n  " + mistake}
+		app := mustLoad(t, f, Options{})
+		contains(t, fmt.Sprint(app.Warnings), warning)
+		contains(t, fmt.Sprint(app.Names()), "spare")
 		if !strings.Contains(mistake, "scale") {
 			continue
 		}

@@ -141,7 +141,7 @@ func (c *catalog) markRenumbered() {
 	for i := range c.Snapshots {
 		snapshots = append(snapshots, &c.Snapshots[i])
 	}
-	for _, v := range fsm.OutOfOrder(snapshots) {
+	for _, v := range fsm.OutOfOrder(snapshots, fsm.Now()) {
 		v.Renumbered = true
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 func TestACatalogOfAnEarlierVersionShowsItsRenumberedSnapshots(t *testing.T) {
 	key := make([]byte, 32)
-	plain, err := json.Marshal(catalog{Snapshots: []fsm.VolumeSnapshot{{Number: 11, CreatedAt: 3000}, {Number: 16, CreatedAt: 1000}, {Number: 17, CreatedAt: 4000}}})
+	plain, err := json.Marshal(catalog{Snapshots: []fsm.VolumeSnapshot{{Number: 10, CreatedAt: 1 << 50}, {Number: 11, CreatedAt: 3000}, {Number: 16, CreatedAt: 1000}, {Number: 17, CreatedAt: 4000}}})
 	must(t, err)
 	for _, logID := range []string{"", "log"} { // with an ID, only a wrong clock explains the dates
 		dir, err := newCluster(t).uploader.open(t.Context(), "s3://bucket/db")
