@@ -52,7 +52,7 @@ func openDisk(cfg Config) (s stores, err error) {
 	}
 	closers.add(w.close)
 	if err := checkBolt(path, cfg.Expect || existed && w.seen != seen{}); err != nil {
-		return s, corrupt(path, err)
+		return s, openError(path, err)
 	}
 	bolt, err := openBolt(path)
 	if err != nil {
@@ -84,13 +84,10 @@ func boltAt(path string, readOnly bool) (store *raftboltdb.BoltStore, err error)
 		BoltOptions:             &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: time.Second, ReadOnly: readOnly},
 		MsgpackUseNewTimeFormat: true,
 	})
-	switch {
-	case err == nil:
-		return store, nil
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, os.ErrPermission):
-		return nil, errs.New(storeCode(err), "failed to open %s: %w", path, err).WithHint("free disk space, or give the node's user write access to the directory")
+	if err != nil {
+		return nil, openError(path, err)
 	}
-	return nil, corrupt(path, err)
+	return store, nil
 }
 
 // lock takes an exclusive lock on the directory, so that no other process can use it.

@@ -124,7 +124,7 @@ func readDisk(cfg Config) (s stores, err error) {
 	s = stores{highWater: w, files: files, path: filepath.Join(cfg.Dir, boltFile), close: closers.close}
 	expect := cfg.Expect && !files.inProgress() // a resync may have been interrupted while it replaced the log
 	if err := checkBolt(s.path, expect || existed && w.seen != seen{}); err != nil {
-		return s, corrupt(s.path, err)
+		return s, openError(s.path, err)
 	}
 	begun, err := hasBuckets(s.path)
 	if err != nil {

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"os"
+	"slices"
 	"syscall"
 
 	"github.com/hashicorp/raft"
+	bolterrors "go.etcd.io/bbolt/errors"
 
 	"kontiki/errs"
 )
@@ -70,7 +73,18 @@ func valueSum(key, value []byte) uint32 {
 // corrupt returns a StateCorrupt error. A node must not continue with less data than it has acknowledged to its peers,
 // so the only recovery is to rejoin as a new node.
 func corrupt(path string, why error) *errs.Error {
-	return errs.New(errs.StateCorrupt, "the Raft state in %s is damaged: %w", path, why).WithHint("%s", recovery)
+	return errs.New(errs.StateCorrupt, "the Raft state in %s is damaged: %w", path, why).
+		WithHint("if its disk is not mounted, mount it. If this is the only node, keep the directory, and restore a backup with kontiki restore. Otherwise, %s", recovery)
+}
+
+// openError is like corrupt, unless why says nothing about the file's content.
+func openError(path string, why error) *errs.Error {
+	temporary := []error{os.ErrPermission, syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE, bolterrors.ErrTimeout}
+	if !slices.ContainsFunc(temporary, func(e error) bool { return errors.Is(why, e) }) {
+		return corrupt(path, why)
+	}
+	return errs.New(storeCode(why), "failed to open %s: %w", path, why).
+		WithHint("the file may be intact: free disk space or memory, give the node's user write access to the directory, or stop the program that has locked it")
 }
 
 const recovery = "move the data directory elsewhere, run `kontiki peers remove <id of this node>` on another node, " +

@@ -392,3 +392,16 @@ func TestDamagedHighWaterMarkCanBeDeleted(t *testing.T) {
 		t.Errorf("without the mark: %v", err)
 	}
 }
+
+func TestALockedLogIsNotCalledDamaged(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), boltFile)
+	first, err := openBolt(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer first.Close()
+	if _, err := openBolt(path); errs.CodeOf(err) != errs.Unavailable {
+		t.Errorf("opening it again returns %v", err)
+	}
+}

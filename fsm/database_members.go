@@ -337,8 +337,8 @@ func (s *State) checkNoStandby(project string, missing []VolumeRecord) error {
 	for _, r := range missing {
 		if g := s.GroupOfVolume(project, r.Name); g != nil && s.hasStandby(g) {
 			return errs.New(errs.Conflict, "volume %q is replicated, and a standby has its data", r.Name).
-				WithHint("start the database if it is stopped, and wait for the failover; or continue with the standby's data: kontiki db promote %s %s --accept-loss. "+
-					"If the standbys' volumes are lost too, try again once their containers have started", project, g.Service)
+				WithHint("start the database and its standbys' nodes, and wait for the failover. Only if the other members are permanently lost, continue with the last "+
+					"standby's data: kontiki db promote %s %s --accept-loss. If the standbys' volumes are lost too, try again once their containers have started", project, g.Service)
 		}
 	}
 	return nil

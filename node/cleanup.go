@@ -120,7 +120,7 @@ func CheckNoVolumes(ctx context.Context, cfg Config, cluster, id string) error {
 		cleanup += " --docker-host " + cfg.DockerHost
 	}
 	return errs.New(errs.Conflict, "this machine has volumes of a node with the ID %q, such as %s of project %s, which may be newer than the backup", id, v.Name, v.Project).
-		WithField("node").WithHint("choose another ID with --node. If that node is gone and you do not need its data, delete it: %s --volumes", cleanup)
+		WithField("node").WithHint("choose another ID with --node. If that node no longer runs on this machine, and you do not need its data, delete it: %s --volumes", cleanup)
 }
 
 // identify sets the IDs from the data directory and returns the engines that the node has used.

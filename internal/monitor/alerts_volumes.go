@@ -68,7 +68,7 @@ func (o View) volumeAlerts() (out []api.Alert) {
 			discard = "kontiki volume accept-empty " + p.Name + " --volume NAME"
 		}
 		slices.Sort(commands)
-		hint := fmt.Sprintf("restore the data with %s, or start without the data with %s", strings.Join(slices.Compact(commands), " and "), discard)
+		hint := fmt.Sprintf("if Docker's disk or data root has changed, put it back first. Otherwise, restore the data with %s, or start without the data with %s", strings.Join(slices.Compact(commands), " and "), discard)
 		if restoring == len(missing) {
 			hint = "wait for the restore; follow it with kontiki volume list " + p.Name
 		}

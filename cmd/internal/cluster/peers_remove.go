@@ -178,6 +178,11 @@ func describeLeftovers(has api.PeerRemoval) string {
 	}
 	for _, v := range has.Volumes {
 		inspect, remove := engine.VolumeCommands(has.Engine, v.ID)
+		if slices.Contains(has.Current, v.Project+"/"+v.Name) {
+			fmt.Fprintf(&b, "  ! volume %s of project %s stays on the node's machine, and may be newer than its snapshots. Inspect it with %s; to use it, see kontiki volume import --help\n",
+				v.Name, v.Project, inspect)
+			continue
+		}
 		fmt.Fprintf(&b, "  ! volume %s of project %s stays on the node's machine. Inspect it with %s, or remove it with %s\n", v.Name, v.Project, inspect, remove)
 	}
 	return b.String()

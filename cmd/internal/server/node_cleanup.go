@@ -71,6 +71,9 @@ func (x *cleanupCmd) run(ctx context.Context) (err error) {
 	if containers == 0 && (volumes == 0 || !x.volumes) {
 		x.app.Say("node %s has no containers on this machine", found.NodeID)
 	} else {
+		if x.options.DataDir == "" {
+			x.app.Say("  ! without --data, this command cannot check that node %s is stopped", found.NodeID)
+		}
 		if err := x.app.Confirm(x.yes, fmt.Sprintf("Remove these resources from node %s?", found.NodeID)); err != nil {
 			return err
 		}

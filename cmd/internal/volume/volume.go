@@ -46,7 +46,7 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 		return err
 	}
 	if slices.ContainsFunc(volumes.Items, func(v api.Volume) bool { return v.Status == api.VolumeMissing && v.RestoreSteps == "" }) {
-		a.Say("\nRestore from a backup:   kontiki volume restore %[1]s <backup>\nStart without the data:  kontiki volume accept-empty %[1]s", project)
+		a.Say("\nIf Docker's disk or data root has changed, put it back first.\nRestore from a backup:   kontiki volume restore %[1]s <backup>\nStart without the data:  kontiki volume accept-empty %[1]s", project)
 	}
 	for _, v := range volumes.Items {
 		if v.RestoreSteps != "" { // the other ways lose newer data

@@ -50,7 +50,7 @@ func (o Owner) CleanFormerEngines(ctx context.Context, current engine.Engine, sa
 			if err := o.clean(ctx, host, current, save); err != nil {
 				if delay == minRetryDelay && ctx.Err() == nil {
 					o.Logger.Warn("cannot reach this node's previous Docker engine; its old containers will be removed when it is reachable", "engine", host, "error", err,
-						"next", "start the previous Docker engine. To remove the containers manually, run: "+CleanupLine(o.ClusterID, o.NodeID)+" --docker-host "+host)
+						"next", "start the previous Docker engine")
 				}
 				continue
 			}
@@ -94,9 +94,9 @@ func (o Owner) clean(ctx context.Context, host string, current engine.Engine, sa
 		o.Logger.Info("the node removed its containers from a Docker engine that it no longer uses", "engine", host, "containers", removed)
 	}
 	for _, v := range all.Volumes {
-		inspect, remove := o.VolumeCommands(host, v.ID)
+		inspect, _ := o.VolumeCommands(host, v.ID) // it may have the only copy of its data
 		o.Logger.Warn("keeping a volume on a Docker engine that the node no longer uses", "engine", host, "project", v.Project, "volume", v.Name,
-			"look", inspect, "remove", remove)
+			"look", inspect)
 	}
 	return err
 }
