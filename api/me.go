@@ -27,9 +27,9 @@ type Me struct {
 	RecoveryCodesLeft int  `json:"recovery_codes_left,omitempty"`
 }
 
-// In returns the caller's role on a project, or on the cluster if project is "".
+// In returns the caller's role on a project, or on the cluster if project is "". A pull request preview has its project's roles.
 func (m Me) In(project string) fsm.UserRole {
-	if r, ok := m.Projects[project]; ok && project != "" {
+	if r, ok := m.Projects[fsm.ParentProject(project)]; ok && project != "" {
 		return r
 	}
 	return m.Role

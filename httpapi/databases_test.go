@@ -142,3 +142,19 @@ func TestARotationIsRefusedWhileAServiceHasACopyOfThePassword(t *testing.T) {
 		t.Errorf("with a copy of an earlier password: %v", err)
 	}
 }
+
+func TestADeployTokenCannotCancelAChangeOfADatabase(t *testing.T) {
+	g, ctx := current(t, 1, nil), t.Context()
+	g.must(t, fsm.TokenCreate{Token: fsm.Token{ID: fsm.NewID(), Name: "ci", Hash: hashOf("kt_ci"), Role: fsm.TokenLimited,
+		Grants: []fsm.Grant{in(fsm.Deployer, "shop")}, Actions: []string{api.ActionDeploy}}})
+	deployer := g.client(t, g.limited(t, "deployer", in(fsm.Deployer, "shop")), 0)
+	created, err := deployer.AddDatabase(ctx, "shop", api.AddDatabase{Engine: fsm.EngineRedis})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = g.client(t, "kt_ci", 0).Cancel(ctx, created.Deployment.ID)
+	wantCode(t, err, errs.Forbidden)
+	if _, err := deployer.Cancel(ctx, created.Deployment.ID); err != nil {
+		t.Error(err)
+	}
+}

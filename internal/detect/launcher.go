@@ -92,6 +92,9 @@ func (p *project) reportDroppedSteps(manifest packageJSON) {
 		step = strings.TrimSpace(step)
 		built := len(p.build) > 0 && find(`(build|tsc|compile)`, step) != ""
 		if step != "" && !built && !strings.Contains(p.start+p.release, step) && find(`^(?:npx )?(rimraf|rm|set|export|cd|echo|clear|cls|kill-port|npm (?:i|install|ci|(?:run )?(?:lint|test)))\b`, step) == "" {
+			if at := strings.IndexAny(step, "=@"); at >= 0 { // a variable or a URL may have a password
+				step = step[:strings.LastIndex(step[:at], " ")+1] + "…"
+			}
 			dropped = append(dropped, step)
 		}
 	}

@@ -473,7 +473,7 @@ func (p *project) reportDocumentedCron() {
 	}
 	for _, timer := range p.glob("*.timer", "*/*.timer", "*/*/*.timer") {
 		if command := find(`^ExecStart=(.+)`, p.read(strings.TrimSuffix(timer, "timer")+"service")); command != "" && len(p.spec.Jobs) == 0 {
-			p.warn("the systemd timer %s does not run. If production needs it, add its command to \"jobs\" in kontiki.yaml: %s", timer, errs.Clip(strings.TrimSpace(command)))
+			p.warn("the systemd timer %s does not run. If production needs it, add its service's ExecStart command to \"jobs\" in kontiki.yaml", timer) // the command may have a password
 			return
 		}
 	}

@@ -195,7 +195,7 @@ func TestScheduledTasksThatDoNotRunAreReported(t *testing.T) {
 		"at boot":       {readme("Add `@reboot node app.js` to your crontab."), []string{"!cron job"}},
 		"own scheduler": {readme("The cron job is in bin/poll.js.") + files("package.json", `{"dependencies": {"@nestjs/schedule": "4"}, "scripts": {"start": "node app.js"}}`), []string{"!cron job"}},
 		"other worker":  {readme("0 1 * * * node bin/poll.js") + files("Procfile", "web: node app.js\nworker: node work.js"), []string{cron}},
-		"systemd timer": {readme("") + files("etc/prune.timer", "[Timer]", "etc/prune.service", "ExecStart=node prune.js"), []string{"etc/prune.timer does not run", ": node prune.js"}},
+		"systemd timer": {readme("") + files("etc/prune.timer", "[Timer]", "etc/prune.service", "ExecStart=node prune.js"), []string{"etc/prune.timer does not run", "ExecStart command"}},
 		"worker":        {readme("0 1 * * * node bin/poll.js") + files("Procfile", "web: node app.js\nclock: node bin/poll.js"), []string{"!cron job"}},
 	})
 }

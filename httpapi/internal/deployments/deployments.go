@@ -151,6 +151,10 @@ func (s *Handlers) currentDeployment(c *rest.Call, status int, id string) error 
 
 func (s *Handlers) CancelDeployment(c *rest.Call) error {
 	id := c.Param("id")
+	if d := c.Replica.State().Deployment(id); d != nil && d.ChangesDatabase() && len(c.Token.Actions) > 0 { // canceling a rotation restores the old passwords
+		return errs.New(errs.Forbidden, "deployment #%d changes a database, and a token that is limited to scopes cannot cancel it", d.Number).
+			WithHint("wait for the deployment, or cancel it with another token")
+	}
 	if _, err := c.Propose(fsm.DeploymentCancel{ID: id}, nil); err != nil {
 		return err
 	}
