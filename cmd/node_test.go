@@ -8,6 +8,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -69,5 +70,36 @@ func TestUndrainStopsTheVolumeMoves(t *testing.T) {
 	code, _, messages := cmdline{args: strings.Fields("node drain n1 --move-volumes --yes"), env: env}.run(t)
 	if code != cli.ExitFailed || moves.Load() != 1 || !strings.Contains(messages, "was undrained") {
 		t.Errorf("exit code %d after %d moves:\n%s", code, moves.Load(), messages)
+	}
+}
+
+func TestADrainFailsIfItLeavesVolumesThatWereMeantToMove(t *testing.T) {
+	for name, test := range map[string]struct {
+		moves []api.DrainMove
+		move  any
+		want  int
+	}{
+		"a project without replicas": {nil, errs.New(errs.Conflict, "no live deployment"), cli.ExitFailed},
+		"a service that was omitted": {[]api.DrainMove{{Project: "shop", Volumes: true}}, api.VolumeMove{From: "n1", Phase: fsm.RestoreComplete}, cli.ExitFailed},
+		"a standby":                  {[]api.DrainMove{{Project: "shop", Role: api.RoleStandby}}, errs.New(errs.Conflict, "replicated"), cli.ExitOK},
+		"a former replica":           {nil, errs.New(errs.NotFound, "no volumes"), cli.ExitOK},
+	} {
+		env := respondingNode(t, func(r *http.Request) any {
+			switch {
+			case r.URL.Path == "/api/volumes":
+				return api.Volumes{Items: []api.Volume{{Project: "shop", Node: "n1"}}}
+			case strings.HasSuffix(r.URL.Path, "/move"):
+				return test.move
+			case strings.HasSuffix(r.URL.Path, "/drain") && test.moves == nil:
+				return api.DrainPlan{Node: "n1", Drain: fsm.NodeDrained}
+			case strings.HasSuffix(r.URL.Path, "/drain"):
+				return api.DrainPlan{Node: "n1", Drain: fsm.NodeDraining, Moves: test.moves}
+			}
+			return struct{}{}
+		})
+		code, _, messages := cmdline{args: strings.Fields("node drain n1 --move-volumes --yes --json"), env: env}.run(t)
+		if code != test.want || strings.Contains(messages, "still has volumes of shop") != (code != cli.ExitOK) {
+			t.Errorf("%s: exit code %d:\n%s", name, code, messages)
+		}
 	}
 }

@@ -44,6 +44,9 @@ func verifyFile(a *cli.App, file string, with backup.Openers, verify Verifier) e
 	if err != nil {
 		return cli.ConfigError(err)
 	}
+	if m.Incomplete() {
+		a.Notice("warning: the backup is intact, but lacks some volume data; keep the earlier backups")
+	}
 	return printManifest(a, file, m)
 }
 

@@ -24,6 +24,7 @@ type drainCmd struct {
 	yes         bool
 	detach      bool
 	moveVolumes bool
+	stay        []string      // the projects whose volumes --move-volumes cannot move
 	pause       time.Duration // polling interval
 }
 
@@ -38,6 +39,7 @@ Replicas that no other node can run, and those with volumes on this node, stay a
 wait for replicas with volumes. The node remains a member: it votes, keeps its stored files and forwards requests.
 
 With --move-volumes, the volumes are moved too, one project at a time (see kontiki volume move). Their services stop briefly.
+The command fails if a volume remains, except for that of a database standby or of a service that cannot move.
 
 If you interrupt the command, the drain and the current move continue. Run it again to move the remaining volumes.`,
 		Example: "  kontiki node drain n2\n  kontiki node drain n2 --move-volumes\n  kontiki node undrain n2",
@@ -63,13 +65,13 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 	}
 	var moves []volume.ProjectMove
 	if d.moveVolumes {
-		if moves, err = volume.PlanMoves(ctx, d.app, c, plan); err != nil {
+		if moves, d.stay, err = volume.PlanMoves(ctx, d.app, c, plan); err != nil {
 			return err
 		}
 	}
 	if plan.Drain == fsm.NodeDrained && len(moves) == 0 {
 		d.app.Say("node %s is already drained", id)
-		return d.done(plan)
+		return d.done(ctx, c, plan)
 	}
 	d.app.Say("%s", strings.TrimRight(renderDrain(plan, moves...), "\n"))
 	if err := d.app.Confirm(d.yes, fmt.Sprintf("Drain node %s?", id)); err != nil {
@@ -94,23 +96,36 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 				what = "services that cannot move"
 			}
 			d.app.Say("node %s now runs only %s%s\n  next: after your maintenance, run kontiki node undrain %[1]s", id, what, remaining(plan.Moves))
-			return d.done(plan)
+			return d.done(ctx, c, plan)
 		}
 		if len(plan.Moves) > 0 {
 			d.app.Say("node %s now runs only the projects that have volumes on it%s\n  to move them too: kontiki node drain %[1]s --move-volumes\n  next: after your maintenance, run kontiki node undrain %[1]s", id, remaining(plan.Moves))
-			return d.done(plan)
+			return d.done(ctx, c, plan)
 		}
 		d.app.Say("node %s is drained\n  next: to resume scheduling, run kontiki node undrain %s", id, id)
-		return d.done(plan)
+		return d.done(ctx, c, plan)
 	}
 	if plan, err = c.DrainPlan(ctx, id); err != nil {
 		return err
 	}
 	d.app.Say("node %s is %s\n  next: kontiki status", id, plan.State)
-	return d.done(plan)
+	return d.done(ctx, c, plan)
 }
 
-func (d *drainCmd) done(plan api.DrainPlan) error {
+// done prints the result. It fails if volumes that were meant to move remain, because the next step may be to replace the node's disk.
+func (d *drainCmd) done(ctx context.Context, c *client.Client, plan api.DrainPlan) error {
+	left := d.stay
+	for _, m := range plan.Moves { // an earlier move, which the drain has waited for, may not have included them
+		if d.moveVolumes && m.Volumes && !slices.Contains(left, m.Project) {
+			if _, err := c.MovePlan(client.WithConsistentReads(ctx), m.Project, api.MoveVolumes{From: plan.Node}); err == nil {
+				left = append(left, m.Project)
+			}
+		}
+	}
+	if len(left) > 0 {
+		return errs.New(errs.Conflict, "node %s still has volumes of %s", plan.Node, cli.FirstNames(left)).
+			WithHint("run this command again. If they cannot move, keep the node's disk, or save them with kontiki volume export")
+	}
 	if d.app.JSON {
 		return d.app.PrintJSON(plan)
 	}
@@ -194,7 +209,7 @@ func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPl
 		case errs.CodeOf(err) == errs.NotFound:
 			return now, err
 		case err != nil: // retry at the next poll
-		case now.Drain == fsm.NodeDrained, now.Drain != "" && onlyVolumes(now.Moves):
+		case now.Drain == fsm.NodeDrained, now.Drain != "" && onlyVolumes(now.Moves) && len(now.Jobs) == 0:
 			return now, nil
 		case now.Drain == "":
 			return now, volume.DrainCancelled(first)

@@ -116,7 +116,7 @@ func (s *stopCmd) wait(ctx context.Context, c *client.Client, id string) error {
 			return !n.State.Unreachable() && slices.Contains(nodes, n.ID)
 		}) {
 			for _, node := range nodes {
-				s.app.Warn("node " + node + " is unreachable; its containers will stop when it reconnects")
+				s.app.Notice("warning: node %s is unreachable; its containers will stop when it reconnects", node)
 			}
 			return nil
 		}

@@ -210,11 +210,11 @@ type ProjectMove struct {
 }
 
 // PlanMoves plans a move for each project that has volumes on a node. It fails if volumes that keep the node from being
-// drained cannot move.
-func PlanMoves(ctx context.Context, a *cli.App, c *client.Client, plan api.DrainPlan) (moves []ProjectMove, err error) {
+// drained cannot move. stay lists the projects whose volumes cannot move either, although the plan does not mention them.
+func PlanMoves(ctx context.Context, a *cli.App, c *client.Client, plan api.DrainPlan) (moves []ProjectMove, stay []string, err error) {
 	volumes, err := c.AllVolumes(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	onNode := slices.DeleteFunc(volumes.Items, func(v api.Volume) bool { return v.Node != plan.Node })
 	for _, v := range slices.CompactFunc(onNode, func(a, b api.Volume) bool { return a.Project == b.Project }) {
@@ -226,12 +226,15 @@ func PlanMoves(ctx context.Context, a *cli.App, c *client.Client, plan api.Drain
 		case err == nil:
 			moves = append(moves, ProjectMove{v.Project, move})
 		case slices.ContainsFunc(plan.Moves, func(d api.DrainMove) bool { return d.Project == v.Project && d.Volumes && !d.Unmanaged }):
-			return nil, fmt.Errorf("cannot move the volumes of project %s: %w", v.Project, err)
+			return nil, nil, fmt.Errorf("cannot move the volumes of project %s: %w", v.Project, err)
 		case errs.CodeOf(err) != errs.NotFound: // not found means that the node has only a former replica's volumes
-			a.Warn(fmt.Sprintf("cannot move the volumes of project %s, so they stay on the node: %v", v.Project, err))
+			a.Notice("warning: cannot move the volumes of project %s, so they stay on the node: %v", v.Project, err)
+			if !slices.ContainsFunc(plan.Moves, func(d api.DrainMove) bool { return d.Project == v.Project }) {
+				stay = append(stay, v.Project)
+			}
 		}
 	}
-	return moves, nil
+	return moves, stay, nil
 }
 
 // MoveAll runs the moves of a drain, one at a time. It starts no further move once the node is undrained.

@@ -39,6 +39,8 @@ func newVolumeSnapshot(a *cli.App) *cobra.Command {
 		Long: `Creates a crash-consistent snapshot on each node that has volumes of the project, and copies it to up to two other nodes. The
 containers that use the volumes are paused briefly. The snapshot is kept until you delete it or delete the project.
 
+The command waits up to a minute for a copy on another node and in S3, and then succeeds with a warning.
+
 New projects also get a snapshot every hour. To change the schedule, set "snapshots" in kontiki.yaml.`,
 		Example: "  kontiki volume snapshot db",
 		RunE:    a.WithClient(v.run),
@@ -54,6 +56,11 @@ func (v *volumeSnapshotCmd) run(ctx context.Context, c *client.Client, args []st
 	created, err := c.CreateSnapshot(ctx, project, api.CreateSnapshot{MaxPause: fsm.Millis(v.maxPause.Milliseconds()), NoHook: v.noHook})
 	if err != nil {
 		return err
+	}
+	if volumes, err := c.Volumes(ctx, project); err == nil { // only for a warning
+		for _, missing := range slices.DeleteFunc(volumes.Items, func(v api.Volume) bool { return !v.Needed || !v.Lost() }) {
+			v.app.Notice("warning: volume %s is missing on node %s, so no new snapshot has its data; see kontiki volume list %s", missing.Name, missing.Node, project)
+		}
 	}
 	if v.detach {
 		return showSnapshots(v.app, project, created)
