@@ -21,3 +21,6 @@ const (
 	ContentTypeCSV       = "text/csv; charset=utf-8"
 	ContentTypeJSONLines = "application/x-ndjson"
 )
+
+// HintUnknownOutcome is the hint of an error after which a write may still take effect.
+const HintUnknownOutcome = "the write may or may not have been applied; retry with the same " + HeaderKey

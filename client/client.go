@@ -151,7 +151,7 @@ const apiPort = "7400"
 
 var otherPorts = []string{"7401", "7443", "7480"}
 
-func (c *Client) unreachable(last error) error {
+func (c *Client) unreachable(last error) *errs.Error {
 	tried, check := make([]string, len(c.nodes)), "the address"
 	for i, u := range c.nodes {
 		tried[i] = u.Host

@@ -84,7 +84,7 @@ func (c *Client) resume(ctx context.Context, path string, query url.Values, from
 		}
 		c.first.Add(1) // this node dropped the connection, so try the next one
 		if giveUp := 10 * c.retryTimeout; retryDelay(broken)*time.Duration(broken) > giveUp || backoff.For(ctx, retryDelay(broken)) != nil {
-			return c.finally(ctx, err)
+			return c.finally(ctx, err, false)
 		}
 	}
 }

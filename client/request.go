@@ -9,8 +9,10 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"kontiki/api"
@@ -37,6 +39,7 @@ type call struct {
 	sent    func(int64)   // optional; called with the number of bytes sent
 	longer  time.Duration // extra time allowed for the response
 	prepare time.Duration // further time allowed until the response begins
+	whole   bool          // the response is read within the attempt, so that a truncated one is retried
 	slow    bool          // a retry restarts lengthy work, so it would exceed a proxy's timeout again
 }
 
@@ -72,6 +75,7 @@ func (c *Client) do(ctx context.Context, k call, out any) error {
 		maps.Copy(consistent, k.query)
 		k.query = consistent
 	}
+	k.whole = out != nil
 	a, err := c.roundTrip(ctx, k)
 	if err != nil {
 		return err
@@ -80,7 +84,7 @@ func (c *Client) do(ctx context.Context, k call, out any) error {
 	if out == nil {
 		return nil
 	}
-	if err := json.NewDecoder(io.LimitReader(a.body, maxResponseSize)).Decode(out); err != nil {
+	if err := json.NewDecoder(a.body).Decode(out); err != nil {
 		return errs.New(errs.Unavailable, "failed to read the response from %s: %w", a.node.Host, err).
 			WithHint("check that it is a Kontiki node of a compatible version")
 	}
@@ -99,7 +103,8 @@ func (c *Client) roundTrip(ctx context.Context, k call) (*response, error) {
 	}
 	first := int(c.first.Load())
 	var giveUp time.Time
-	var why error // the last of the most informative errors
+	var why error    // the last of the most informative errors
+	unknown := false // whether an attempt may have applied a write
 	for try := 0; ; try++ {
 		at := (first + try) % len(c.nodes)
 		a, err := c.attempt(ctx, k, c.nodes[at])
@@ -114,16 +119,17 @@ func (c *Client) roundTrip(ctx context.Context, k call) (*response, error) {
 		if rank(again) >= rank(why) {
 			why = again.error
 		}
+		unknown = unknown || k.header.Get(api.HeaderKey) != "" && mayBeApplied(again)
 		if giveUp.IsZero() {
 			giveUp = time.Now().Add(c.retryTimeout)
 		}
 		if round := (try + 1) / len(c.nodes); (try+1)%len(c.nodes) == 0 {
 			if wait := retryDelay(round); time.Now().Add(wait).After(giveUp) || backoff.For(ctx, wait) != nil {
-				return nil, c.finally(ctx, why)
+				return nil, c.finally(ctx, why, unknown)
 			}
 		}
 		if triedAll := try+1 >= len(c.nodes); ctx.Err() != nil || triedAll && time.Now().After(giveUp) {
-			return nil, c.finally(ctx, why)
+			return nil, c.finally(ctx, why, unknown)
 		}
 	}
 }
@@ -139,17 +145,33 @@ func rank(err error) int {
 	return 0
 }
 
-// finally returns the error to report after the last attempt: an API error, a cancellation, or an error saying that no
-// node was reachable.
-func (c *Client) finally(ctx context.Context, last error) error {
-	if e, ok := errors.AsType[*errs.Error](last); ok {
-		return e
-	}
-	if ctx.Err() != nil {
-		return errs.New(errs.Timeout, "the request was cancelled: %w", context.Cause(ctx)).WithHint("last error: %v", last)
-	}
-	return c.unreachable(last)
+// mayBeApplied reports whether a write can take effect although its attempt has failed with err.
+func mayBeApplied(err error) bool {
+	return errs.CodeOf(err) == errs.Timeout || errors.Is(err, errProxy) || errors.As(err, new(lostResponse))
 }
+
+// finally returns the error to report after the last attempt: an API error, a cancellation, or an error saying that no
+// node was reachable. If an attempt's outcome is unknown, the hint says so, because the later errors suggest that nothing has happened.
+func (c *Client) finally(ctx context.Context, last error, unknown bool) error {
+	e, ok := errors.AsType[*errs.Error](last)
+	switch {
+	case ok:
+	case ctx.Err() != nil:
+		return errs.New(errs.Timeout, "the request was cancelled: %w", context.Cause(ctx)).WithHint("last error: %v", last)
+	default:
+		e = c.unreachable(last)
+	}
+	if unknown && !errors.Is(e, errProxy) { // a proxy's error already says so
+		return e.WithHint(api.HintUnknownOutcome)
+	}
+	return e
+}
+
+// lostResponse marks a connection error after the complete request was sent.
+type lostResponse struct{ error }
+
+// Unwrap returns the underlying error.
+func (l lostResponse) Unwrap() error { return l.error }
 
 // retryable marks an error after which the next node is tried.
 type retryable struct{ error }
@@ -175,7 +197,10 @@ type response struct {
 
 // attempt sends the call to one node.
 func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
+	var sent atomic.Bool
+	ctx, cancel := context.WithCancelCause(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		WroteRequest: func(w httptrace.WroteRequestInfo) { sent.CompareAndSwap(false, w.Err == nil) },
+	}))
 	idle := c.idle + time.Duration(k.size/slowest)*time.Second + k.longer
 	alive := time.AfterFunc(idle+k.prepare, func() {
 		cancel(fmt.Errorf("no response from %s for %s", node.Host, idle))
@@ -197,15 +222,21 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response,
 			alive.Stop() // a read in progress has restarted it
 		}
 	}
-	if err != nil {
+	failed := func(err error) error {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
 		}
-		end()
 		if onlyNodes(err) {
-			return nil, c.wrongPort(node)
+			return c.wrongPort(node)
 		}
-		return nil, retryable{fmt.Errorf("request to %s: %w", node.Host, err)}
+		if err = fmt.Errorf("request to %s: %w", node.Host, err); sent.Load() {
+			err = lostResponse{err}
+		}
+		return retryable{err}
+	}
+	if err != nil {
+		defer end()
+		return nil, failed(err)
 	}
 	touch()
 	done := func() { _ = res.Body.Close(); end() }
@@ -217,7 +248,16 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response,
 		return nil, refusal(res, k, node)
 	}
 	upgraded, _ := res.Body.(io.ReadWriter)
-	return &response{node: node, header: res.Header, body: iofunc.AfterRead(res.Body, func(int64) { touch() }), close: done, upgraded: upgraded}, nil
+	a := &response{node: node, header: res.Header, body: iofunc.AfterRead(res.Body, func(int64) { touch() }), close: done, upgraded: upgraded}
+	if k.whole {
+		b, err := io.ReadAll(io.LimitReader(a.body, maxResponseSize))
+		if err != nil {
+			defer done()
+			return nil, failed(err)
+		}
+		a.body = bytes.NewReader(b)
+	}
+	return a, nil
 }
 
 // transmit sends the request. It calls abort if the transport panics, as a handler that is called in process does to abort

@@ -58,3 +58,49 @@ func TestSlowRequestIsNotRestartedAfterAProxyTimeout(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnknownOutcomeIsNotHiddenByLaterErrors(t *testing.T) {
+	refusing := func(code errs.Code) string {
+		return start(t, func(w http.ResponseWriter, _ *http.Request) { refuse(w, code) })
+	}
+	leaderless := refusing(errs.NoLeader)
+	dropping := start(t, func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		panic(http.ErrAbortHandler)
+	})
+	for name, test := range map[string]struct {
+		nodes   []string
+		code    errs.Code
+		unknown bool
+	}{
+		"timeout":      {[]string{refusing(errs.Timeout), leaderless}, errs.NoLeader, true},
+		"proxy":        {[]string{failingProxy(t, 502), leaderless}, errs.NoLeader, true},
+		"dropped":      {[]string{dropping, leaderless}, errs.NoLeader, true},
+		"only dropped": {[]string{dropping}, errs.Unavailable, true},
+		"never sent":   {[]string{dead(t), leaderless}, errs.NoLeader, false},
+	} {
+		c := newClient(t, Config{Patience: -1}, test.nodes...)
+		_, err := c.CreateProject(t.Context(), api.ProjectCreate{Name: "x"})
+		if e := errs.From(err); e.Code != test.code || (e.Hint == api.HintUnknownOutcome) != test.unknown {
+			t.Errorf("%s, a write: %v; %s", name, err, e.Hint)
+		}
+		if _, err := c.Project(t.Context(), "x"); errs.From(err).Hint == api.HintUnknownOutcome {
+			t.Errorf("%s, a read: %v", name, err)
+		}
+	}
+}
+
+func TestATruncatedResponseIsRetriedWithItsKey(t *testing.T) {
+	keys := make(chan string, 2)
+	node := func(length string) string {
+		return start(t, func(w http.ResponseWriter, r *http.Request) {
+			keys <- r.Header.Get(api.HeaderKey)
+			w.Header().Set("Content-Length", length)
+			_, _ = io.WriteString(w, `{"name":"x"}`)
+		})
+	}
+	p, err := newClient(t, Config{Patience: -1}, node("100"), node("12")).CreateProject(t.Context(), api.ProjectCreate{Name: "x"})
+	if err != nil || p.Name != "x" || len(keys) != 2 || <-keys != <-keys {
+		t.Errorf("got %+v, %v", p, err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/cmd/internal/deploy"
@@ -73,7 +74,8 @@ func TestAPIHintsAreRewrittenForTheCLI(t *testing.T) {
 		"ask another node, or retry under the same Idempotency-Key":            "ask another node, or run the command again",
 		"read them again and repeat the change, under a fresh Idempotency-Key": "run the command again",
 		"see the nodes: kontiki peers; retry under the same Idempotency-Key":   "see the nodes: kontiki peers; run the command again",
-		"start the node": "start the node",
+		"start the node":       "start the node",
+		api.HintUnknownOutcome: nextSteps[errs.Timeout],
 	} {
 		if got := hintForCLI(errs.NoLeader, hint); got != want {
 			t.Errorf("%q becomes %q", hint, got)

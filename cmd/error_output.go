@@ -33,8 +33,8 @@ func hintForCLI(code errs.Code, hint string) string {
 	if !strings.Contains(hint, api.HeaderKey) {
 		return hint
 	}
-	if code == errs.Timeout {
-		return nextSteps[code]
+	if code == errs.Timeout || hint == api.HintUnknownOutcome {
+		return nextSteps[errs.Timeout]
 	}
 	for _, advice := range []string{"retry with", "retry under", "try again under"} { // the wording differs between versions
 		hint = strings.ReplaceAll(hint, advice+" the same "+api.HeaderKey, again)
