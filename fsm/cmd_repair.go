@@ -301,7 +301,9 @@ func (t *tx) placed(d *Deployment, node string, i Instance) {
 		c.WantedAt = 0
 	}
 	put(t, tableDeployments, c, &c.Indexes)
-	t.recordVolumes(c, node)
+	if c.Live() || !t.state().Project(c.Project).trashedOn(node, c) { // otherwise the report is from before a deletion
+		t.recordVolumes(c, node)
+	}
 }
 
 // orderCleanups orders the given nodes to remove the deployment's data. It skips nodes that have left the cluster.

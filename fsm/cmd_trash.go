@@ -175,8 +175,12 @@ func applyVolumeKeep(t *tx, _ Command, b VolumeKeep) (any, error) {
 	if p.volume(b.Name, b.Node) >= 0 || s.IsStandbyVolume(p.Name, b.Name, b.Node) {
 		return nil, nil
 	}
+	replicas := d.Targets                   // the nodes that may each have the volume
+	if !slices.Contains(replicas, b.Node) { // the deployment was reassigned from this node
+		replicas = nil
+	}
 	// A retry may have started on another node before this report. Its data must remain the only current data.
-	retried := func(n *Node) bool { return !slices.Contains(d.Targets, n.ID) && s.expectsVolume(p, b.Name, n.ID) }
+	retried := func(n *Node) bool { return !slices.Contains(replicas, n.ID) && s.expectsVolume(p, b.Name, n.ID) }
 	// The services' other volumes may have left the node. They could not start with one volume here and one there.
 	users := s.volumeUsers(p, []string{b.Name})
 	if d.mounts(b.Name) {
@@ -186,10 +190,10 @@ func applyVolumeKeep(t *tx, _ Command, b VolumeKeep) (any, error) {
 		return name == b.Name || slices.ContainsFunc(users, func(w *Deployment) bool { return w.mounts(name) })
 	}
 	elsewhere := func(r VolumeRecord) bool {
-		return together(r.Name) && !slices.Contains(d.Targets, r.Node) && p.volume(r.Name, b.Node) < 0
+		return together(r.Name) && !slices.Contains(replicas, r.Node) && p.volume(r.Name, b.Node) < 0
 	}
 	receives := func(n *Node) bool {
-		return !slices.Contains(d.Targets, n.ID) && slices.ContainsFunc(p.Incoming(n.ID), together)
+		return !slices.Contains(replicas, n.ID) && slices.ContainsFunc(p.Incoming(n.ID), together)
 	}
 	if nodes := collect(s.Nodes()); slices.ContainsFunc(p.Volumes, elsewhere) || slices.ContainsFunc(nodes, receives) ||
 		!s.expectsVolume(p, b.Name, b.Node) && slices.ContainsFunc(nodes, retried) {

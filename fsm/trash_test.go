@@ -360,3 +360,31 @@ func TestAnEntryThatMayHaveNoDataIsNotRestored(t *testing.T) {
 	m.ok(TrashReport{ID: undo.IDs[0], Event: TrashMeasured})
 	m.ok(undo)
 }
+
+func TestAFormerTargetDoesNotRecordASecondCopy(t *testing.T) {
+	m := forTrash(t)
+	id := m.begin(exclusive(1), "n2")
+	m.until(id, PhaseHealthCheck)
+	m.ok(NodeStatus{ID: "n2", State: NodeAway})
+	m.ok(DeploymentAssign{ID: id, Phase: PhaseHealthCheck, Builder: "n1", Targets: []string{"n3"}, Reason: "unreachable"})
+	m.ok(DeploymentCancel{ID: id})
+	m.ok(VolumeKeep{Project: "blog", Deployment: id, Name: "data", Node: "n3"})
+	m.ok(NodeStatus{ID: "n2", State: NodeReady})
+	m.ok(VolumeKeep{Project: "blog", Deployment: id, Name: "data", Node: "n2"})
+	m.wantVolumes("data@n3")
+	m.wantTrash("data@n2/0")
+}
+
+func TestALateRepairDoesNotRecordADeletedVolume(t *testing.T) {
+	m := forTrash(t)
+	old := m.serve(exclusive(1), "n2")
+	m.ok(RepairOrder{Repair: RepairPlace, Node: "n2", Project: "blog", Deployment: old})
+	late := collect(m.state().PendingRepairs("n2"))[0]
+	m.ok(NodeStatus{ID: "n2", State: NodeLost})
+	m.ok(ProjectStop{Project: "blog"})
+	m.ok(VolumeDelete{Project: "blog", Name: "data"})
+	m.serve(exclusive(2), "n3")
+	m.ok(NodeStatus{ID: "n2", State: NodeReady})
+	m.ok(RepairReport{ID: late.ID, Node: "n2", Attempt: 1, Instance: Instance{Node: "n2", Container: "c"}})
+	m.wantVolumes("data@n3")
+}

@@ -370,6 +370,24 @@ func TestAVolumeThatOnlyAOneShotServiceMountsIsInUse(t *testing.T) {
 	}
 }
 
+func TestAFirstRunUsesTheNodeOfAStartingService(t *testing.T) {
+	l, report, files := fsmtest.NewReplicated(t, 2), fsmtest.Job("report", "files"), fsmtest.Service("files", "v1")
+	l.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), report, fsmtest.Service("web", "v1"))
+	files.Spec.Container.Volumes = report.Spec.Container.Volumes
+	node := ""
+	l.RunOn(t, l.Create(), "n1", func(*fsm.Deployment) []string { return []string{"n2"} }, func(w *fsm.Deployment, r *fsm.StepReport) {
+		if w.Service == "" && w.Phase == fsm.PhaseBuilding {
+			r.Artifact, r.Services = nil, []fsm.Service{files, report, fsmtest.Service("web", "v1")}
+		}
+		if w.Service == "files" && w.Phase == fsm.PhaseHealthCheck {
+			node = l.State().JobNode(l.State().Job("shop", "report"), "")
+		}
+	})
+	if node != "n2" {
+		t.Errorf("the job would run on %q", node)
+	}
+}
+
 func TestTheFirstRunCreatesItsVolumeOnAnAvailableNode(t *testing.T) {
 	for _, unavailable := range []fsm.Body{fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeDrain{ID: "n1"}} {
 		c := newCluster(t, fsm.JobSpec{})
