@@ -24,8 +24,9 @@ func applySnapshotHold(t *tx, _ Command, b SnapshotHold) (any, error) {
 	if old == nil || old.Ref() != b.Ref || old.Status != SnapshotComplete {
 		return nil, errs.New(errs.StaleReport, "outdated report: snapshot %d of project %q no longer exists", b.Ref.Number, clip(b.Ref.Project))
 	}
+	here := presentOn(t.state().Project(old.Project).Volumes, old.Node) // a volume that has moved or failed over is newer than the snapshot
 	for _, name := range old.Volumes {
-		if old.inLineage(name) {
+		if old.inLineage(name) && slices.Contains(here, name) {
 			t.markShrunk(t.state().VolumeSnapshot(old.Project, old.Number), VolumeShrink{Volume: name, Size: old.Sizes[name], RolledBack: true})
 		}
 	}

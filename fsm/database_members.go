@@ -443,7 +443,7 @@ func (t *tx) followPrimary(g *DatabaseGroup, from, to string) {
 			old := p.Volumes[i]
 			p.Volumes = slices.Delete(p.Volumes, i, i+1)
 			*p.record(g.Volume, to) = VolumeRecord{Name: g.Volume, Node: to, Path: old.Path, Epoch: old.Epoch + 1, Base: old.Base, Shared: old.Shared,
-				RestoredAt: old.RestoredAt, IncompleteReplay: old.IncompleteReplay}
+				SharedBy: old.SharedBy, RestoredAt: old.RestoredAt, IncompleteReplay: old.IncompleteReplay}
 		}
 	})
 	t.reassignSnapshots(reassignment{Project: g.Project, Volumes: []string{g.Volume}, From: from, To: to, Snapshot: math.MaxUint64})

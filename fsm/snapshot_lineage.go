@@ -119,8 +119,19 @@ func sortRenumbered(snapshots []*VolumeSnapshot) {
 func (p *Project) descendsFrom(v *VolumeSnapshot, node string, volumes ...string) bool {
 	return !slices.ContainsFunc(volumes, func(name string) bool {
 		i := p.volume(name, node)
-		return i < 0 || p.Volumes[i].Base != v.Number && p.Volumes[i].Shared != v.Number
+		return i < 0 || p.Volumes[i].Base != v.Number && !p.Volumes[i].shares(v)
 	})
+}
+
+// shares reports whether v is a snapshot of the volume that has stayed with a former owner.
+func (r VolumeRecord) shares(v *VolumeSnapshot) bool {
+	return v.Number == r.Shared || v.Number < r.Shared && v.Node == r.SharedBy && v.inLineage(r.Name)
+}
+
+// inHistory reports whether v is a snapshot of the data that a node has in a volume, even if a former owner created it.
+func (p *Project) inHistory(v *VolumeSnapshot, node, volume string) bool {
+	i := p.volume(volume, node)
+	return v.inLineage(volume) && (v.Node == node || i >= 0 && p.Volumes[i].shares(v))
 }
 
 // unusable returns why the query cannot choose v, or "".

@@ -111,10 +111,11 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 	}
 }
 
-// earlierSnapshots returns the restorable snapshots of the same node from which a volume of v descends, oldest first.
+// earlierSnapshots returns the restorable snapshots from which a volume of v descends, oldest first.
 func (t *tx) earlierSnapshots(v *VolumeSnapshot, volume string) []*VolumeSnapshot {
+	p := t.state().Project(v.Project)
 	return slices.DeleteFunc(t.state().VolumeSnapshots(v.Project), func(old *VolumeSnapshot) bool {
-		return old.Number >= v.Number || old.Node != v.Node || !old.Restorable() || !old.inLineage(volume)
+		return old.Number >= v.Number || !old.Restorable() || !p.inHistory(old, v.Node, volume)
 	})
 }
 
@@ -181,10 +182,13 @@ func (t *tx) markShrunk(old *VolumeSnapshot, mark VolumeShrink) {
 // StillShrunk reports whether a volume that shrank after the snapshot v has neither been restored nor grown back since.
 // A new database does not count as that at any size.
 func (s *State) StillShrunk(v *VolumeSnapshot, volume string) bool {
-	shrunk := false
+	p, owner, shrunk := s.Project(v.Project), v.Node, false
+	if i := slices.IndexFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == volume && r.shares(v) }); i >= 0 {
+		owner = p.Volumes[i].Node
+	}
 	for _, later := range s.VolumeSnapshots(v.Project) {
 		size, measured := later.Sizes[volume]
-		if later.Number <= v.Number || later.Node != v.Node || !measured || !later.inLineage(volume) {
+		if later.Number <= v.Number || !measured || !p.inHistory(later, owner, volume) {
 			continue
 		}
 		lost := later.lacksDataOf(v, volume)
@@ -195,5 +199,5 @@ func (s *State) StillShrunk(v *VolumeSnapshot, volume string) bool {
 			break
 		}
 	}
-	return shrunk && v.SizesOmitWAL && v.inLineage(volume) && slices.Contains(s.SnapshotVolumes(s.Project(v.Project), v.Node), volume)
+	return shrunk && v.SizesOmitWAL && v.inLineage(volume) && slices.Contains(s.SnapshotVolumes(p, owner), volume)
 }

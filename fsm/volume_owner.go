@@ -154,7 +154,7 @@ func (t *tx) reassignVolumes(a reassignment) {
 		if p := t.state().Project(a.Project); p.volume(name, a.From) >= 0 {
 			old := p.Volumes[p.volume(name, a.From)]
 			next.Path, next.Epoch, next.Added, next.IncompleteReplay = old.Path, old.Epoch+1, old.Added, old.IncompleteReplay
-			next.Base, next.Shared, next.RestoredAt = old.Base, old.Shared, old.RestoredAt
+			next.Base, next.Shared, next.SharedBy, next.RestoredAt = old.Base, old.Shared, old.SharedBy, old.RestoredAt
 		}
 		t.setAside(a.Project, name, a.From, a.Reason)
 		t.setAsideFormerReplicas(a, name)
@@ -267,13 +267,13 @@ func (t *tx) reassignSnapshots(a reassignment) {
 	if !t.has(feature.Lineage) {
 		return
 	}
-	// Snapshots that also have other volumes stay with the old owner. A recovery must still find the newest of them.
+	// Snapshots that also have other volumes stay with the old owner. A recovery must still find them.
 	for _, v := range t.state().VolumeSnapshots(a.Project) {
 		for _, name := range v.Volumes {
 			if v.Node == a.From && v.Number <= a.Snapshot && v.Status == SnapshotComplete && moved(name) && v.inLineage(name) {
 				t.editVolumes(a.Project, func(p *Project) {
-					if i := p.volume(name, a.To); i >= 0 {
-						p.Volumes[i].Shared = max(p.Volumes[i].Shared, v.Number)
+					if i := p.volume(name, a.To); i >= 0 && v.Number >= p.Volumes[i].Shared {
+						p.Volumes[i].Shared, p.Volumes[i].SharedBy = v.Number, a.From
 					}
 				})
 			}

@@ -34,6 +34,8 @@ type VolumeRecord struct {
 	// Shared is the number of the volume's newest snapshot that belongs to another node, or 0. That is one that also has other volumes,
 	// or one from after a move that the state does not know of.
 	Shared uint64 `json:"-" cbor:"shared,omitempty" level:"9,optional"`
+	// SharedBy is the former owner that has kept the snapshot Shared. Its earlier snapshots of the volume are in the lineage too.
+	SharedBy string `json:"-" cbor:"shared_by,omitempty" level:"9,optional"`
 	// Added is set, from Level9 on, if the volume belongs to an additional replica, which starts empty. The others have the original data.
 	Added bool `json:"added,omitempty" level:"9,optional"`
 	// RestoreError is why the last automatic restore of the missing volume failed.

@@ -53,10 +53,12 @@ func (r *Replicated) Workload(service string) *fsm.Deployment {
 }
 
 // Create queues a deployment of the project, and returns its ID.
-func (r *Replicated) Create() string {
+func (r *Replicated) Create() string { return r.create(fsm.DefaultSpec()) }
+
+func (r *Replicated) create(spec fsm.Spec) string {
 	r.t.Helper()
 	id := fsm.NewID()
-	r.Must(r.t, fsm.DeploymentCreate{ID: id, Project: "shop", Create: true, Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
+	r.Must(r.t, fsm.DeploymentCreate{ID: id, Project: "shop", Create: true, Spec: spec, Nodes: []string{"n1"},
 		Source: fsm.Source{Type: fsm.SourceUpload, Digest: digestOf(id), Size: 5, Format: "tar"}})
 	return id
 }
@@ -211,4 +213,24 @@ func (r *Replicated) ReplaceDatabase(services []fsm.Service) *fsm.Deployment {
 		return w.Service == "web" && w.Phase == fsm.PhaseCopyingFiles
 	})
 	return r.State().Deployment(fsm.ChildID(id, db))
+}
+
+// NewSharingNode returns a cluster in which n1 has the primary of db and web's volume uploads, so that its snapshots contain both.
+// n2 and n3 have standbys.
+func NewSharingNode(t testing.TB, snapshots fsm.SnapshotPolicy) *Replicated {
+	t.Helper()
+	r, spec, services := NewReplicated(t, 3), fsm.DefaultSpec(), PostgresServices(fsm.PostgresReplicated, "v1", "v1")
+	spec.Snapshots, services[0].Spec.Container.Volumes = snapshots, []fsm.Volume{{Name: "uploads", Path: "/uploads"}}
+	r.Advance(r.create(spec), services, nil)
+	r.Protect("n2", "n3")
+	return r
+}
+
+// AddSnapshot creates a scheduled snapshot on a node, with a copy on n3. report gets its Ref and Root.
+func (r *Replicated) AddSnapshot(node string, report fsm.SnapshotReport) {
+	r.t.Helper()
+	r.Must(r.t, fsm.SnapshotOrder{Project: "shop", Node: node})
+	report.Ref = r.State().VolumeSnapshot("shop", r.State().Project("shop").LastSnapshot).Ref()
+	report.Root = digestOf(fmt.Sprint(report.Ref))
+	r.Must(r.t, report, fsm.SnapshotCopy{Ref: report.Ref, Node: "n3"})
 }

@@ -76,6 +76,22 @@ func TestRolledBackAlertLastsUntilARestore(t *testing.T) {
 	}
 }
 
+func TestAVolumeThatHasLeftARolledBackNodeIsNotReported(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n2", ClusterAddr: "n2:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+	web, db := fsmtest.Service("web", "1"), fsmtest.Service("db", "1")
+	web.Spec.Container.Volumes, db.Spec.Container.Volumes = []fsm.Volume{{Name: "uploads", Path: "/uploads"}}, []fsm.Volume{{Name: "data", Path: "/data"}}
+	log.DeployServices(t, "shop", "n1", api.Spec{}.WithDefaults(), db, web)
+	log.Must(t, fsm.SnapshotOrder{Project: "shop", Node: "n1"})
+	ref := log.State().VolumeSnapshot("shop", 1).Ref()
+	log.Must(t, fsm.SnapshotReport{Ref: ref, Root: aDigest})
+	log.MoveVolume(t, "shop", "data", "n2")
+	log.Must(t, fsm.SnapshotHold{Ref: ref})
+	if got := (View{State: log.State(), Now: fsm.Now()}).shrinkAlerts(log.State().Project("shop")); len(got) != 1 || got[0].Object != "shop/uploads/1" {
+		t.Errorf("got %+v", got)
+	}
+}
+
 // Version 0.3.0 counted PostgreSQL's WAL in the sizes.
 func TestShrinkAlertIgnoresSizesFromLevel8(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
@@ -217,5 +233,46 @@ func TestTheLastBackupOfAVolumeThatIsGivenUpIsKept(t *testing.T) {
 		if got := (View{State: log.State(), Now: fsm.Now()}).backupShrinkAlerts(); len(got) > 0 {
 			t.Errorf("after %T, got %+v", giveUp, got)
 		}
+	}
+}
+
+func TestADatabaseKeepsItsSnapshotsAfterASwitchover(t *testing.T) {
+	r := fsmtest.NewSharingNode(t, fsm.SnapshotPolicy{Every: 3_600_000})
+	snapshot := func(node string, size int64) {
+		r.AddSnapshot(node, fsm.SnapshotReport{Sizes: map[string]int64{"data": size}})
+	}
+	want := func(hint string) {
+		t.Helper()
+		got := View{State: r.State(), Now: fsm.Now()}.snapshotAlerts()
+		if hint == "" && len(got) > 0 || hint != "" && (len(got) != 1 || !strings.Contains(got[0].Hint, hint)) {
+			t.Errorf("got %+v, want the hint %q", got, hint)
+		}
+	}
+	snapshot("n1", 100<<20)
+	snapshot("n1", 100<<20)
+	r.Fence()
+	r.Promote("n2")
+	if c := r.State().ChooseSnapshot(fsm.SnapshotQuery{Project: "shop", Volumes: []string{"data"}, Node: "n2", Number: 1}); c.Snapshot == nil {
+		t.Errorf("the earlier snapshot cannot be chosen: %+v", c)
+	}
+	if v := (View{State: r.State()}).inheritedSnapshot(r.State().Project("shop"), "n2"); v == nil || v.Number != 2 {
+		t.Errorf("the new primary is protected by %+v", v)
+	}
+	want("")
+	snapshot("n2", 10<<20)
+	want("--snapshot 2 --volume data")
+	snapshot("n2", 100<<20)
+	want("")
+}
+
+func TestAShrinkAlertFollowsASwitchover(t *testing.T) {
+	r := fsmtest.NewSharingNode(t, fsm.SnapshotPolicy{Every: 3_600_000})
+	for _, size := range []int64{100 << 20, 10 << 20} {
+		r.AddSnapshot("n1", fsm.SnapshotReport{Sizes: map[string]int64{"data": size}})
+	}
+	r.Fence()
+	r.Promote("n2")
+	if got := (View{State: r.State(), Now: fsm.Now()}).shrinkAlerts(r.State().Project("shop")); len(got) != 1 || got[0].Kind != "volume_shrunk" {
+		t.Errorf("got %+v", got)
 	}
 }

@@ -138,6 +138,21 @@ func (o View) awaitingUpload(p *fsm.Project) (oldest *fsm.VolumeSnapshot) {
 	return oldest
 }
 
+// inheritedSnapshot returns the oldest of the snapshots that protect a node's volumes, or nil if a volume has none. After a switchover,
+// they may all belong to the former owner.
+func (o View) inheritedSnapshot(p *fsm.Project, node string) (oldest *fsm.VolumeSnapshot) {
+	for _, name := range o.State.SnapshotVolumes(p, node) {
+		v := o.State.LatestReplicatedSnapshot(p.Name, name, node)
+		if v == nil {
+			return nil
+		}
+		if oldest == nil || v.Number < oldest.Number {
+			oldest = v
+		}
+	}
+	return oldest
+}
+
 // snapshotProblem checks the snapshots of a project's volumes on one node. In a cluster with several nodes, a snapshot
 // counts only once another node has a copy.
 func (o View) snapshotProblem(p *fsm.Project, node string) (api.Alert, bool) {
@@ -158,6 +173,9 @@ func (o View) snapshotProblem(p *fsm.Project, node string) (api.Alert, bool) {
 			break
 		}
 		since = min(since, v.CreatedAt)
+	}
+	if v := o.inheritedSnapshot(p, node); v != nil && age == 0 && v.CreatedAt > since {
+		since, age = v.CreatedAt, o.State.UptimeSince(v.Uptime)
 	}
 	what := "has not copied a snapshot to another node"
 	if alone {

@@ -82,7 +82,7 @@ func TestAStalledMoveDoesNotHideOverdueSnapshots(t *testing.T) {
 	spec.Container.Volumes, spec.Snapshots.Every = []fsm.Volume{{Name: "data", Path: "/data"}}, 60_000
 	log.DeployImage(t, "db", "n1", spec)
 	log.Must(t, fsm.MoveStart{ID: fsm.NewID(), Project: "db", To: "n2"})
-	for after, want := range map[fsm.Time]int{longStop - 60_000: 0, longStop + 60_000: 1} {
+	for after, want := range map[fsm.Time]int{longStop - 60_000: 0, longStop + 120_000: 1} {
 		if got := (View{State: log.State(), Now: fsm.Now() + after}).snapshotAlerts(); len(got) != want || want > 0 && got[0].Kind != "snapshot_overdue" {
 			t.Errorf("after %d ms: %+v", after, got)
 		}

@@ -15,7 +15,7 @@ var (
 	namedVolume  = regexp.MustCompile(`(?:^|, )(?:(?:unused )?volume (\S+) is missing|the node's Docker engine does not have volume ([^\s,;]+))`)
 )
 
-// volumes identifies one of a project's volumes on a node, or all of them if name is empty.
+// volumes identifies one of a project's volumes, or all of them if name is empty. entry has the project, and may have a node.
 type volumes struct{ entry, name string }
 
 // missingVolumes returns the volumes that b.Lacks lists.
@@ -23,11 +23,14 @@ func missingVolumes(b *fsm.Backup) (missing []volumes) {
 	reasons := volumesEntry.Split(b.Lacks, -1)
 	for i, entry := range volumesEntry.FindAllString(b.Lacks, -1) {
 		named := namedVolume.FindAllStringSubmatch(reasons[i+1], -1)
-		if len(named) == 0 || !strings.HasPrefix(reasons[i+1], named[0][0]) {
-			missing = append(missing, volumes{entry, ""})
-		}
-		for _, m := range named {
-			missing = append(missing, volumes{entry, m[1] + m[2]})
+		anywhere, _, _ := strings.Cut(entry, " on node ") // a volume that is missing on two nodes in turn is in neither backup
+		for _, entry := range []string{entry, anywhere} {
+			if len(named) == 0 || !strings.HasPrefix(reasons[i+1], named[0][0]) {
+				missing = append(missing, volumes{entry, ""})
+			}
+			for _, m := range named {
+				missing = append(missing, volumes{entry, m[1] + m[2]})
+			}
 		}
 	}
 	return missing

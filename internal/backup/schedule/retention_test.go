@@ -28,6 +28,7 @@ func TestRetentionKeepsTheLastCopyOfEachVolume(t *testing.T) {
 		"second volume":       {[]string{"", shop, shop, shop + "; " + blog, shop + "; " + blog}, []int{0, 2, 4}},
 		"never complete":      {[]string{blob, blob, blog + "; " + blob, blog + "; " + blob}, []int{1, 3}},
 		"another reason":      {[]string{blob, shop, "the volumes of project shop on node n1: its Docker engine has none of them"}, []int{0, 2}},
+		"another node":        {[]string{blog, shop + "; " + blog, "the volumes of project shop on node n2: unreachable; " + blog}, []int{0, 1, 2}},
 		"volume is back":      {[]string{blob, shop + "; " + blob, blob}, []int{2}},
 		"alternating":         {[]string{shop, blog, blog}, []int{0, 2}},
 		"then all of them":    {[]string{"", old, old, shop + "; " + old, shop + "; " + old}, []int{0, 2, 4}},

@@ -20,11 +20,14 @@ type Base struct {
 
 // basesOf returns the bases of a project's snapshots that match, oldest first.
 func basesOf(s *fsm.State, project string, match func(*fsm.VolumeSnapshot) bool) (bases []Base) {
-	policy := s.SnapshotPolicy(s.Project(project))
+	p := s.Project(project)
+	policy := s.SnapshotPolicy(p)
 	short := policy.KeepWeekly < 3 && policy.KeepDaily < 9 && policy.KeepHourly < 7*24+2
 	for _, v := range s.VolumeSnapshots(project) {
 		for i := 0; i < len(v.Bases) && match(v); i++ {
-			bases = append(bases, Base{v.Number, v.Bases[i], v.Uptime, short && v.Trigger == fsm.SnapshotSchedule})
+			// The last snapshot on a former primary's node never expires.
+			displaced := p != nil && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == v.Bases[i].Volume && r.Node == v.Node })
+			bases = append(bases, Base{v.Number, v.Bases[i], v.Uptime, short && displaced && v.Trigger == fsm.SnapshotSchedule})
 		}
 	}
 	slices.SortStableFunc(bases, func(a, b Base) int { return cmp.Compare(a.Time, b.Time) })

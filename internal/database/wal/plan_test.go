@@ -7,6 +7,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/database/spool"
 )
 
@@ -152,5 +153,17 @@ func TestRetentionKeepsWhatTheBasesNeed(t *testing.T) {
 		if got := slices.DeleteFunc(slices.Clone(files), func(f spool.File) bool { return !keep(f) }); !slices.Equal(got, c.want) {
 			t.Errorf("%s: kept %v, want %v", name, got, c.want)
 		}
+	}
+}
+
+func TestAFormerPrimarysLastBaseDoesNotKeepAllWAL(t *testing.T) {
+	r := fsmtest.NewSharingNode(t, fsm.SnapshotPolicy{Every: 3_600_000, KeepHourly: 1, KeepDaily: 1, KeepWeekly: 1})
+	r.AddSnapshot("n1", fsm.SnapshotReport{Bases: []fsm.DatabaseBase{{Service: "db", Volume: "data", Archive: first, Timeline: 1, Position: 1, Time: fsm.Now()}}})
+	shortLived := func() bool { return basesOf(r.State(), "shop", r.State().HasCopy)[0].shortLived }
+	before := shortLived()
+	r.Fence()
+	r.Promote("n2")
+	if !before || shortLived() {
+		t.Errorf("short-lived before the switchover: %t, after it: %t", before, shortLived())
 	}
 }
