@@ -82,15 +82,18 @@ func TestADrainFailsIfItLeavesVolumesThatWereMeantToMove(t *testing.T) {
 		"a project without replicas": {nil, errs.New(errs.Conflict, "no live deployment"), cli.ExitFailed},
 		"a service that was omitted": {[]api.DrainMove{{Project: "shop", Volumes: true}}, api.VolumeMove{From: "n1", Phase: fsm.RestoreComplete}, cli.ExitFailed},
 		"a standby":                  {[]api.DrainMove{{Project: "shop", Role: api.RoleStandby}}, errs.New(errs.Conflict, "replicated"), cli.ExitOK},
+		"a replica without volumes":  {[]api.DrainMove{{Project: "shop", To: []string{"n2"}}}, errs.New(errs.Conflict, "deploying"), cli.ExitFailed},
 		"a former replica":           {nil, errs.New(errs.NotFound, "no volumes"), cli.ExitOK},
 	} {
+		var drained atomic.Bool
 		env := respondingNode(t, func(r *http.Request) any {
+			drained.CompareAndSwap(false, r.Method == http.MethodPost)
 			switch {
 			case r.URL.Path == "/api/volumes":
 				return api.Volumes{Items: []api.Volume{{Project: "shop", Node: "n1"}}}
 			case strings.HasSuffix(r.URL.Path, "/move"):
 				return test.move
-			case strings.HasSuffix(r.URL.Path, "/drain") && test.moves == nil:
+			case strings.HasSuffix(r.URL.Path, "/drain") && (test.moves == nil || test.moves[0].To != nil && drained.Load()):
 				return api.DrainPlan{Node: "n1", Drain: fsm.NodeDrained}
 			case strings.HasSuffix(r.URL.Path, "/drain"):
 				return api.DrainPlan{Node: "n1", Drain: fsm.NodeDraining, Moves: test.moves}

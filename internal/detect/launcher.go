@@ -92,16 +92,22 @@ func (p *project) reportDroppedSteps(manifest packageJSON) {
 		step = strings.TrimSpace(step)
 		built := len(p.build) > 0 && find(`(build|tsc|compile)`, step) != ""
 		if step != "" && !built && !strings.Contains(p.start+p.release, step) && find(`^(?:npx )?(rimraf|rm|set|export|cd|echo|clear|cls|kill-port|npm (?:i|install|ci|(?:run )?(?:lint|test)))\b`, step) == "" {
-			if at := strings.IndexAny(step, "=@"); at >= 0 { // a variable or a URL may have a password
-				step = step[:strings.LastIndex(step[:at], " ")+1] + "…"
-			}
-			dropped = append(dropped, step)
+			dropped = append(dropped, commandName(step))
 		}
 	}
 	if dropped != nil && len(p.spec.Container.Release) == 0 {
 		p.warn("the start script is replaced, so this does not run: %s. If the application needs it, set it as release in kontiki.yaml, or as a part of build.command",
 			errs.ClipTo(strings.Join(dropped, " && "), 200))
 	}
+}
+
+// commandName shortens a command to the words before its first option or URL. It omits those and the variables, which may have a password.
+func commandName(command string) string {
+	name := find(`^(?:(?:cross-env|env) +)?(?:\w+=(?:"[^"]*"|'[^']*'|\S)* +)*((?:[\w.][\w./:-]*(?: +|$))*)`, command)
+	if strings.HasSuffix(command, name) && name != "" {
+		return name
+	}
+	return name + "…"
 }
 
 // reportServedRoot warns about a server whose static files are the whole project.

@@ -38,6 +38,8 @@ func TestStepsOfAReplacedStartScriptAreNamed(t *testing.T) {
 		return files("package.json", `{"dependencies": {"express": "4"}, "scripts": {`+text+`}}`, "index.js", "app.listen()")
 	}
 	checkCases(t, map[string]productionCase{
+		"variables": {scripts(`"prestart": "KEY='a b' knex migrate:latest && mysql -psecret && seed mysql://u:secret@db", "start": "nodemon index.js"`),
+			[]string{"does not run: knex migrate:latest && mysql … && seed …."}},
 		"prestart": {scripts(`"prestart": "knex migrate:latest", "start": "nodemon index.js"`), []string{"does not run: knex migrate:latest."}},
 		"kept":     {scripts(`"start": "knex migrate:latest && nodemon index.js"`), []string{"!does not run"}},
 		"harmless": {scripts(`"prestart": "npm install", "start": "nodemon index.js"`), []string{"!does not run"}},

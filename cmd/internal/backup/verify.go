@@ -45,7 +45,7 @@ func verifyFile(a *cli.App, file string, with backup.Openers, verify Verifier) e
 		return cli.ConfigError(err)
 	}
 	if m.Incomplete() {
-		a.Notice("warning: the backup is intact, but lacks some volume data; keep the earlier backups")
+		a.Notice("warning: the backup is intact, but incomplete; keep the earlier backups")
 	}
 	return printManifest(a, file, m)
 }

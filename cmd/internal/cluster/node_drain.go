@@ -24,7 +24,6 @@ type drainCmd struct {
 	yes         bool
 	detach      bool
 	moveVolumes bool
-	stay        []string      // the projects whose volumes --move-volumes cannot move
 	pause       time.Duration // polling interval
 }
 
@@ -65,7 +64,7 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 	}
 	var moves []volume.ProjectMove
 	if d.moveVolumes {
-		if moves, d.stay, err = volume.PlanMoves(ctx, d.app, c, plan); err != nil {
+		if moves, err = volume.PlanMoves(ctx, d.app, c, plan); err != nil {
 			return err
 		}
 	}
@@ -112,19 +111,12 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 	return d.done(ctx, c, plan)
 }
 
-// done prints the result. It fails if volumes that were meant to move remain, because the next step may be to replace the node's disk.
+// done prints the result. It fails if volumes that were meant to move remain.
 func (d *drainCmd) done(ctx context.Context, c *client.Client, plan api.DrainPlan) error {
-	left := d.stay
-	for _, m := range plan.Moves { // an earlier move, which the drain has waited for, may not have included them
-		if d.moveVolumes && m.Volumes && !slices.Contains(left, m.Project) {
-			if _, err := c.MovePlan(client.WithConsistentReads(ctx), m.Project, api.MoveVolumes{From: plan.Node}); err == nil {
-				left = append(left, m.Project)
-			}
+	if d.moveVolumes {
+		if err := volume.CheckMoved(ctx, c, plan); err != nil {
+			return err
 		}
-	}
-	if len(left) > 0 {
-		return errs.New(errs.Conflict, "node %s still has volumes of %s", plan.Node, cli.FirstNames(left)).
-			WithHint("run this command again. If they cannot move, keep the node's disk, or save them with kontiki volume export")
 	}
 	if d.app.JSON {
 		return d.app.PrintJSON(plan)

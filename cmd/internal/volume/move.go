@@ -210,14 +210,13 @@ type ProjectMove struct {
 }
 
 // PlanMoves plans a move for each project that has volumes on a node. It fails if volumes that keep the node from being
-// drained cannot move. stay lists the projects whose volumes cannot move either, although the plan does not mention them.
-func PlanMoves(ctx context.Context, a *cli.App, c *client.Client, plan api.DrainPlan) (moves []ProjectMove, stay []string, err error) {
-	volumes, err := c.AllVolumes(ctx)
+// drained cannot move.
+func PlanMoves(ctx context.Context, a *cli.App, c *client.Client, plan api.DrainPlan) (moves []ProjectMove, err error) {
+	volumes, err := oneVolumePerProject(ctx, c, plan.Node)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	onNode := slices.DeleteFunc(volumes.Items, func(v api.Volume) bool { return v.Node != plan.Node })
-	for _, v := range slices.CompactFunc(onNode, func(a, b api.Volume) bool { return a.Project == b.Project }) {
+	for _, v := range volumes {
 		if now, err := c.Volumes(ctx, v.Project); err == nil && now.Move.Active() && now.Move.From == plan.Node { // an interrupted drain has started it
 			moves = slices.Insert(moves, 0, ProjectMove{v.Project, *now.Move})
 			continue
@@ -225,16 +224,51 @@ func PlanMoves(ctx context.Context, a *cli.App, c *client.Client, plan api.Drain
 		switch move, err := c.MovePlan(ctx, v.Project, api.MoveVolumes{From: plan.Node}); {
 		case err == nil:
 			moves = append(moves, ProjectMove{v.Project, move})
-		case slices.ContainsFunc(plan.Moves, func(d api.DrainMove) bool { return d.Project == v.Project && d.Volumes && !d.Unmanaged }):
-			return nil, nil, fmt.Errorf("cannot move the volumes of project %s: %w", v.Project, err)
+		case needsMove(plan, v.Project):
+			return nil, fmt.Errorf("cannot move the volumes of project %s: %w", v.Project, err)
 		case errs.CodeOf(err) != errs.NotFound: // not found means that the node has only a former replica's volumes
 			a.Notice("warning: cannot move the volumes of project %s, so they stay on the node: %v", v.Project, err)
-			if !slices.ContainsFunc(plan.Moves, func(d api.DrainMove) bool { return d.Project == v.Project }) {
-				stay = append(stay, v.Project)
-			}
 		}
 	}
-	return moves, stay, nil
+	return moves, nil
+}
+
+// CheckMoved fails if a drained node has current volumes, other than those that the plan lists as staying. The next step
+// may be to replace the node's disk.
+func CheckMoved(ctx context.Context, c *client.Client, plan api.DrainPlan) error {
+	ctx = client.WithConsistentReads(ctx)
+	volumes, err := oneVolumePerProject(ctx, c, plan.Node)
+	if err != nil {
+		return fmt.Errorf("cannot check that node %s has no volumes left: %w", plan.Node, err)
+	}
+	var left []string
+	reason := ""
+	for _, v := range volumes {
+		stays := slices.ContainsFunc(plan.Moves, func(d api.DrainMove) bool { return d.Project == v.Project && (d.Role != "" || d.Unmanaged) })
+		switch _, err := c.MovePlan(ctx, v.Project, api.MoveVolumes{From: plan.Node}); {
+		case err == nil:
+			left = append(left, v.Project)
+		case errs.CodeOf(err) != errs.NotFound && (!stays || needsMove(plan, v.Project)):
+			left, reason = append(left, v.Project), cmp.Or(reason, ": "+err.Error())
+		}
+	}
+	if len(left) == 0 {
+		return nil
+	}
+	return errs.New(errs.Conflict, "node %s still has volumes of %s%s", plan.Node, cli.FirstNames(left), reason).
+		WithHint("run this command again when they can move. Otherwise keep the node's disk, or save them with kontiki volume export")
+}
+
+// needsMove reports whether a project's volumes keep the node from being drained.
+func needsMove(plan api.DrainPlan, project string) bool {
+	return slices.ContainsFunc(plan.Moves, func(d api.DrainMove) bool { return d.Project == project && d.Volumes && !d.Unmanaged })
+}
+
+// oneVolumePerProject returns a volume of each project that has any on a node.
+func oneVolumePerProject(ctx context.Context, c *client.Client, node string) ([]api.Volume, error) {
+	volumes, err := c.AllVolumes(ctx)
+	onNode := slices.DeleteFunc(volumes.Items, func(v api.Volume) bool { return v.Node != node })
+	return slices.CompactFunc(onNode, func(a, b api.Volume) bool { return a.Project == b.Project }), err
 }
 
 // MoveAll runs the moves of a drain, one at a time. It starts no further move once the node is undrained.

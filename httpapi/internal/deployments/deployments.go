@@ -151,14 +151,36 @@ func (s *Handlers) currentDeployment(c *rest.Call, status int, id string) error 
 
 func (s *Handlers) CancelDeployment(c *rest.Call) error {
 	id := c.Param("id")
-	if d := c.Replica.State().Deployment(id); d != nil && d.ChangesDatabase() && len(c.Token.Actions) > 0 { // canceling a rotation restores the old passwords
-		return errs.New(errs.Forbidden, "deployment #%d changes a database, and a token that is limited to scopes cannot cancel it", d.Number).
-			WithHint("wait for the deployment, or cancel it with another token")
+	if err := checkScopeCanCancel(c, id); err != nil {
+		return err
 	}
 	if _, err := c.Propose(fsm.DeploymentCancel{ID: id}, nil); err != nil {
 		return err
 	}
 	return s.currentDeployment(c, http.StatusOK, id)
+}
+
+// checkScopeCanCancel keeps a token that is limited to scopes from canceling a change of a database. Canceling a rotation, for
+// example, restores the old passwords.
+func checkScopeCanCancel(c *rest.Call, id string) error {
+	if len(c.Token.Actions) == 0 {
+		return nil
+	}
+	if c.Replica.State().Deployment(id) == nil {
+		if err := c.CatchUp(); err != nil {
+			return err
+		}
+	}
+	state := c.Replica.State()
+	d := state.Deployment(id)
+	if d != nil {
+		d = state.Deployment(d.CreatedBy()) // canceling a service's part cancels the whole deployment
+	}
+	if d == nil || !d.ChangesDatabase() {
+		return nil
+	}
+	return errs.New(errs.Forbidden, "deployment #%d changes a database, and a token that is limited to scopes cannot cancel it", d.Number).
+		WithHint("wait for the deployment, or cancel it with another token")
 }
 
 func (s *Handlers) GetDeploymentLogs(c *rest.Call, state *fsm.State) error {
