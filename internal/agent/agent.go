@@ -73,7 +73,7 @@ type Apps struct {
 	// LostMemory reports that such a database was then killed. It is required if BeforeStop is set.
 	LostMemory func(d *fsm.Deployment, cause error)
 	// IgnoredKeys returns the number of keys that a new Redis or Valkey container has in its volume, and has not loaded. It may be nil.
-	IgnoredKeys func(ctx context.Context, d *fsm.Deployment) int
+	IgnoredKeys func(ctx context.Context, d *fsm.Deployment) (int, error)
 	// HasProcesses reports whether a container has processes on this machine, without asking the engine. It may be nil.
 	HasProcesses func(container string) (bool, error)
 	// FindVolumes looks up a project's volumes in the engine and returns one result per name, in order. It is nil if

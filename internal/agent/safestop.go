@@ -44,9 +44,9 @@ func (a *Agent) checkLoaded(ctx context.Context, d *fsm.Deployment) error {
 	if s.DataChange(s.LastStarted(s.Predecessor(d)).Keeping(), d.Keeping()) != "" { // checkVolumeChange has allowed that change
 		return nil
 	}
-	keys := a.cfg.Apps.IgnoredKeys(ctx, d)
+	keys, err := a.cfg.Apps.IgnoredKeys(ctx, d)
 	if keys == 0 {
-		return nil
+		return err
 	}
 	return &finalError{errs.New(errs.Conflict, "%s has started without the %d keys in its dump file, because appendonly is now on", d.DisplayName(), keys).
 		WithHint("deploy with appendonly off, start the service if it is stopped, and run CONFIG SET appendonly yes in kontiki db shell; then turn it on again. " +

@@ -46,7 +46,7 @@ func TestAHiddenContainerIsNeitherReplacedNorReportedAsStopped(t *testing.T) {
 func TestARedisThatHasIgnoredItsDumpDoesNotGoLive(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
-		s.adjustApps = func(a *Apps) { a.IgnoredKeys = func(context.Context, *fsm.Deployment) int { return 3 } }
+		s.adjustApps = func(a *Apps) { a.IgnoredKeys = func(context.Context, *fsm.Deployment) (int, error) { return 3, nil } }
 		s.restartWith(func() {})
 		const redis = "docker.io/library/redis:7"
 		_, image := s.version(1, false)

@@ -22,7 +22,10 @@ func addDatabase(v *request) (string, error) {
 	field := func(name string) string { return strings.TrimSpace(v.PostForm.Get(name)) }
 	in := api.AddDatabase{Engine: fsm.DatabaseEngine(field("engine")), Name: field("name"), Variable: field("variable"), Image: field("image"),
 		Replicated: field("replicated") != "", ReuseVolume: field("reuse_volume") != ""}
-	plan, _ := v.api.PlanAddDatabase(v.Context(), v.project(), in) // the request below fails too, unless it is a retry of one that succeeded
+	plan, err := v.api.PlanAddDatabase(v.Context(), v.project(), in)
+	if err != nil && errs.Transient(err) { // the request below reports any other error, unless it is a retry of one that succeeded
+		return "", err
+	}
 	var warnings []string
 	for _, c := range plan.Changes {
 		if c.Warning {

@@ -112,6 +112,7 @@ func (f *failoverCmd) run(ctx context.Context, node string) error {
 
 // execute starts all failovers and then waits for each. It continues after a failure.
 func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm.FailoverPlan, lease time.Duration) (done []fsm.Failover, failed []error) {
+	exact := !f.yes // whether the server must refuse a plan that has changed
 	if lease > 0 {
 		lease = lease.Truncate(time.Second) + 2*time.Second
 		f.app.Notice("Waiting %s for the lost node's lease to expire, so that its services do not run twice", lease)
@@ -119,13 +120,13 @@ func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm
 			return nil, []error{err}
 		}
 		if f.yes {
-			f.useNewerSnapshots(ctx, c, plans)
+			exact = f.useNewerSnapshots(ctx, c, plans) != nil
 		}
 	}
 	var started []fsm.FailoverPlan
 	for _, p := range plans {
 		in := api.StartFailover{From: p.From, To: p.To, Snapshot: p.Snapshot.Number, Confirm: p.From}
-		if !f.yes {
+		if exact {
 			in.PlanDigest = p.Digest
 		}
 		if _, err := c.StartFailover(ctx, p.Project, in); err != nil && !failedOverAutomatically(ctx, c, p) {
@@ -160,8 +161,8 @@ func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm
 
 // useNewerSnapshots replaces each plan for which a newer snapshot has become available. The server would take the old plan's
 // snapshot for a deliberate choice, and replay no WAL on it.
-func (f *failoverCmd) useNewerSnapshots(ctx context.Context, c *client.Client, plans []fsm.FailoverPlan) {
-	current, _ := c.FailoverPlans(ctx, plans[0].From, f.query) // the old plans are still valid
+func (f *failoverCmd) useNewerSnapshots(ctx context.Context, c *client.Client, plans []fsm.FailoverPlan) error {
+	current, err := c.FailoverPlans(ctx, plans[0].From, f.query)
 	for _, now := range current.Items {
 		i := slices.IndexFunc(plans, func(p fsm.FailoverPlan) bool { return p.Project == now.Project })
 		if i >= 0 && now.Refused == nil && now.Snapshot.Number > plans[i].Snapshot.Number {
@@ -169,6 +170,7 @@ func (f *failoverCmd) useNewerSnapshots(ctx context.Context, c *client.Client, p
 			f.app.Say("%s", renderFailover(now.From, plans[i:i+1]))
 		}
 	}
+	return err
 }
 
 // incompleteReplay returns the error for a database that was not rolled forward to its last archived commit. Its hint has the

@@ -65,7 +65,9 @@ func (v *cloneCmd) run(ctx context.Context, c *client.Client, args []string) err
 	if unknown != nil && errs.Transient(unknown) { // the recovery reports any other error
 		return unknown
 	} else if unknown == nil {
-		warnOfSharing(ctx, v.app, c, into.Project, before.Database.Service, before.Database.Volumes...)
+		if err := warnOfSharing(ctx, v.app, c, into.Project, before.Database.Service, before.Database.Volumes...); err != nil {
+			return err
+		}
 	}
 	if err := v.app.Confirm(v.yes, question); err != nil {
 		return err

@@ -95,7 +95,9 @@ func (r *restoreCmd) run(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	warnOfSharing(ctx, r.app, c, project, status.Database.Service, v.Volumes[0])
+	if err := warnOfSharing(ctx, r.app, c, project, status.Database.Service, v.Volumes[0]); err != nil {
+		return err
+	}
 	question := fmt.Sprintf("Stop the database of %s, and replace its data with that of %s? Later commits are only kept in a snapshot of the current data, if its volume exists.", project, zonedTime(v.Recovered.Time))
 	if err := r.app.Confirm(r.yes, question); err != nil {
 		return err
@@ -114,15 +116,19 @@ func (r *restoreCmd) run(ctx context.Context, args []string) (err error) {
 }
 
 // warnOfSharing names the other services that mount a database's volume, because a recovery replaces all of its files.
-func warnOfSharing(ctx context.Context, a *cli.App, c *client.Client, project, service string, names ...string) {
-	volumes, _ := c.Volumes(ctx, project) // the restore reports such errors
+func warnOfSharing(ctx context.Context, a *cli.App, c *client.Client, project, service string, names ...string) error {
+	volumes, err := c.Volumes(ctx, project)
+	if err != nil && errs.Transient(err) { // the restore reports any other error
+		return err
+	}
 	for _, v := range volumes.Items {
 		if others := slices.DeleteFunc(v.Services, func(s string) bool { return s == service }); slices.Contains(names, v.Name) && len(others) > 0 {
 			a.Notice("warning: volume %s is also mounted by %s. Files beside the data directory are replaced with those of the snapshot that the recovery starts from, "+
 				"which is older than the database", v.Name, strings.Join(others, ", "))
-			return
+			break
 		}
 	}
+	return nil
 }
 
 // findRecovered returns a database's recovery in the numbered snapshot, or for 0 the most recent one.

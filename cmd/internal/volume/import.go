@@ -67,7 +67,10 @@ func (v *volumeImportCmd) run(ctx context.Context, project, volume, file string)
 	if err != nil {
 		return err
 	}
-	volumes, _ := c.Volumes(ctx, project) // the import reports any problem with the project
+	volumes, err := c.Volumes(ctx, project)
+	if err != nil && errs.Transient(err) { // the import reports any other problem with the project
+		return err
+	}
 	for _, x := range volumes.Items {
 		if x.Name == volume {
 			warnOfArchive(v.app, x)

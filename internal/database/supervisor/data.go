@@ -173,12 +173,26 @@ func (s *supervisor) interrupted(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	if info, err := os.Stat(s.inData("global", "pg_control")); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
-		return true, nil
+		return onlyFromInitdb(s.data)
 	}
 	// The system identifier begins with the time of initdb, which tells restored data from ours.
 	c, err := s.readControl(ctx)
 	created := int64(c.systemID >> 32)
 	return err == nil && created >= since && created < since+600 && !exists(s.inData("backup_label")), err
+}
+
+// initdbName matches the names that initdb creates in a data directory.
+var initdbName = regexp.MustCompile(`^(PG_VERSION|base|global|pg_[a-z]+(_tmp|\.conf)?|postgresql(\.auto)?\.conf|postmaster\.(pid|opts))$`)
+
+// onlyFromInitdb reports whether initdb may have created everything in dir. An import can have replaced its files, and may
+// have a database in a subdirectory.
+func onlyFromInitdb(dir string) (bool, error) {
+	names, err := list(dir)
+	foreign := func(name string) bool {
+		_, absent := os.Stat(filepath.Join(dir, name, "PG_VERSION"))
+		return !initdbName.MatchString(name) || absent == nil
+	}
+	return err == nil && !slices.ContainsFunc(names, foreign), err
 }
 
 // initialize runs the image's entrypoint if there is no data yet, and stops the server that it ends with.

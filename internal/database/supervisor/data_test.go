@@ -38,3 +38,21 @@ func TestOnlyACopyOfAMemberIsReleased(t *testing.T) {
 		t.Errorf("without a data directory: %v", err)
 	}
 }
+
+func TestAFailedInitializationDoesNotDeleteImportedFiles(t *testing.T) {
+	for file, ours := range map[string]bool{
+		"base/1/PG_VERSION": true, "pg_stat_tmp/x": true, "pg_hba.conf": true, "global/1262": true,
+		"pgdata/PG_VERSION": false, "pg_data/PG_VERSION": false, "15/main/PG_VERSION": false, "dump.sql": false,
+	} {
+		s := &supervisor{image: &image{data: t.TempDir()}, state: state{InitializingSince: 1}}
+		if err := os.MkdirAll(filepath.Dir(s.inData(file)), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(s.inData(file), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := s.interrupted(t.Context()); got != ours || err != nil {
+			t.Errorf("%s: got %t, %v", file, got, err)
+		}
+	}
+}

@@ -171,6 +171,17 @@ func TestDataOutsideVolumesIsReportedAndSaved(t *testing.T) {
 	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil || len(trash.saved) != 1 {
 		t.Errorf("after removing a container without data, the trash has %+v: %v", trash.saved, err)
 	}
+
+	instance = e.ensureApp(t, d, nil)
+	for name := range tenants {
+		tenants[name] = "other"
+	}
+	e.writeFiles(t, d, tenants)
+	e.Limits.Save = 0
+	if got, err := e.StopAndFindData(t.Context(), instance.Container, 0); err != nil || !slices.Contains(got, "/srv/tenant19.db") {
+		t.Errorf("a search that has run out of time returned %q, %v", got, err)
+	}
+	e.Limits.Save = time.Minute
 }
 
 // Docker then reports every file of the container as missing.

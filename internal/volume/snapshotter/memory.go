@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/database/dump"
 )
@@ -78,16 +79,19 @@ func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, maxByte
 	return err
 }
 
-// IgnoredKeys is dump.Server.IgnoredKeys for the new container of w. It returns 0 if it cannot tell, as in an image without a shell.
-func (m *Snapshotter) IgnoredKeys(ctx context.Context, w *fsm.Deployment) (keys int) {
+// IgnoredKeys is dump.Server.IgnoredKeys for the new container of w. It returns 0 if the image cannot tell, for example because it
+// has no shell, and an error only if the check did not finish.
+func (m *Snapshotter) IgnoredKeys(ctx context.Context, w *fsm.Deployment) (keys int, _ error) {
 	limited, cancel := limitPreparation(ctx)
 	defer cancel()
 	server, err := dump.ServerOf(limited, w, m.Engine, io.Discard, m.Secrets.Env)
 	if err == nil {
 		keys, err = server.IgnoredKeys(limited)
 	}
-	if err != nil && ctx.Err() == nil {
+	if err != nil && (limited.Err() != nil || errs.Transient(err)) {
+		return 0, errs.New(errs.Unavailable, "cannot check that %s has loaded its data: %w", w.DisplayName(), err)
+	} else if err != nil {
 		m.Logger.Warn("cannot check that a database has loaded its data", "project", w.Project, "service", w.Service, "error", err)
 	}
-	return keys
+	return keys, nil
 }

@@ -39,7 +39,7 @@ type writtenData struct {
 	mounts    []string
 	databases []string // one file of each
 	uploads   []string // directories
-	skipped   bool     // some files with a database's extension were not examined
+	skipped   []string // the files with a database's extension that were not examined
 }
 
 // paths returns the databases, and then the upload directories. Directories have a trailing slash.
@@ -111,7 +111,7 @@ func (sv *Supervisor) findData(ctx context.Context, id string, deadline time.Tim
 	found, suspects := databaseCandidates(data.written)
 	for i, name := range suspects {
 		if i >= maxHeaderReads && (genericExtension(name) > 0 || time.Now().After(deadline)) {
-			data.skipped = genericExtension(name) == 0
+			data.skipped = slices.DeleteFunc(suspects[i:], func(name string) bool { return genericExtension(name) > 0 })
 			break
 		}
 		is, err := sv.isSQLite(ctx, id, name)
@@ -127,6 +127,9 @@ func (sv *Supervisor) findData(ctx context.Context, id string, deadline time.Tim
 	}
 	slices.Sort(found)
 	data.databases, data.uploads = found, uploadDirectories(data.written)
+	if len(data.paths()) == 0 && !deadline.IsZero() { // an unfinished search does not show that there is no data
+		data.databases, data.skipped = data.skipped, nil
+	}
 	return data, nil
 }
 

@@ -132,7 +132,7 @@ func (sv *Supervisor) copyData(ctx context.Context, d *fsm.Deployment, id string
 	err = sv.volumes.FillVolumes(ctx, d, []string{saved.Volume}, r)
 	r.Close()
 	<-done
-	saved.Incomplete = a.incomplete || data.skipped
+	saved.Incomplete = a.incomplete || len(data.skipped) > 0
 	return saved, err
 }
 
