@@ -293,6 +293,13 @@ func (t *tx) placed(d *Deployment, node string, i Instance) {
 		t.orderOnce(late)
 		return
 	}
+	s := t.state()
+	if !d.Serves(node) && d.HasVolumes() && slices.ContainsFunc(d.Spec.Container.Volumes, func(v Volume) bool {
+		return s.checkNotLeftBehind(s.Project(d.Project), d, v.Name, node) != nil
+	}) {
+		t.orderCleanups(d, []string{node}, "the replica started after its volumes were created on another node")
+		return
+	}
 	c := d.clone()
 	i.Node = node // a node can report only on itself
 	c.Instances = t.instance(c, i)
@@ -301,7 +308,7 @@ func (t *tx) placed(d *Deployment, node string, i Instance) {
 		c.WantedAt = 0
 	}
 	put(t, tableDeployments, c, &c.Indexes)
-	if c.Live() || !t.state().Project(c.Project).trashedOn(node, c) { // otherwise the report is from before a deletion
+	if c.Live() || !t.has(feature.Trash) { // otherwise the volumes may have been deleted or replaced since the container started
 		t.recordVolumes(c, node)
 	}
 }

@@ -388,3 +388,33 @@ func TestALateRepairDoesNotRecordADeletedVolume(t *testing.T) {
 	m.ok(RepairReport{ID: late.ID, Node: "n2", Attempt: 1, Instance: Instance{Node: "n2", Container: "c"}})
 	m.wantVolumes("data@n3")
 }
+
+func TestALateRestartDoesNotReviveOneOfTwoVolumes(t *testing.T) {
+	m, b := forTrash(t), exclusive(1)
+	b.Spec.Container.Volumes = []Volume{{Name: "cache", Path: "/cache"}, {Name: "data", Path: "/data"}}
+	m.ok(RepairOrder{Repair: RepairRestart, Node: "n2", Project: "blog", Deployment: m.serve(b, "n2")})
+	late := collect(m.state().PendingRepairs("n2"))[0]
+	m.ok(NodeStatus{ID: "n2", State: NodeLost})
+	m.ok(ProjectStop{Project: "blog"})
+	m.ok(VolumeDelete{Project: "blog", Name: "cache"})
+	m.ok(RepairReport{ID: late.ID, Node: "n2", Attempt: 1, Instance: Instance{Node: "n2"}})
+	m.wantVolumes("data@n2")
+}
+
+func TestALatePlacementDoesNotAddAnEmptyCopy(t *testing.T) {
+	m, b := forTrash(t), exclusive(1)
+	b.Spec.Replicas = 1
+	id := m.serve(b, "n1")
+	m.loseNode("n1")
+	m.ok(VolumeAcceptEmpty{Project: "blog"})
+	m.ok(RepairOrder{Repair: RepairPlace, Node: "n2", Project: "blog", Deployment: id})
+	m.ok(NodeStatus{ID: "n2", State: NodeLost})
+	m.ok(RepairOrder{Repair: RepairPlace, Node: "n3", Project: "blog", Deployment: id})
+	m.placeAll("n3")
+	m.ok(NodeStatus{ID: "n2", State: NodeReady})
+	m.placeAll("n2")
+	m.wantVolumes("data@n3")
+	if pending := collect(m.state().PendingRepairs("n2")); m.deployment(id).Serves("n2") || len(pending) != 1 || pending[0].Kind != RepairCleanup {
+		t.Errorf("the instances are %+v, and the repairs %+v", m.deployment(id).Instances, pending)
+	}
+}

@@ -35,12 +35,8 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 // another. d need not wait for it.
 func (s *State) givenUp(d *Deployment, node string) bool {
 	p, n := s.Project(d.Project), s.Node(node)
-	return p != nil && (n.State == NodeLost || n.Drain != "" || len(s.RecordedNodes(d)) > 0) && p.trashedOn(node, d)
-}
-
-// trashedOn reports whether d's volumes on a node have gone to the trash, and have not been created there again. p may be nil.
-func (p *Project) trashedOn(node string, d *Deployment) bool {
-	return p != nil && !slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Node == node && d.mounts(r.Name) }) &&
+	return p != nil && (n.State == NodeLost || n.Drain != "" || len(s.RecordedNodes(d)) > 0) &&
+		!slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Node == node && d.mounts(r.Name) }) &&
 		slices.ContainsFunc(p.VolumeGenerations, func(g VolumeGeneration) bool { return g.Node == node && g.Trashed && d.mounts(g.Name) })
 }
 

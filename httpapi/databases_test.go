@@ -152,8 +152,12 @@ func TestADeployTokenCannotCancelAChangeOfADatabase(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = g.client(t, "kt_ci", 0).Cancel(ctx, created.Deployment.ID)
-	wantCode(t, err, errs.Forbidden)
+	g.must(t, fsm.DeploymentStart{ID: created.Deployment.ID, Builder: "n1", Targets: []string{"n1"}})
+	service := g.State().Workload(g.State().Deployment(created.Deployment.ID), "redis")
+	for _, id := range []string{created.Deployment.ID, service.ID} {
+		_, err = g.client(t, "kt_ci", 0).Cancel(ctx, id)
+		wantCode(t, err, errs.Forbidden)
+	}
 	if _, err := deployer.Cancel(ctx, created.Deployment.ID); err != nil {
 		t.Error(err)
 	}

@@ -179,13 +179,13 @@ func TestNothingIsOrderedWithoutAnAddressForTheAccount(t *testing.T) {
 }
 
 func TestFailedHostsDoNotDelayANewHost(t *testing.T) {
-	p, now := newPlanned(t, func(s *fsm.Settings) { s.APIDomain, s.BaseDomain = "zzz.example.org", "apps.example.org" }), fsm.Now()
+	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain, s.BaseDomain = "zzz.example.org", "apps.example.org" })
 	p.vouched(200)
 	for i := range 200 {
 		name := fmt.Sprintf("c%03d.example.net", i)
 		p.Must(t, fsm.CertificateOrdered{Name: name, Node: "n1", Attempt: 1}, fsm.CertificateReport{Name: name, Attempt: 1, Message: "no"})
 	}
-	if got := p.plan(now+1000, Seen{}); len(got) != 3*maxNewOrders || !strings.HasPrefix(got[0], "shop.apps.example.org>") || !strings.HasPrefix(got[1], "zzz.example.org>") {
+	if got := p.plan(fsm.Now()+1000, Seen{}); len(got) != 3*maxNewOrders || !strings.HasPrefix(got[0], "shop.apps.example.org>") || !strings.HasPrefix(got[1], "zzz.example.org>") {
 		t.Errorf("planned %v", got)
 	}
 }

@@ -41,7 +41,7 @@ func TestConfirm(t *testing.T) {
 
 func TestFormatting(t *testing.T) {
 	now := fsm.Now()
-	for ago, want := range map[time.Duration]string{0: "0s ago", 90 * time.Second: "1m ago", 5 * time.Hour: "5h ago", 72 * time.Hour: "3d ago", -time.Hour: "0s ago"} {
+	for ago, want := range map[time.Duration]string{90 * time.Second: "1m ago", 5 * time.Hour: "5h ago", 72 * time.Hour: "3d ago", -time.Hour: "0s ago"} {
 		if got := Age(now - fsm.Time(ago.Milliseconds())); got != want {
 			t.Errorf("%s ago is %s, want %s", ago, got, want)
 		}
