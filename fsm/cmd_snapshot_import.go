@@ -204,7 +204,7 @@ func (t *tx) importSnapshots(b SnapshotsImport) {
 	for i, r := range p.Volumes { // a single volume may have moved since the state was backed up
 		if t.has(feature.Lineage) && r.Missing != "" && len(nodesOf(p.Volumes, r.Name)) == 1 && len(nodesOf(b.Volumes, r.Name)) <= 1 {
 			if v := t.state().ChooseSnapshot(SnapshotQuery{Project: p.Name, Volumes: []string{r.Name}, Now: t.now}).Snapshot; v != nil {
-				p.Volumes[i].Shared = v.Number
+				p.Volumes[i].Shared, p.Volumes[i].SharedBy = v.Number, v.Node
 			}
 		}
 	}

@@ -462,7 +462,8 @@ func (t *tx) recordRestore(project string, r Restore) {
 				old = p.Volumes[i]
 				p.Volumes = slices.Delete(p.Volumes, i, i+1)
 			}
-			*p.record(name, r.Node) = VolumeRecord{Name: name, Node: r.Node, Path: old.Path, Epoch: old.Epoch, Added: old.Added, IncompleteReplay: t.incompleteReplay(project, r, name)}
+			*p.record(name, r.Node) = VolumeRecord{Name: name, Node: r.Node, Path: old.Path, Epoch: old.Epoch, Added: old.Added, Shared: old.Shared, SharedBy: old.SharedBy,
+				IncompleteReplay: t.incompleteReplay(project, r, name)}
 		}
 	})
 }

@@ -214,6 +214,9 @@ func applySnapshotOrder(t *tx, _ Command, b SnapshotOrder) (any, error) {
 	var out SnapshotsCreated
 	existing := s.VolumeSnapshots(p.Name)
 	slices.Reverse(existing)
+	if b.Deployment != "" && t.has(feature.Databases) {
+		return SnapshotsCreated{Numbers: t.snapshotsBefore(order, hook, volumes, existing)}, nil
+	}
 	for _, node := range nodesWith(volumes) {
 		i := slices.IndexFunc(existing, func(v *VolumeSnapshot) bool {
 			return v.Node == node && v.Recovered == nil && v.Deployment == b.Deployment && (b.Deployment != "" || v.Status == SnapshotPending)
@@ -221,8 +224,6 @@ func applySnapshotOrder(t *tx, _ Command, b SnapshotOrder) (any, error) {
 		hook := hook
 		if i >= 0 && existing[i].Status == SnapshotFailed && existing[i].Hook != nil {
 			i, hook = -1, nil // a service that cannot run its hook must not block the deployment that fixes it
-		} else if i >= 0 && existing[i].Reassigned() && t.has(feature.Databases) {
-			i = -1
 		}
 		switch {
 		case b.Deployment == "" && node != b.Node:
@@ -234,6 +235,42 @@ func applySnapshotOrder(t *tx, _ Command, b SnapshotOrder) (any, error) {
 		}
 	}
 	return out, nil
+}
+
+// snapshotsBefore returns a deployment's snapshots of the volumes, and orders those that are missing. A replicated database's volume is
+// matched by its name, because its primary can change during the deployment. existing is sorted newest first.
+func (t *tx) snapshotsBefore(order VolumeSnapshot, hook *SnapshotHook, volumes []VolumeRecord, existing []*VolumeSnapshot) (numbers []uint64) {
+	s := t.state()
+	existing = slices.DeleteFunc(existing, func(v *VolumeSnapshot) bool {
+		return v.Deployment != order.Deployment || v.Recovered != nil || v.Reassigned()
+	})
+	for _, node := range nodesWith(volumes) {
+		order.Node, order.Volumes = node, nil
+		hook := hook
+		for _, name := range presentOn(volumes, node) {
+			i := slices.IndexFunc(existing, func(v *VolumeSnapshot) bool { return s.SnapshotCovers(v, name, node) })
+			switch {
+			case i < 0:
+			case existing[i].Status == SnapshotFailed && existing[i].Hook != nil:
+				hook = nil // a service that cannot run its hook must not block the deployment that fixes it
+			default:
+				numbers = append(numbers, existing[i].Number)
+				continue
+			}
+			order.Volumes = append(order.Volumes, name)
+		}
+		if len(order.Volumes) > 0 && s.checkReady(node) == nil {
+			numbers = append(numbers, t.addSnapshot(s.withHook(order, hook)))
+		}
+	}
+	slices.Sort(numbers)
+	return slices.Compact(numbers)
+}
+
+// SnapshotCovers reports whether v, a snapshot before a deployment, was requested for a volume that is now on the node.
+func (s *State) SnapshotCovers(v *VolumeSnapshot, volume, node string) bool {
+	return (slices.Contains(v.Volumes, volume) || slices.Contains(v.Omitted, volume)) &&
+		(v.Node == node || v.Status != SnapshotFailed && s.GroupOfVolume(v.Project, volume) != nil)
 }
 
 // setWriter records the database that wrote a volume, if there was one.

@@ -31,6 +31,10 @@ func (p *Project) restoreOwner(volumes []string, prefer string) (string, error) 
 // replicaOwner is restoreOwner for the replica of the volumes that a restore of v prefers.
 func (s *State) replicaOwner(p *Project, v *VolumeSnapshot, volumes []string, to string) (string, error) {
 	p = s.withoutOutdated(p)
+	if _, err := p.restoreOwner(volumes, ""); err != nil && s.Has(feature.Databases) &&
+		!slices.ContainsFunc(volumes, func(name string) bool { return len(nodesOf(p.Volumes, name)) > 1 }) {
+		return "", errs.From(err).WithHint("run kontiki stop %s, restore each of %s with --volume, and then run kontiki start %[1]s", p.Name, strings.Join(volumes, ", "))
+	}
 	hasReplica := !slices.ContainsFunc(volumes, func(name string) bool { return p.volume(name, to) < 0 })
 	if v.Project == p.Name && v.Number != 0 && (!hasReplica || p.volume(volumes[0], v.Node) >= 0) {
 		return p.restoreOwner(volumes, v.Node)

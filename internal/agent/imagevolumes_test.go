@@ -140,8 +140,6 @@ func TestStoppingKeepsImageVolumes(t *testing.T) {
 			},
 			"the next version is a site": func(s *stage) { s.deploy(2, "shop") },
 			"another node serves it": func(s *stage) {
-				r := s.orderOf("n2", fsm.RepairOrder{Repair: fsm.RepairPlace, Project: "shop", Deployment: id(1)})
-				s.must(fsm.RepairReport{ID: r.ID, Node: "n2", Attempt: 1, Instance: fsm.Instance{Node: "n2", Endpoint: "there"}})
 				s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 				s.must(fsm.NodeDrain{ID: "n1"})
 				s.order(fsm.RepairOrder{Repair: fsm.RepairRetire, Project: "shop", Deployment: id(1)})
@@ -151,6 +149,10 @@ func TestStoppingKeepsImageVolumes(t *testing.T) {
 				onStage(t, nil, func(s *stage) {
 					s.disk.set(func() { s.disk.declares = []string{"/data"} })
 					s.run(1)
+					if name == "another node serves it" { // once the volume is recorded, the only replica stays with it
+						r := s.orderOf("n2", fsm.RepairOrder{Repair: fsm.RepairPlace, Project: "shop", Deployment: id(1)})
+						s.must(fsm.RepairReport{ID: r.ID, Node: "n2", Attempt: 1, Instance: fsm.Instance{Node: "n2", Endpoint: "there"}})
+					}
 					if !described {
 						s.disk.failing("Images.Volumes", 1, errs.New(errs.DockerError, "it is busy"))
 					}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -107,24 +108,38 @@ func (a *Agent) snapshot(ctx context.Context, p *fsm.Project, owner *fsm.Deploym
 		return "", err
 	}
 	s := a.cfg.Replica.State()
-	var lines []string
-	for i, n := range numbers {
-		lines = append(lines, fmt.Sprintf("created snapshot %d of the project's volumes; to return to it and discard later writes: kontiki volume restore %s --snapshot %[1]d", n, owner.Project))
-		if v := s.VolumeSnapshot(owner.Project, n); v != nil && v.Hook != nil && len(v.Omitted) > 0 {
-			lines[i] += fmt.Sprintf(", then load the hook's dump from volume %s, because the snapshot omits %s", v.Hook.Volume, strings.Join(v.Omitted, ", "))
-		}
-		log.line("info", lines[i])
-		log.keep(fsm.MetadataSnapshot, strings.Join(lines, "; "))
+	if len(numbers) > 0 {
+		text := describeSnapshots(s, owner.Project, numbers)
+		log.line("info", text)
+		log.keep(fsm.MetadataSnapshot, text)
 	}
 	for _, r := range volumes {
 		if r.Missing == "" && !slices.ContainsFunc(numbers, func(n uint64) bool {
 			v := s.VolumeSnapshot(p.Name, n)
-			return v == nil || v.Node == r.Node || slices.Contains(v.Volumes, r.Name) && s.GroupOfVolume(p.Name, r.Name) != nil // the primary may have changed
+			return v == nil || s.SnapshotCovers(v, r.Name, r.Node)
 		}) {
 			return fmt.Sprintf("node %s, which has volume %s, is not ready", r.Node, r.Name), nil
 		}
 	}
 	return "", nil
+}
+
+// describeSnapshots says how to return to a deployment's snapshots. If there are several, each has only a part of the data.
+func describeSnapshots(s *fsm.State, project string, numbers []uint64) string {
+	var parts []string
+	dumps := ""
+	for _, n := range numbers {
+		v := cmp.Or(s.VolumeSnapshot(project, n), &fsm.VolumeSnapshot{})
+		parts = append(parts, fmt.Sprintf("%d (%s)", n, strings.Join(v.Volumes, ", ")))
+		if v.Hook != nil && len(v.Omitted) > 0 {
+			dumps += fmt.Sprintf(", then load the hook's dump from volume %s, because the snapshot omits %s", v.Hook.Volume, strings.Join(v.Omitted, ", "))
+		}
+	}
+	if len(numbers) == 1 {
+		return fmt.Sprintf("created snapshot %d of the project's volumes; to return to it and discard later writes: kontiki volume restore %s --snapshot %[1]d%[3]s", numbers[0], project, dumps)
+	}
+	return fmt.Sprintf("created snapshots %s; to return to them and discard later writes, run kontiki stop %s, kontiki volume restore %[2]s --snapshot <number> for each, and kontiki start %[2]s%s",
+		strings.Join(parts, " and "), project, dumps)
 }
 
 // trySnapshot is like snapshot, but only warns of a failure. It leaves at least half of the phase's time to the deployment.

@@ -63,6 +63,13 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 			}
 		}
 	}
+	if v.selector.Name == "" {
+		source := current
+		if target != project {
+			source, _ = c.Volumes(ctx, project) // the prompt names the restored volumes anyway
+		}
+		noteLacking(v.app, s, source.Items)
+	}
 	create := errs.CodeOf(err) == errs.NotFound && v.preview == 0
 	question := fmt.Sprintf("Stop the services of %s that use %s, and replace the data?", target, volumes)
 	switch {
@@ -92,6 +99,19 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 		v.app.Notice("To use the restored data, deploy project %s with the same volume names.", target)
 	}
 	return err
+}
+
+// noteLacking warns of the volumes in use that a snapshot does not have. A snapshot has only those of one node.
+func noteLacking(a *cli.App, s fsm.VolumeSnapshot, volumes []api.Volume) {
+	var names []string
+	for _, x := range volumes {
+		if len(x.Services) > 0 && !slices.Contains(slices.Concat(s.Volumes, s.Omitted, names), x.Name) {
+			names = append(names, x.Name)
+		}
+	}
+	if len(names) > 0 {
+		a.Notice("warning: snapshot %d does not have %s, so only a part of the project's data is restored. To find the rest: kontiki volume snapshots %s", s.Number, strings.Join(names, ", "), s.Project)
+	}
 }
 
 // cancelRestore cancels the project's restore or import.

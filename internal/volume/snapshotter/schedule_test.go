@@ -2,6 +2,7 @@ package snapshotter
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -147,6 +148,36 @@ func TestADeploymentsSnapshotFollowsThePrimary(t *testing.T) {
 			t.Errorf("got the snapshots %v, %v", numbers, err)
 		}
 	})
+}
+
+func TestADeploymentSnapshotsADatabaseThatJoinsAnotherVolume(t *testing.T) {
+	for _, complete := range []bool{false, true} {
+		log := fsmtest.NewSharingNode(t, fsm.SnapshotPolicy{})
+		log.Fence()
+		log.Promote("n2")
+		log.Repair()
+		id := log.Create()
+		order := func() (volumes []string) {
+			var created fsm.SnapshotsCreated
+			if err := log.Append(fsm.NewCommand(fsm.SnapshotOrder{Project: "shop", Deployment: id}, "test"))[0].Decode(&created); err != nil {
+				t.Fatal(err)
+			}
+			for _, n := range created.Numbers {
+				v := log.State().VolumeSnapshot("shop", n)
+				if volumes = append(volumes, fmt.Sprint(n, v.Volumes)); complete && v.Status == fsm.SnapshotPending {
+					log.Must(t, fsm.SnapshotReport{Ref: v.Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+				}
+			}
+			return volumes
+		}
+		order()
+		log.Fence()
+		log.Promote("n1")
+		want := map[bool]string{false: "1 [uploads], 3 [data]", true: "1 [uploads], 2 [data]"}[complete]
+		if got := strings.Join(order(), ", "); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
 }
 
 func TestScheduleBacksOffWhileThePauseIsTooLong(t *testing.T) {
