@@ -83,6 +83,7 @@ func TestADrainFailsIfItLeavesVolumesThatWereMeantToMove(t *testing.T) {
 		"a service that was omitted": {[]api.DrainMove{{Project: "shop", Volumes: true}}, api.VolumeMove{From: "n1", Phase: fsm.RestoreComplete}, cli.ExitFailed},
 		"a standby":                  {[]api.DrainMove{{Project: "shop", Role: api.RoleStandby}}, errs.New(errs.Conflict, "replicated"), cli.ExitOK},
 		"a replica without volumes":  {[]api.DrainMove{{Project: "shop", To: []string{"n2"}}}, errs.New(errs.Conflict, "deploying"), cli.ExitFailed},
+		"a failed check":             {[]api.DrainMove{{Project: "shop", Role: api.RoleStandby}}, errs.New(errs.Internal, "failed"), cli.ExitFailed},
 		"a former replica":           {nil, errs.New(errs.NotFound, "no volumes"), cli.ExitOK},
 	} {
 		var drained atomic.Bool

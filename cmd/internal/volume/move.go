@@ -248,7 +248,7 @@ func CheckMoved(ctx context.Context, c *client.Client, plan api.DrainPlan) error
 		switch _, err := c.MovePlan(ctx, v.Project, api.MoveVolumes{From: plan.Node}); {
 		case err == nil:
 			left = append(left, v.Project)
-		case errs.CodeOf(err) != errs.NotFound && (!stays || needsMove(plan, v.Project)):
+		case errs.CodeOf(err) != errs.NotFound && (!stays || errs.Transient(err) || needsMove(plan, v.Project)):
 			left, reason = append(left, v.Project), cmp.Or(reason, ": "+err.Error())
 		}
 	}

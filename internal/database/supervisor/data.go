@@ -182,7 +182,7 @@ func (s *supervisor) interrupted(ctx context.Context) (bool, error) {
 }
 
 // initdbName matches the names that initdb creates in a data directory.
-var initdbName = regexp.MustCompile(`^(PG_VERSION|base|global|pg_[a-z]+(_tmp|\.conf)?|postgresql(\.auto)?\.conf|postmaster\.(pid|opts))$`)
+var initdbName = regexp.MustCompile(`^(PG_VERSION|base|global|pg_[a-z_]+(\.conf)?|postgresql(\.auto)?\.conf|postmaster\.(pid|opts))$`)
 
 // onlyFromInitdb reports whether initdb may have created everything in dir. An import can have replaced its files, and may
 // have a database in a subdirectory.

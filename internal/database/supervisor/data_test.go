@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -40,13 +41,17 @@ func TestOnlyACopyOfAMemberIsReleased(t *testing.T) {
 }
 
 func TestAFailedInitializationDoesNotDeleteImportedFiles(t *testing.T) {
+	const initdbDirs = "base global pg_commit_ts pg_dynshmem pg_logical pg_multixact pg_notify pg_replslot pg_serial pg_snapshots pg_stat pg_stat_tmp " +
+		"pg_subtrans pg_tblspc pg_twophase pg_wal pg_xact"
 	for file, ours := range map[string]bool{
-		"base/1/PG_VERSION": true, "pg_stat_tmp/x": true, "pg_hba.conf": true, "global/1262": true,
+		"base/1/PG_VERSION": true, "PG_VERSION": true, "postgresql.auto.conf": true, "postmaster.pid": true, "pg_hba.conf": true, "global/1262": true,
 		"pgdata/PG_VERSION": false, "pg_data/PG_VERSION": false, "15/main/PG_VERSION": false, "dump.sql": false,
 	} {
 		s := &supervisor{image: &image{data: t.TempDir()}, state: state{InitializingSince: 1}}
-		if err := os.MkdirAll(filepath.Dir(s.inData(file)), 0o700); err != nil {
-			t.Fatal(err)
+		for _, dir := range append(strings.Fields(initdbDirs), filepath.Dir(file)) {
+			if err := os.MkdirAll(s.inData(dir), 0o700); err != nil {
+				t.Fatal(err)
+			}
 		}
 		if err := os.WriteFile(s.inData(file), nil, 0o600); err != nil {
 			t.Fatal(err)

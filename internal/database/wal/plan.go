@@ -26,8 +26,8 @@ func basesOf(s *fsm.State, project string, match func(*fsm.VolumeSnapshot) bool)
 	for _, v := range s.VolumeSnapshots(project) {
 		for i := 0; i < len(v.Bases) && match(v); i++ {
 			// The last snapshot on a former primary's node never expires.
-			displaced := p != nil && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == v.Bases[i].Volume && r.Node == v.Node })
-			bases = append(bases, Base{v.Number, v.Bases[i], v.Uptime, short && displaced && v.Trigger == fsm.SnapshotSchedule})
+			onOwner := p != nil && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == v.Bases[i].Volume && r.Node == v.Node })
+			bases = append(bases, Base{v.Number, v.Bases[i], v.Uptime, short && onOwner && v.Trigger == fsm.SnapshotSchedule})
 		}
 	}
 	slices.SortStableFunc(bases, func(a, b Base) int { return cmp.Compare(a.Time, b.Time) })
