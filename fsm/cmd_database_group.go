@@ -425,9 +425,17 @@ func (b DatabaseJoin) change(s *State, g *DatabaseGroup) error {
 	return nil
 }
 
-func (b DatabaseSwitchover) change(_ *State, g *DatabaseGroup) error {
+// ReplacesVolume reports whether a restore is replacing the volume of a group's primary.
+func (s *State) ReplacesVolume(g *DatabaseGroup) bool {
+	r := s.Project(g.Project).Restore
+	return r.Active() && r.Preview == 0 && slices.Contains(r.Volumes, g.Volume)
+}
+
+func (b DatabaseSwitchover) change(s *State, g *DatabaseGroup) error {
 	to := g.Member(b.To)
 	switch {
+	case s.ReplacesVolume(g):
+		return errs.New(errs.Conflict, "the database is being restored").WithHint("try again when the restore has finished; follow it with: kontiki volume list %s", g.Project)
 	case g.Phase != GroupServing || g.Eligible() < 2:
 		return errs.New(errs.Conflict, "the database has no standby that can take over").WithHint("wait until a standby has caught up")
 	case b.To == g.Primary:

@@ -447,7 +447,7 @@ func (t *tx) followPrimary(g *DatabaseGroup, from, to string) {
 		}
 	})
 	t.reassignSnapshots(reassignment{Project: g.Project, Volumes: []string{g.Volume}, From: from, To: to, Snapshot: math.MaxUint64})
-	if p := t.state().Project(g.Project); p.Restore.Active() && p.Restore.Preview == 0 && slices.Contains(p.Restore.Volumes, g.Volume) {
+	if p := t.state().Project(g.Project); t.state().ReplacesVolume(g) {
 		r := *p.Restore
 		r.Phase, r.Error = RestoreFailed, "the primary of service "+g.Service+" moved to node "+to+"; try again"
 		t.endRestore(Command{Actor: NodeActor(to)}, p.Name, r)

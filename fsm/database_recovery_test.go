@@ -162,3 +162,18 @@ func TestAHostRightIsKeptForAServiceThatARestoreHasStopped(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestASwitchoverDoesNotEndARecoveryOrARestore(t *testing.T) {
+	r := fsmtest.NewSharingNode(t, fsm.SnapshotPolicy{})
+	r.AddSnapshot("n1", fsm.SnapshotReport{Bases: []fsm.DatabaseBase{{Service: "db", Volume: "data", Archive: "0123456789abcdef", Timeline: 1, Position: 1, Time: 1}}})
+	r.Must(t, fsm.DatabaseRecover{Project: "shop", Volume: "data", Target: fsm.PointInTime{Service: "db", Base: 1, Time: 2}})
+	r.Fence()
+	r.Promote("n2")
+	if v := r.State().VolumeSnapshot("shop", 2); v.Node != "n1" || v.Status != fsm.SnapshotPending {
+		t.Errorf("the recovery is %+v", v)
+	}
+	r.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1, Volume: "data"})
+	if err := r.Try(fsm.DatabaseSwitchover{Group: r.Group().Ref()}); err == nil || !strings.Contains(err.Error(), "being restored") {
+		t.Errorf("a switchover during a restore: %v", err)
+	}
+}

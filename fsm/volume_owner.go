@@ -255,6 +255,8 @@ func (t *tx) reassignSnapshots(a reassignment) {
 		switch {
 		case v.Node != a.From || !slices.ContainsFunc(v.Volumes, moved):
 			continue
+		case v.Status == SnapshotPending && v.Recovered != nil && t.state().checkReady(a.From) == nil:
+			continue // a recovery reads only a snapshot and the archive
 		case v.Status == SnapshotPending:
 			v.Status, v.Error, v.FinishedAt = SnapshotFailed, snapshotReassigned+a.To, t.now
 		case v.Number <= a.Snapshot && !slices.ContainsFunc(v.Volumes, func(name string) bool { return !moved(name) }):

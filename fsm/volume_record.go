@@ -92,7 +92,8 @@ func (s *State) ExpectedVolumes(p *Project) (out []VolumeRecord) {
 	for _, r := range s.withoutOutdated(p).Volumes {
 		if slices.ContainsFunc(active, func(d *Deployment) bool {
 			return d.mounts(r.Name) && (d.Serves(r.Node) || r.Missing != "" || len(d.Instances) == 0 || slices.Contains(s.replicaNodes(d), r.Node) ||
-				d.Stopped && s.Has(feature.SafetySnapshots)) // it keeps the instances of unreachable nodes
+				d.Stopped && s.Has(feature.SafetySnapshots) || // it keeps the instances of unreachable nodes
+				s.GroupOfVolume(p.Name, r.Name) != nil) // its primary's node may have been removed, or have missed an update
 		}) {
 			out = append(out, r)
 		}

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -72,6 +74,7 @@ func (c *Creator) Backup(ctx context.Context, in api.Backup) (write func(io.Writ
 // prepared is a backup that is ready to be written. Its blobs are pinned until release is called.
 type prepared struct {
 	backup.Content
+	state   *fsm.State
 	to      backup.Recipients
 	release func() error
 }
@@ -101,6 +104,36 @@ func (p *prepared) size() int64 {
 // prepare collects the content of a backup. It calls progress as the work advances. If lastResort is set, it omits the volumes that
 // do not fit on this node.
 func (c *Creator) prepare(ctx context.Context, in api.Backup, lastResort bool, progress func(), except ...string) (*prepared, error) {
+	p, err := c.collect(ctx, in, lastResort, progress, except)
+	if err != nil || !c.missedPrimary(ctx, p) {
+		return p, err
+	}
+	if err := p.release(); err != nil {
+		return nil, err
+	}
+	return c.collect(ctx, in, lastResort, progress, except)
+}
+
+// missedPrimary reports whether a backup lacks data of a project whose database has changed its primary meanwhile. The new primary cannot
+// be read instead, because the backup's state has the volume on the former one's node.
+func (c *Creator) missedPrimary(ctx context.Context, p *prepared) bool {
+	if len(p.DataMissing) == 0 || c.CatchUp(ctx) != nil {
+		return false
+	}
+	for project := range p.state.Projects("") {
+		for old := range p.state.DatabaseGroupsOf(project.Name) {
+			now := c.Replica.State().DatabaseGroup(old.Project, old.Service)
+			lacks := func(entry string) bool { return strings.HasPrefix(entry, missingEntry(old.Project, old.PrimaryNode())) }
+			if now != nil && (now.Ref() != old.Ref() || now.Primary != old.Primary) && slices.ContainsFunc(p.DataMissing, lacks) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// collect is one attempt of prepare.
+func (c *Creator) collect(ctx context.Context, in api.Backup, lastResort bool, progress func(), except []string) (*prepared, error) {
 	to, err := backup.For(in.Passphrase, in.Recipients)
 	if err != nil {
 		return nil, err
@@ -146,7 +179,7 @@ func (c *Creator) prepare(ctx context.Context, in api.Backup, lastResort bool, p
 			return nil, errors.Join(err, release())
 		}
 	}
-	return &prepared{Content: content, to: to, release: release}, nil
+	return &prepared{Content: content, state: state, to: to, release: release}, nil
 }
 
 // ContentOf returns a backup of a snapshot, without blobs or volume data.

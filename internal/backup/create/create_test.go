@@ -145,9 +145,13 @@ type localBlobs struct {
 
 func (b localBlobs) Hold() (*blob.Hold, error) { return b.store.Hold() }
 
-// A request can fail between preparing and writing, for example if its audit record cannot be committed.
-func TestABackupThatIsNeverWrittenIsReleased(t *testing.T) {
-	dir := t.TempDir()
+func (localBlobs) Pin(_ context.Context, _ *blob.Hold, digest string, _ func()) (blob.Ref, error) {
+	return blob.Ref{}, errs.New(errs.BlobMissing, "no node has %s", digest)
+}
+
+// newCreator returns a Creator that keeps its blobs in dir, and a recipient for its backups.
+func newCreator(t *testing.T, log *fsmtest.Log, dir string) (*Creator, string) {
+	t.Helper()
 	store, err := blob.Open(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -160,13 +164,56 @@ func TestABackupThatIsNeverWrittenIsReleased(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "127.0.0.1:1"})
-	c := Creator{Replica: log.FSM, CatchUp: func(context.Context) error { return nil }, Term: func() uint64 { return 1 },
-		Bundle: func() *pki.Bundle { return bundle }, Secrets: noSecrets{}, Blobs: localBlobs{store: store}}
 	recipient, _, err := backup.NewKey(time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
+	return &Creator{Replica: log.FSM, CatchUp: func(context.Context) error { return nil }, Term: func() uint64 { return 1 },
+		Bundle: func() *pki.Bundle { return bundle }, Secrets: noSecrets{}, Blobs: localBlobs{store: store}}, recipient
+}
+
+// switchingVolumes promotes the member on n2 before the first read.
+type switchingVolumes struct {
+	nodeVolumes
+	log *fsmtest.Replicated
+}
+
+func (v switchingVolumes) Open(ctx context.Context, node, project string, progress func()) (io.ReadCloser, func() []string, error) {
+	if v.log.Group().PrimaryNode() == "n1" {
+		v.log.Fence()
+		v.log.Promote("n2")
+	}
+	return v.nodeVolumes.Open(ctx, node, project, progress)
+}
+
+func TestABackupStartsOverAfterASwitchover(t *testing.T) {
+	log := fsmtest.NewSharingNode(t, fsm.SnapshotPolicy{})
+	c, recipient := newCreator(t, log.Log, t.TempDir())
+	c.Volumes = switchingVolumes{nodeVolumes{t: t, of: map[string][]string{"n1": {"uploads"}, "n2": {"data"}}}, log}
+	p, err := c.prepare(t.Context(), api.Backup{Volumes: true, Recipients: []string{recipient}}, false, func() {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.release()
+	if len(p.DataMissing) > 0 || len(p.Data) != 2 {
+		t.Errorf("the backup has %+v, and lacks %q", p.Data, p.DataMissing)
+	}
+}
+
+func TestABackupLacksADatabaseWhosePrimaryWasRemoved(t *testing.T) {
+	log := fsmtest.NewReplicated(t, 3)
+	log.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "v1", "v1"))
+	log.Protect("n2", "n3")
+	log.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"})
+	if c := backUp(t, log.State(), nil); len(c.DataMissing) != 1 {
+		t.Errorf("the backup has %+v, and lacks %q", c.Data, c.DataMissing)
+	}
+}
+
+// A request can fail between preparing and writing, for example if its audit record cannot be committed.
+func TestABackupThatIsNeverWrittenIsReleased(t *testing.T) {
+	dir := t.TempDir()
+	c, recipient := newCreator(t, fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "127.0.0.1:1"}), dir)
 	holds := func() []string {
 		found, _ := fs.Glob(os.DirFS(dir), "*/held-*") // the pattern is valid
 		return found

@@ -83,7 +83,7 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 		case ctx.Err() != nil || errors.Is(err, errNoSpace) && !lastResort:
 			return cmp.Or(err, ctx.Err())
 		case err != nil && !fsm.IsPreviewName(data.Project):
-			c.DataMissing = append(c.DataMissing, fmt.Sprintf("project %s on node %s: %s", data.Project, data.Node, errs.Line(errs.From(err).Message)))
+			c.DataMissing = append(c.DataMissing, missingEntry(data.Project, data.Node)+errs.Line(errs.From(err).Message))
 		}
 		if data.Digest != "" {
 			c.Data = append(c.Data, data)
@@ -132,6 +132,11 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 		}
 	}
 	return nil
+}
+
+// missingEntry returns the beginning of an entry in backup.Content.DataMissing.
+func missingEntry(project, node string) string {
+	return "project " + project + " on node " + node + ": "
 }
 
 // checkExpected returns an error that names the expected volumes that are not in data. If a volume is recorded as

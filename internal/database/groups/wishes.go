@@ -18,8 +18,8 @@ func absenceLimit(s *fsm.State) time.Duration { return 10 * s.Settings().NodeLos
 // stuck, by name. hosts is called only if a node has to be chosen.
 func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placement.Host, absent map[string]time.Duration) (w failover.Wishes) {
 	active, next := s.GroupWorkloads(g)
-	if p := s.Project(g.Project); p.Restore.Active() && p.Restore.Preview == 0 && slices.Contains(p.Restore.Volumes, g.Volume) {
-		return w // it replaces the primary's volume
+	if s.ReplacesVolume(g) {
+		return w
 	}
 	if next != nil { // the members change only between deployments
 		if order := s.UpdateOrder(next); len(order) == 1 {
