@@ -173,7 +173,7 @@ type baseCheck struct {
 	grown     bool   // whether the archive has grown since its bases were checked
 }
 
-// ensureBase requests a snapshot unless one can be rolled forward to the end of an archive. That is not so for a new or restored
+// ensureBase requests a snapshot unless the newest can be rolled forward to the end of an archive. That is not so for a new or restored
 // database, or after a gap. It also requests one before a size limit, here or on the other nodes, evicts WAL that the newest base needs, and once after a snapshot without a
 // base, such as that of a stopped database, because a failover of several volumes starts from the newest snapshot.
 func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, archive string, grown bool) error {
@@ -213,10 +213,10 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 		return err
 	}
 	usable := func(r reach) bool {
-		return r.Archive == archive && !r.broken && !own.overReserve(r.segments, own.copyLimit())
+		return !r.broken && !own.overReserve(r.segments, own.copyLimit())
 	}
-	all := reaches(bases, files)
-	intact := func(r reach) bool { return r.Archive == archive && !r.broken }
+	all := newestOf(archive, reaches(bases, files))
+	intact := func(r reach) bool { return !r.broken }
 	succeeded := slices.ContainsFunc(bases, func(b Base) bool { return b.Archive == archive && b.Snapshot >= requested })
 	if displaced || !slices.ContainsFunc(all, usable) {
 		early := !displaced && time.Since(last) < orderInterval
@@ -233,6 +233,14 @@ func (a *Archive) ensureBase(ctx context.Context, own *project, p *fsm.Project, 
 	check.grown = false
 	own.ordered[archive], own.checks[archive] = last, check
 	return nil
+}
+
+// newestOf returns the reach of an archive's newest base, if it has one. A failover starts from that base, even if a forced promotion has
+// abandoned it and an earlier one can be rolled forward.
+func newestOf(archive string, all []reach) []reach {
+	all = slices.DeleteFunc(all, func(r reach) bool { return r.Archive != archive })
+	slices.SortStableFunc(all, func(a, b reach) int { return cmp.Compare(a.Snapshot, b.Snapshot) })
+	return all[max(0, len(all)-1):]
 }
 
 // lacksBase reports whether this node has completed snapshots from the number since on, and none has a base of the archive.

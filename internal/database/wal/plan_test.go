@@ -167,3 +167,11 @@ func TestAFormerPrimarysLastBaseDoesNotKeepAllWAL(t *testing.T) {
 		t.Errorf("short-lived before the switchover: %t, after it: %t", before, shortLived())
 	}
 }
+
+func TestAnAbandonedBaseIsNotHiddenByAnEarlierOne(t *testing.T) {
+	files := sorted(segments(first, 1, 1, 2, 3), history(2, 1, 3*size+50), segments(first, 2, 3, 4))
+	got := newestOf(first, reaches([]Base{base(first, 1, 1), base(first, 1, 3), base(second, 1, 9)}, files))
+	if len(got) != 1 || got[0].Snapshot != 3 || !got[0].broken {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -126,7 +126,9 @@ func (p *project) sendFiles(ctx context.Context, to store, t *target, read func(
 		t.has, t.listed, t.source, t.limit = has, time.Now(), source, l.Limit
 		p.state.Unlock()
 	}
-	for _, f := range files {
+	// Without its history, a timeline's first segment would cut all earlier bases off.
+	segments := slices.DeleteFunc(slices.Clone(files), spool.File.History)
+	for _, f := range append(slices.DeleteFunc(slices.Clone(files), func(f spool.File) bool { return !f.History() }), segments...) {
 		if t.has[f] {
 			continue
 		}
