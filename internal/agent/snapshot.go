@@ -138,7 +138,7 @@ func describeSnapshots(s *fsm.State, project string, numbers []uint64) string {
 	if len(numbers) == 1 {
 		return fmt.Sprintf("created snapshot %d of the project's volumes; to return to it and discard later writes: kontiki volume restore %s --snapshot %[1]d%[3]s", numbers[0], project, dumps)
 	}
-	return fmt.Sprintf("created snapshots %s; to return to them and discard later writes, run kontiki stop %s, kontiki volume restore %[2]s --snapshot <number> for each, and kontiki start %[2]s%s",
+	return fmt.Sprintf("created snapshots %s, at different instants; to return to them and discard later writes, run kontiki stop %s, kontiki volume restore %[2]s --snapshot <number> for each, and kontiki start %[2]s%s",
 		strings.Join(parts, " and "), project, dumps)
 }
 

@@ -201,7 +201,14 @@ func (x *session) startProcess(ctx context.Context, c api.ExecCommand) (engine.P
 	if err != nil {
 		return nil, err
 	}
-	return x.cfg.Engine.StartRun(ctx, x.Workload, env, c)
+	p, err := x.cfg.Engine.StartRun(ctx, x.Workload, env, c)
+	if err != nil {
+		return nil, err
+	}
+	if err := x.cfg.RecordVolumes(ctx, x.Workload); err != nil { // snapshots and backups would omit what the command writes
+		return nil, errors.Join(err, p.Close())
+	}
+	return p, nil
 }
 
 // inputEnded is the type of a message that a session queues for itself, behind the client's control messages.

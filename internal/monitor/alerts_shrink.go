@@ -38,7 +38,7 @@ func (o View) shrinkAlerts(p *fsm.Project) (out []api.Alert) {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_shrunk", Object: p.Name + "/" + x.Volume, Project: p.Name,
 				Message: fmt.Sprintf("volume %s of project %s %s after snapshot %d, which is kept until %s", x.Volume, p.Name,
 					describeLoss(x.Reinitialized, v.Sizes[x.Volume], x.Size), v.Number, x.KeptUntil().Std().Format("2006-01-02")),
-				Hint: fmt.Sprintf("if data was lost, restore it: kontiki volume restore %s --snapshot %d --volume %s", p.Name, v.Number, x.Volume)})
+				Hint: fmt.Sprintf("if data was lost, restore it, which discards the volume's later writes: kontiki volume restore %s --snapshot %d --volume %s", p.Name, v.Number, x.Volume)})
 		}
 	}
 	return out

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 
 	"kontiki/fsm"
 	"kontiki/internal/volume"
@@ -26,7 +25,7 @@ func currentVolumes(all Volumes, s *fsm.State, p *fsm.Project, node string) Volu
 		return all
 	}
 	for _, r := range s.CurrentVolumes(p) {
-		if r.Node == node && !slices.ContainsFunc(expected, func(e fsm.VolumeRecord) bool { return e.Name == r.Name }) {
+		if r.Node == node && !hasName(expected, r.Name) {
 			names = append(names, r.Name)
 		}
 	}

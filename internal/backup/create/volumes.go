@@ -174,9 +174,12 @@ func checkExpected(p *fsm.Project, expected []fsm.VolumeRecord, data *backup.Vol
 // minutes, so one may be gone without being recorded as missing.
 func seenUnused(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord) []fsm.VolumeRecord {
 	return slices.DeleteFunc(slices.Clone(s.CurrentVolumes(p)), func(r fsm.VolumeRecord) bool {
-		return r.ID == "" || r.Missing != "" || s.GroupOfVolume(p.Name, r.Name) != nil ||
-			slices.ContainsFunc(expected, func(e fsm.VolumeRecord) bool { return e.Name == r.Name })
+		return r.ID == "" || r.Missing != "" || s.GroupOfVolume(p.Name, r.Name) != nil || hasName(expected, r.Name)
 	})
+}
+
+func hasName(volumes []fsm.VolumeRecord, name string) bool {
+	return slices.ContainsFunc(volumes, func(r fsm.VolumeRecord) bool { return r.Name == name })
 }
 
 // missingUnused describes the project's volumes that are missing and that the live deployment does not mount. An
@@ -215,7 +218,7 @@ func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord)
 	slices.Sort(nodes)
 	nodes = slices.Compact(nodes)
 	for _, r := range s.CurrentVolumes(p) { // a rollback or the next deployment may mount an unused volume
-		if r.Missing == "" && !s.VolumeInUse(p.Name, r.Name) && !slices.Contains(nodes, r.Node) {
+		if r.Missing == "" && !hasName(expected, r.Name) && !slices.Contains(nodes, r.Node) {
 			nodes = append(nodes, r.Node)
 		}
 	}

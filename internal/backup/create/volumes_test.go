@@ -79,6 +79,19 @@ func TestUnusedVolumesAreBackedUpWithoutStaleCopies(t *testing.T) {
 	}
 }
 
+func TestAVolumeThatOnlyAnOldDeploymentMountsIsBackedUp(t *testing.T) {
+	log, old := fsmtest.NewReplicated(t, 2), withVolume("old", 1)
+	old.Container.Overlap = true
+	log.DeployReplicas(t, "shop", old, "n1")
+	id := log.State().Project("shop").Active
+	log.DeployReplicas(t, "shop", withVolume("data", 1), "n2")
+	log.Repair()
+	log.Must(t, fsm.ReleaseWanted{ID: id})
+	if got := backedUp(t, log.State(), map[string][]string{"n1": {"old"}, "n2": {"data"}}); !slices.Equal(got, []string{"n2:data", "n1:old"}) {
+		t.Errorf("the backup has %q", got)
+	}
+}
+
 func TestAnUnusedVolumeThatWasJustPrunedMakesABackupIncomplete(t *testing.T) {
 	log := fsmtest.NewReplicated(t, 1)
 	log.DeployImage(t, "shop", "n1", withVolume("old", 1))
