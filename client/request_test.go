@@ -100,7 +100,10 @@ func TestATruncatedResponseIsRetriedWithItsKey(t *testing.T) {
 		})
 	}
 	p, err := newClient(t, Config{Patience: -1}, node("100"), node("12")).CreateProject(t.Context(), api.ProjectCreate{Name: "x"})
-	if err != nil || p.Name != "x" || len(keys) != 2 || <-keys != <-keys {
-		t.Errorf("got %+v, %v", p, err)
+	if err != nil || p.Name != "x" || len(keys) != 2 {
+		t.Fatalf("got %+v, %v", p, err)
+	}
+	if first, second := <-keys, <-keys; first != second {
+		t.Errorf("the keys are %q and %q", first, second)
 	}
 }
