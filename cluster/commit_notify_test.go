@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,20 +52,24 @@ func TestADeposedLeaderDoesNotSendItsSuccessorsCommitIndex(t *testing.T) {
 		g.until("the fault has fired", func() bool { _, err := os.Stat(filepath.Join(marks, point+".fired")); return err == nil })
 		index := stale.raft.LastIndex()
 
-		g.memory.Heal()
-		g.memory.Partition(old.id, stale.id)
+		// Healing all links first would let waiting messages reach the stale follower.
+		connect := func(a, b string) {
+			g.memory.update(func() { delete(g.memory.cut, [2]string{a, b}); delete(g.memory.cut, [2]string{b, a}) })
+		}
+		others := slices.DeleteFunc(slices.Collect(maps.Keys(g.nodes)), func(id string) bool { return id == old.id || id == stale.id })
+		g.memory.Isolate(stale.id)
+		for i, id := range others {
+			connect(id, others[(i+1)%len(others)])
+		}
 		g.until("another node leads", func() bool { return g.leader() != old })
-		g.memory.Heal()
-		for id := range g.nodes {
-			if id != old.id && id != stale.id {
-				g.memory.Cut(id, stale.id)
-				g.memory.Cut(stale.id, id)
-			}
+		for _, id := range others {
+			connect(id, old.id)
 		}
 		g.until("the old leader has its successor's commit index", func() bool { return old.raft.CommitIndex() >= index })
 		if old.raft.LastIndex() != index || stale.raft.CurrentTerm() >= old.raft.CurrentTerm() {
 			t.Fatalf("the race is not set up: %+v and %+v", old.Stats(), stale.Stats())
 		}
+		connect(old.id, stale.id)
 		release()
 		time.Sleep(time.Second)
 		if stale.machine.has("uncommitted") {
