@@ -165,6 +165,12 @@ func (b SnapshotCreate) Nodes(s *State) ([]string, error) {
 			WithHint("delete a snapshot with: kontiki volume delete-snapshot %s <number>", p.Name)
 	}
 	for _, node := range nodes {
+		for g := range s.DatabaseGroupsOf(p.Name) {
+			if g.PrimaryNode() == node && s.Node(node) == nil {
+				return nil, errs.New(errs.Conflict, "database %s has no primary, because node %s was removed", g.Service, node).
+					WithHint("see kontiki db status %s, or snapshot only another volume with --volume", p.Name)
+			}
+		}
 		if err := s.checkReady(node); err != nil {
 			return nil, err
 		}

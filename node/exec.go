@@ -17,7 +17,6 @@ func (n *Node) openExec() {
 		SpoolDir: n.cfg.DataDir, Peers: n.peers(), Switches: &n.snapshots.Switches, Logger: n.cfg.Logger,
 		OrderSnapshot: n.snapshots.Order,
 		LowDisk:       func(ctx context.Context, g *fsm.DatabaseGroup) string { return n.groupLink.LowDisk(ctx, g) },
-		RecordVolumes: func(ctx context.Context, w *fsm.Deployment) error { return n.agent.RecordVolumes(ctx, w) },
 		PrepareRun: func(ctx context.Context, w *fsm.Deployment) (map[string]string, error) {
 			return n.agent.PrepareRun(ctx, w) // the agent is created later
 		}})

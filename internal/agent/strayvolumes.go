@@ -72,20 +72,6 @@ func (a *Agent) reportStrayVolumes(ctx context.Context, r *fsm.Repair) error {
 	})
 }
 
-// RecordVolumes implements exec.Config.RecordVolumes. A service that has never started has no records yet.
-func (a *Agent) RecordVolumes(ctx context.Context, w *fsm.Deployment) error {
-	s := a.cfg.Replica.State()
-	unrecorded := func(v fsm.Volume) bool {
-		return !v.OfPreview() && !s.Project(w.Project).HasVolumeRecord(v.Name, a.cfg.Node)
-	}
-	if !s.Has(feature.Trash) || w.Preview || w.Replicated() || fsm.IsPreviewName(w.Project) || !slices.ContainsFunc(w.Spec.Container.Volumes, unrecorded) {
-		return nil
-	}
-	return a.reportStrays(ctx, w.Project, func(_ *fsm.State, v engine.Volume) (stray, untracked bool) {
-		return v.Deployment == w.ID && mounts(w, v), false
-	})
-}
-
 // reportStrays reports those of the project's volumes that the state does not list and that choose selects.
 func (a *Agent) reportStrays(ctx context.Context, project string, choose func(*fsm.State, engine.Volume) (stray, untracked bool)) error {
 	s := a.cfg.Replica.State() // before the list, so that a volume that is being deleted is either known or gone

@@ -171,22 +171,6 @@ func TestTheVolumeOfTwoFailedDeploymentsIsReported(t *testing.T) {
 	})
 }
 
-func TestTheVolumeOfARunIsRecorded(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
-		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
-		s.run(1, withVolume)
-		s.must(fsm.ProjectStop{Project: "shop"})
-		pass(time.Minute)
-		s.must(fsm.VolumeDelete{Project: "shop", Name: "data"})
-		pass(time.Minute)
-		created := engine.Volume{Project: "shop", Deployment: id(1), Index: s.get(1).CreateIndex, Name: "data", Generation: 1}
-		s.disk.set(func() { s.disk.volumes = append(s.disk.volumes, created) })
-		if err := s.agent.RecordVolumes(t.Context(), s.get(1)); err != nil || len(s.f.State().ExpectedVolumes(s.f.State().Project("shop"))) != 1 {
-			t.Errorf("the project has %+v: %v", s.f.State().Project("shop").Volumes, err)
-		}
-	})
-}
-
 // After the state was restored, the node finds volumes that later operations had created.
 func TestVolumesThatAreNewerThanTheStateAreRecorded(t *testing.T) {
 	onStage(t, nil, func(s *stage) {

@@ -59,8 +59,6 @@ type Config struct {
 	OrderSnapshot func(ctx context.Context, project string) error
 	// PrepareRun fetches a workload's image and mounted files if this node lacks them, and returns its decrypted variables.
 	PrepareRun func(ctx context.Context, w *fsm.Deployment) (map[string]string, error)
-	// RecordVolumes records the volumes that a new container of a workload has created on this node.
-	RecordVolumes func(ctx context.Context, w *fsm.Deployment) error
 	// Snapshot takes a snapshot that includes a workload's volumes, and returns its number once it is complete.
 	Snapshot func(ctx context.Context, w *fsm.Deployment, request fsm.SnapshotCreate) (uint64, error)
 	// Inspect starts psql on a temporary copy of a workload's database in a snapshot.

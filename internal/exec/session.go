@@ -201,14 +201,7 @@ func (x *session) startProcess(ctx context.Context, c api.ExecCommand) (engine.P
 	if err != nil {
 		return nil, err
 	}
-	p, err := x.cfg.Engine.StartRun(ctx, x.Workload, env, c)
-	if err != nil {
-		return nil, err
-	}
-	if err := x.cfg.RecordVolumes(ctx, x.Workload); err != nil { // snapshots and backups would omit what the command writes
-		return nil, errors.Join(err, p.Close())
-	}
-	return p, nil
+	return x.cfg.Engine.StartRun(ctx, x.Workload, env, c)
 }
 
 // inputEnded is the type of a message that a session queues for itself, behind the client's control messages.

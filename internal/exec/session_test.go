@@ -51,8 +51,7 @@ func (l pipeListener) Accept() (net.Conn, error) {
 // openSession starts a session on an in-memory connection. ended receives the result of Service.Open.
 func openSession(t *testing.T, e engine.Exec, kind exec.Kind, start api.ExecMessage) (conn *stream.Conn, ended chan error) {
 	service := exec.New(exec.Config{Node: "n1", Engine: e, SpoolDir: t.TempDir(), State: fsm.New().State,
-		RecordVolumes: func(context.Context, *fsm.Deployment) error { return nil },
-		PrepareRun:    func(context.Context, *fsm.Deployment) (map[string]string, error) { return nil, nil }})
+		PrepareRun: func(context.Context, *fsm.Deployment) (map[string]string, error) { return nil, nil }})
 	t.Cleanup(service.Close)
 	ended, l := make(chan error, 1), make(pipeListener)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -205,8 +205,11 @@ func TestABackupLacksADatabaseWhosePrimaryWasRemoved(t *testing.T) {
 	log.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "v1", "v1"))
 	log.Protect("n2", "n3")
 	log.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"})
-	if c := backUp(t, log.State(), nil); len(c.DataMissing) != 1 {
+	if c := backUp(t, log.State(), nil); len(c.DataMissing) != 1 || !strings.Contains(c.DataMissing[0], "no standby has taken over") {
 		t.Errorf("the backup has %+v, and lacks %q", c.Data, c.DataMissing)
+	}
+	if err := log.Try(fsm.SnapshotCreate{Project: "shop"}); err == nil || !strings.Contains(err.Error(), "has no primary") {
+		t.Errorf("a snapshot: %v", err)
 	}
 }
 

@@ -107,7 +107,9 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 					}
 				}
 			}
-			if err == nil {
+			if err == nil && s.Node(node) == nil && slices.ContainsFunc(expected, func(r fsm.VolumeRecord) bool { return r.Node == node && r.Missing == "" }) {
+				err = errs.New(errs.NotFound, "the node was removed, and no standby has taken over")
+			} else if err == nil {
 				err = checkExpected(p, slices.Concat(expected, seenUnused(s, p, expected)), &data)
 			}
 			if err := add(data, err); err != nil {

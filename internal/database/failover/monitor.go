@@ -43,6 +43,8 @@ type Wishes struct {
 	Absent []string
 	// CanWait is set if the switchover is not urgent.
 	CanWait bool
+	// Stay is set if a switchover would be refused, because a restore is replacing the primary's volume.
+	Stay bool
 }
 
 // Join describes a new member, as fsm.DatabaseJoin does.
@@ -375,7 +377,7 @@ func (v view) protect() fsm.Body {
 func (v view) switchOver() fsm.Body {
 	var reason string
 	switch {
-	case v.Phase != fsm.GroupServing || !v.primary.report.Ready:
+	case v.Phase != fsm.GroupServing || !v.primary.report.Ready || v.wishes.Stay:
 		return nil
 	case slices.Contains(v.wishes.Leave, v.primary.Node), slices.ContainsFunc(v.wishes.Join, func(j Join) bool { return j.Replaces == v.Primary }):
 		reason = cmp.Or(v.wishes.Reason, "switchover to replace the member on node "+v.primary.Node)

@@ -19,7 +19,7 @@ func absenceLimit(s *fsm.State) time.Duration { return 10 * s.Settings().NodeLos
 func Wishes(s *fsm.State, g *fsm.DatabaseGroup, hosts func() map[string]placement.Host, absent map[string]time.Duration) (w failover.Wishes) {
 	active, next := s.GroupWorkloads(g)
 	if s.ReplacesVolume(g) {
-		return w
+		return failover.Wishes{Stay: true}
 	}
 	if next != nil { // the members change only between deployments
 		if order := s.UpdateOrder(next); len(order) == 1 {
