@@ -71,7 +71,8 @@ type project struct {
 
 	state    sync.Mutex
 	resumed  bool                 // see resume
-	gap      spool.Gap            // the last damaged file that was dropped from a spool
+	gap      spool.Gap            // the last damaged file that was dropped from a spool, or the last rewrite
+	rewrites map[string]bool      // by archive, whether its last segment replaced another
 	servers  map[string]server    // by workload
 	targets  map[store]*target    // by destination
 	failures map[string]failure   // by what fails, such as a destination
@@ -116,7 +117,7 @@ func (a *Archive) project(dir string) *project {
 				},
 			},
 			servers: map[string]server{}, targets: map[store]*target{}, failures: map[string]failure{}, ordered: map[string]time.Time{},
-			checks: map[string]baseCheck{}})
+			checks: map[string]baseCheck{}, rewrites: map[string]bool{}})
 	}
 	return p.(*project)
 }

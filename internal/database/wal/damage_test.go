@@ -117,3 +117,31 @@ func TestDamagedFilesAreNotSent(t *testing.T) {
 	c.down.Store("n2", true)
 	must(t, c.recoverTo("n1", 400))
 }
+
+func TestARestoredDiskIsReportedOnce(t *testing.T) {
+	for name, nodes := range map[string][]string{"Docker's directory": {"n1"}, "the whole disk": {"n1", "n2"}} {
+		c := newCluster(t, nodes...)
+		c.write(1)
+		c.finishSnapshot(base(first, 1, 1))
+		c.write(2, 3, 4)
+		if c.write(4); c.project().ArchiveProblems != nil {
+			t.Errorf("a segment that was archived twice caused the problems %v", c.project().ArchiveProblems)
+		}
+		if len(nodes) > 1 {
+			for _, f := range segments(first, 1, 3, 4) {
+				must(t, c.own("n1").remove(f))
+			}
+			c.nodes["n1"].projects.Clear()
+			c.settle("n1")
+		}
+		for i, f := range segments(first, 1, 3, 4) {
+			f.LastCommit += 90_000
+			c.edit(func(s *archiver.Status) { s.Files = append(s.Files, f) })
+			c.settle("n1")
+			if gap := c.project().ArchiveProblem("n1").Gap; strings.Contains(gap, "has lost commits") != (i == 0) {
+				t.Errorf("after restoring %s, segment %d is reported as %q", name, i, gap)
+			}
+			c.own("n1").gap.Time = time.Now().Add(-gapAlert)
+		}
+	}
+}
