@@ -113,14 +113,14 @@ func (a application) replacesCompose() bool {
 }
 
 // inspectDetected completes the inspection of a source that is built with a generated Dockerfile.
-func (a application) inspectDetected(found agent.Inspection, plan *detect.Plan) agent.Inspection {
+func (a application) inspectDetected(ctx context.Context, found agent.Inspection, plan *detect.Plan) agent.Inspection {
 	found.Notes, found.Requires = plan.Summary(), agent.RequiredLevel{What: "builds without a Dockerfile", Level: fsm.Level8}
 	if plan.Output != "" {
 		found.Kind = fsm.ArtifactStatic
 	} else if !plan.HasServices() {
 		found.Kind = fsm.ArtifactImage
 	}
-	found.Warnings = slices.Concat(a.removals(found, a.d), lfsWarnings(a.survey, nil, a.d), detect.UrgentFirst(plan.Warnings))
+	found.Warnings = slices.Concat(a.removals(found, a.d), a.envFileWarnings(ctx, plan), lfsWarnings(a.survey, nil, a.d), detect.UrgentFirst(plan.Warnings))
 	if plan.HasServices() {
 		found.Declare = func(ctx context.Context, variables map[string]string, secrets agent.Secrets, _ func(context.Context, io.Reader) (fsm.Held, error)) (agent.Declaration, error) {
 			return a.declareProcesses(ctx, plan, variables, secrets)

@@ -1,6 +1,7 @@
 package build
 
 import (
+	"context"
 	"fmt"
 	"path"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/config"
+	"kontiki/internal/detect"
 	"kontiki/internal/engine"
 	"kontiki/internal/source"
 )
@@ -65,4 +67,21 @@ func checkEnvFiles(survey source.Survey, site source.Manifest) error {
 		}
 	}
 	return nil
+}
+
+// envFileWarnings reports each env_file of any environment that the image may contain. kontiki deploy omits those from a folder, but a
+// repository's build may depend on one. plan is nil if the source has a Dockerfile.
+func (a application) envFileWarnings(ctx context.Context, plan *detect.Plan) (warnings []string) {
+	var names []string
+	for _, name := range config.EnvFiles(a.survey.Project) {
+		if name = path.Clean(name); plan == nil || !detect.Excludes(name) && (plan.Context == "." || strings.HasPrefix(name, plan.Context+"/")) {
+			names = append(names, name)
+		}
+	}
+	names, _ = a.files(ctx).InContext(a.spec.Build.Dockerfile, names) // the build reports an invalid .dockerignore
+	for _, name := range names {
+		warnings = append(warnings, fmt.Sprintf("the image may contain %s, which is an env_file of %s. Remove the file from the source, or add it to .kontikiignore",
+			errs.Clip(name), source.ProjectFile))
+	}
+	return warnings
 }

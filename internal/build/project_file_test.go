@@ -10,6 +10,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/secret/credential"
+	"kontiki/internal/source"
 )
 
 const restrictedProject = "access: {networks: [10.0.0.0/8]}\n"
@@ -50,6 +51,29 @@ func TestAnUnreadProjectFileInARepositoryIsReported(t *testing.T) {
 		found, err := Sources{}.Inspect(t.Context(), treeOf(t, map[string]string{"index.html": "x", "kontiki.yaml": restrictedProject}), d)
 		if warned := strings.Contains(strings.Join(found.Warnings, "\n"), "does not get the access rules"); err != nil || warned != (requested == "") {
 			t.Errorf("with the request %q, the warnings are %q: %v", requested, found.Warnings, err)
+		}
+	}
+}
+
+func TestAnEnvFileInABuildContextIsReported(t *testing.T) {
+	const dockerfile, server = "FROM scratch\nCOPY . .\n", `{"scripts": {"start": "node server.js"}}`
+	for name, c := range map[string]struct {
+		files map[string]string
+		want  int
+	}{
+		"Dockerfile":              {map[string]string{"Dockerfile": dockerfile}, 2},
+		".dockerignore":           {map[string]string{"Dockerfile": dockerfile, ".dockerignore": ".env*"}, 1},
+		"Dockerfile.dockerignore": {map[string]string{"Dockerfile": dockerfile, ".dockerignore": ".env*", "Dockerfile.dockerignore": "**/*env*"}, 0},
+		".kontikiignore":          {map[string]string{"Dockerfile": dockerfile, ".kontikiignore": "config"}, 1},
+		"generated":               {map[string]string{"package.json": server, "server.js": ""}, 1},
+	} {
+		c.files["kontiki.yaml"] = "environments: {live: {env_file: [./config/live.env, .env.live, absent.env]}}"
+		c.files["config/live.env"], c.files[".env.live"] = "A=1", "B=1"
+		d := &fsm.Deployment{Source: fsm.Source{Type: fsm.SourceUpload, Format: string(source.Tar)}, Spec: fsm.DefaultSpec()}
+		d.Requested = []byte("{}")
+		found, err := Sources{}.Inspect(t.Context(), treeOf(t, c.files), d)
+		if got := strings.Count(strings.Join(found.Warnings, "\n"), "which is an env_file"); err != nil || got != c.want {
+			t.Errorf("%s: the warnings are %q, want %d about an env_file: %v", name, found.Warnings, c.want, err)
 		}
 	}
 }

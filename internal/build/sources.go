@@ -140,13 +140,13 @@ func (a application) inspect(ctx context.Context, found agent.Inspection) (agent
 	if plan, err := a.detected(ctx); err != nil {
 		return agent.Inspection{}, err
 	} else if plan != nil {
-		return a.inspectDetected(found, plan), nil
+		return a.inspectDetected(ctx, found, plan), nil
 	}
 	plan, doubts, err := a.checkKind(ctx)
 	if err != nil {
 		return agent.Inspection{}, err
 	} else if plan != nil {
-		found = a.inspectDetected(found, plan)
+		found = a.inspectDetected(ctx, found, plan)
 		found.Warnings = append(found.Warnings, doubts...)
 		return found, nil
 	}
@@ -176,7 +176,7 @@ func (a application) inspect(ctx context.Context, found agent.Inspection) (agent
 		}
 		procfile, err := a.unusedProcfile(ctx)
 		advice := detect.UrgentFirst(slices.Concat(found.Warnings, procfile, a.dockerfileWarnings(ctx, found.Env)))
-		found.Warnings = slices.Concat(moved, s.removals(found, d), lfsWarnings(survey, nil, d), advice)
+		found.Warnings = slices.Concat(moved, s.removals(found, d), a.envFileWarnings(ctx, nil), lfsWarnings(survey, nil, d), advice)
 		return found, err
 	}
 	site, err := survey.Site(ctx, build.Output)

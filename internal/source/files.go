@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"io"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -86,6 +87,25 @@ func (f Files) Heads(names ...string) (map[string]string, error) {
 		texts[name] = string(f.survey.heads.of(path.Join(f.survey.Root, name)))
 	}
 	return texts, nil
+}
+
+// InContext returns those of the named files that the build of a Dockerfile can read.
+func (f Files) InContext(dockerfile string, names []string) ([]string, error) {
+	present := slices.DeleteFunc(f.Names(), func(name string) bool { return !slices.Contains(names, name) })
+	if len(present) == 0 {
+		return nil, nil
+	}
+	ignore, err := newDockerignore(dockerfile, func(name string) ([]byte, error) {
+		if !f.survey.Has(name) {
+			return nil, fs.ErrNotExist
+		}
+		texts, err := f.read([]string{name})
+		return []byte(texts[name]), err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Sorted(slices.Values(present)), ignore.excludes), nil
 }
 
 // Unbuilt is Survey.Unbuilt.
