@@ -3,6 +3,7 @@
 package supervisor
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
@@ -149,6 +150,9 @@ func (c *children) run(ctx context.Context, argv ...string) (string, error) {
 	return c.runWatched(ctx, func(*process) {}, argv...)
 }
 
+// progressLine matches what pg_rewind prints every second, which would displace its error.
+var progressLine = regexp.MustCompile(`^ *\d+/\d+ kB \(\d+%\) copied$`)
+
 // runWatched is like run, and calls watch in a new goroutine once the program has started.
 func (c *children) runWatched(ctx context.Context, watch func(*process), argv ...string) (string, error) {
 	r, w, err := os.Pipe()
@@ -164,10 +168,15 @@ func (c *children) runWatched(ctx context.Context, watch func(*process), argv ..
 	}
 	defer context.AfterFunc(ctx, p.kill)()
 	go watch(p)
-	out, _ := io.ReadAll(io.LimitReader(r, 64<<10)) // the exit status says whether it worked
+	var out strings.Builder
+	for lines := bufio.NewScanner(r); out.Len() < 64<<10 && lines.Scan(); { // the exit status says whether it worked
+		if !progressLine.Match(lines.Bytes()) {
+			out.WriteString(lines.Text() + "\n")
+		}
+	}
 	_, _ = io.Copy(io.Discard, r)
 	<-p.done
-	text := strings.TrimSpace(string(out))
+	text := strings.TrimSpace(out.String())
 	if p.status != 0 {
 		return text, fmt.Errorf("%s %s: %s", filepath.Base(argv[0]), p.outcome(), text[max(len(text)-400, 0):])
 	}

@@ -91,3 +91,10 @@ func TestPartlyRewoundDataIsUnusable(t *testing.T) {
 		})
 	}
 }
+
+func TestProgressDoesNotDisplaceTheErrorOfARewind(t *testing.T) {
+	_, err := testChildren().run(t.Context(), "/bin/sh", "-c", `yes "  512/90112 kB (0%) copied" | head -n 9000; echo "pg_rewind: error: no space"; exit 1`)
+	if err == nil || !strings.HasSuffix(err.Error(), ": pg_rewind: error: no space") || strings.Contains(err.Error(), "copied") {
+		t.Errorf("the error is %v", err)
+	}
+}
