@@ -61,7 +61,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 			changes[i].Warning, changes[i].Message = true, c.Message+": users will not be able to sign in to the dashboard at this host"
 		}
 	}
-	changes = slices.Concat(changes, taskLock(s, next), unfinishedDatabases(s, project))
+	changes = slices.Concat(changes, taskLock(s, next), unfinishedDatabases(s, project), revertedByPush(project, live, next))
 	if next.ServicesKnown() {
 		changes = append(changes, OmittedByHook(s, live, next.Spec, s.VolumeUses(next))...)
 	}

@@ -32,7 +32,7 @@ func Placeholders(env map[string]string) map[string]fsm.Sealed {
 // NewDraft returns the deployment that cmd, the command of the request r, would queue. file is its project file, nil if unknown.
 func NewDraft(state *fsm.State, r api.Deploy, cmd fsm.DeploymentCreate, kind fsm.ArtifactKind, file *api.Spec) Draft {
 	d := &fsm.Deployment{Project: cmd.Project, Source: cmd.Source, Spec: cmd.Spec}
-	d.Preview, d.SetBy, d.Spec.Env = r.Preview, cmd.SetBy, map[string]fsm.Sealed{}
+	d.Preview, d.Environment, d.SetBy, d.Spec.Env = r.Preview, r.Environment, cmd.SetBy, map[string]fsm.Sealed{}
 	d.Spec.Container.DefaultLimits = state.Settings().DefaultLimits()
 	if p := state.Project(d.Project); p != nil {
 		maps.Copy(d.Spec.Env, p.Env)

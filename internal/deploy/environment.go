@@ -26,6 +26,17 @@ func CheckEnvironment(s *fsm.State, project string, r api.Deploy) error {
 		WithField("environment").WithHint("%s. To replace it, run kontiki deploy with --replace-environment", fix)
 }
 
+// revertedByPush warns if next gives a project another environment than its webhook deploys. live may be nil.
+func revertedByPush(p *fsm.Project, live, next *fsm.Deployment) []api.PlanChange {
+	if p.Hook == nil || p.Hook.Environment == next.Environment || live != nil && live.Environment == next.Environment ||
+		next.Source.Type == fsm.SourceImage && next.Environment == "" {
+		return nil
+	}
+	return []api.PlanChange{{Action: api.PlanUpdate, Kind: api.ChangeSetting, Warning: true,
+		Message: fmt.Sprintf("the next git push replaces %s with %s, including its access rules and variables. To prevent that, change the webhook with kontiki webhook set",
+			environmentName(next.Environment), environmentName(p.Hook.Environment))}}
+}
+
 // CheckPreviewEnvironment returns an error if promoting a preview would give the project the variables or data of another
 // environment. same compares two values of a variable.
 func CheckPreviewEnvironment(s *fsm.State, preview *fsm.Deployment, same func(name string, a, b fsm.Sealed) bool) error {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
@@ -59,6 +60,30 @@ func TestPreviewIsRefusedOnlyForAnotherEnvironmentsValues(t *testing.T) {
 			if preview.Status != fsm.StatusPreview || (err == nil) != (test.want == "") || err != nil && !strings.HasSuffix(errs.From(err).Message, ": "+test.want) {
 				t.Errorf("environment %q, compose %t, %s: got %v, want %q", test.environment, compose, preview.Status, err, test.want)
 			}
+		}
+	}
+}
+
+func TestAChangeOfEnvironmentWarnsOfTheWebhook(t *testing.T) {
+	for _, test := range []struct {
+		hook    string
+		request api.Deploy
+		want    bool
+	}{
+		{"", api.Deploy{Environment: "production"}, true},
+		{"staging", api.Deploy{Environment: "production"}, true},
+		{"production", api.Deploy{Environment: "production"}, false},
+		{"", api.Deploy{Environment: "production", Preview: true}, false},
+		{"staging", api.Deploy{}, false}, // kontiki webhook set has warned
+	} {
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "10.0.0.1:7401", Engine: fsm.EngineDocker})
+		log.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+		log.Must(t, fsm.ProjectHook{Project: "shop", Hook: &fsm.Hook{Secret: fsm.Sealed{Key: "k1", Box: []byte("sealed")},
+			Git: fsm.Git{URL: "https://git.example.org/shop.git"}, Environment: test.hook}})
+		create := fsm.DeploymentCreate{Project: "shop", Preview: test.request.Preview, Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceUpload}}
+		warnings := strings.Join(Warnings(NewDraft(log.State(), test.request, create, fsm.ArtifactImage, nil).Changes(log.State())), "\n")
+		if strings.Contains(warnings, "the next git push replaces") != test.want {
+			t.Errorf("with a webhook for %q, the warnings of %+v are %q", test.hook, test.request, warnings)
 		}
 	}
 }
