@@ -132,7 +132,7 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	if err != nil {
 		return out, err
 	}
-	out.Warnings = append(out.Warnings, warnings...)
+	out.Warnings = slices.Concat(out.Warnings, warnings, a.envFileWarnings(ctx, app.Inputs.Builds...))
 	if err := a.identifySharedFiles(app, tree); err != nil {
 		return out, err
 	}

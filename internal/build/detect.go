@@ -120,7 +120,8 @@ func (a application) inspectDetected(ctx context.Context, found agent.Inspection
 	} else if !plan.HasServices() {
 		found.Kind = fsm.ArtifactImage
 	}
-	found.Warnings = slices.Concat(a.removals(found, a.d), a.envFileWarnings(ctx, plan), lfsWarnings(a.survey, nil, a.d), detect.UrgentFirst(plan.Warnings))
+	envFiles := a.envFileWarnings(ctx, fsm.Build{Context: plan.Context, Dockerfile: detect.DockerfileName})
+	found.Warnings = slices.Concat(a.removals(found, a.d), envFiles, lfsWarnings(a.survey, nil, a.d), detect.UrgentFirst(plan.Warnings))
 	if plan.HasServices() {
 		found.Declare = func(ctx context.Context, variables map[string]string, secrets agent.Secrets, _ func(context.Context, io.Reader) (fsm.Held, error)) (agent.Declaration, error) {
 			return a.declareProcesses(ctx, plan, variables, secrets)

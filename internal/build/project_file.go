@@ -10,6 +10,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/config"
+	"kontiki/internal/deploy"
 	"kontiki/internal/detect"
 	"kontiki/internal/engine"
 	"kontiki/internal/source"
@@ -69,19 +70,22 @@ func checkEnvFiles(survey source.Survey, site source.Manifest) error {
 	return nil
 }
 
-// envFileWarnings reports each env_file of any environment that the image may contain. kontiki deploy omits those from a folder, but a
-// repository's build may depend on one. plan is nil if the source has a Dockerfile.
-func (a application) envFileWarnings(ctx context.Context, plan *detect.Plan) (warnings []string) {
-	var names []string
-	for _, name := range config.EnvFiles(a.survey.Project) {
-		if name = path.Clean(name); plan == nil || !detect.Excludes(name) && (plan.Context == "." || strings.HasPrefix(name, plan.Context+"/")) {
-			names = append(names, name)
+// envFileWarnings reports each env_file of any environment that an image may contain. kontiki deploy omits those from a folder, but a
+// repository's build may depend on one.
+func (a application) envFileWarnings(ctx context.Context, builds ...fsm.Build) (warnings []string) {
+	names := config.EnvFiles(a.survey.Project)
+	for i, name := range names {
+		names[i] = path.Clean(name)
+	}
+	for _, b := range builds {
+		paths := source.BuildPaths{Context: path.Clean(b.Context), Dockerfile: deploy.DockerfileOf(b)}
+		read, _ := a.files(ctx).ReadBy(paths, names) // the build reports an invalid .dockerignore
+		for _, name := range read {
+			if b.Dockerfile != detect.DockerfileName || !detect.Excludes(name) {
+				warnings = append(warnings, fmt.Sprintf("an image may contain %s, which is an env_file of %s. Remove the file from the source, or add it to .kontikiignore",
+					errs.Clip(name), source.ProjectFile))
+			}
 		}
 	}
-	names, _ = a.files(ctx).InContext(a.spec.Build.Dockerfile, names) // the build reports an invalid .dockerignore
-	for _, name := range names {
-		warnings = append(warnings, fmt.Sprintf("the image may contain %s, which is an env_file of %s. Remove the file from the source, or add it to .kontikiignore",
-			errs.Clip(name), source.ProjectFile))
-	}
-	return warnings
+	return slices.Compact(slices.Sorted(slices.Values(warnings)))
 }

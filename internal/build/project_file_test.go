@@ -65,9 +65,11 @@ func TestAnEnvFileInABuildContextIsReported(t *testing.T) {
 		".dockerignore":           {map[string]string{"Dockerfile": dockerfile, ".dockerignore": ".env*"}, 1},
 		"Dockerfile.dockerignore": {map[string]string{"Dockerfile": dockerfile, ".dockerignore": ".env*", "Dockerfile.dockerignore": "**/*env*"}, 0},
 		".kontikiignore":          {map[string]string{"Dockerfile": dockerfile, ".kontikiignore": "config"}, 1},
+		"another context":         {map[string]string{"api/Dockerfile": dockerfile, "kontiki.yaml": "build: {context: api}\n"}, 0},
+		"its own context":         {map[string]string{"config/Dockerfile": dockerfile, ".dockerignore": "**/*.env", "kontiki.yaml": "build: {context: config}\n"}, 1},
 		"generated":               {map[string]string{"package.json": server, "server.js": ""}, 1},
 	} {
-		c.files["kontiki.yaml"] = "environments: {live: {env_file: [./config/live.env, .env.live, absent.env]}}"
+		c.files["kontiki.yaml"] += "environments: {live: {env_file: [./config/live.env, .env.live, absent.env]}}"
 		c.files["config/live.env"], c.files[".env.live"] = "A=1", "B=1"
 		d := &fsm.Deployment{Source: fsm.Source{Type: fsm.SourceUpload, Format: string(source.Tar)}, Spec: fsm.DefaultSpec()}
 		d.Requested = []byte("{}")

@@ -176,7 +176,7 @@ func (a application) inspect(ctx context.Context, found agent.Inspection) (agent
 		}
 		procfile, err := a.unusedProcfile(ctx)
 		advice := detect.UrgentFirst(slices.Concat(found.Warnings, procfile, a.dockerfileWarnings(ctx, found.Env)))
-		found.Warnings = slices.Concat(moved, s.removals(found, d), a.envFileWarnings(ctx, nil), lfsWarnings(survey, nil, d), advice)
+		found.Warnings = slices.Concat(moved, s.removals(found, d), a.envFileWarnings(ctx, build), lfsWarnings(survey, nil, d), advice)
 		return found, err
 	}
 	site, err := survey.Site(ctx, build.Output)

@@ -28,8 +28,8 @@ func CheckEnvironment(s *fsm.State, project string, r api.Deploy) error {
 
 // revertedByPush warns if next gives a project another environment than its webhook deploys. live may be nil.
 func revertedByPush(p *fsm.Project, live, next *fsm.Deployment) []api.PlanChange {
-	if p.Hook == nil || p.Hook.Environment == next.Environment || live != nil && live.Environment == next.Environment ||
-		next.Source.Type == fsm.SourceImage && next.Environment == "" {
+	if p.Hook == nil || p.Hook.Environment == next.Environment || next.Source.Type == fsm.SourceImage && next.Environment == "" ||
+		live != nil && !live.OnlyDatabases() && live.Environment == next.Environment {
 		return nil
 	}
 	return []api.PlanChange{{Action: api.PlanUpdate, Kind: api.ChangeSetting, Warning: true,

@@ -84,13 +84,14 @@ type buildFilter struct {
 	ignore *dockerignore
 }
 
-func (f *Folder) buildFilter(b BuildPaths) (buildFilter, error) {
+// newBuildFilter loads a build's ignore file using read, which returns fs.ErrNotExist for a missing file.
+func newBuildFilter(b BuildPaths, read func(name string) ([]byte, error)) (buildFilter, error) {
 	const dockerfile = "\x00" // placeholder name for b.Dockerfile, which may be outside the context
 	ignore, err := newDockerignore(dockerfile, func(name string) ([]byte, error) {
 		if suffix, ok := strings.CutPrefix(name, dockerfile); ok {
-			return f.readText(b.Dockerfile + suffix)
+			return read(b.Dockerfile + suffix)
 		}
-		return f.readText(path.Join(b.Context, name))
+		return read(path.Join(b.Context, name))
 	})
 	if err == nil {
 		ignore.needed = []string{dockerignoreFile}
@@ -112,7 +113,7 @@ func isAncestor(dir, name string) bool { return dir == "." || strings.HasPrefix(
 
 // ContextDigest returns a digest of the names, modes and content of the files that a build reads.
 func (f *Folder) ContextDigest(ctx context.Context, b BuildPaths) (string, error) {
-	filter, err := f.buildFilter(b)
+	filter, err := newBuildFilter(b, f.readText)
 	if err != nil {
 		return "", err
 	}
@@ -200,7 +201,7 @@ func (f *Folder) PackCompose(ctx context.Context, s Selection, w io.Writer, secr
 func (f *Folder) composeLister(s Selection) (*lister, error) {
 	var builds []buildFilter
 	for _, b := range s.Builds {
-		filter, err := f.buildFilter(b)
+		filter, err := newBuildFilter(b, f.readText)
 		if err != nil {
 			return nil, err
 		}

@@ -89,13 +89,12 @@ func (f Files) Heads(names ...string) (map[string]string, error) {
 	return texts, nil
 }
 
-// InContext returns those of the named files that the build of a Dockerfile can read.
-func (f Files) InContext(dockerfile string, names []string) ([]string, error) {
-	present := slices.DeleteFunc(f.Names(), func(name string) bool { return !slices.Contains(names, name) })
-	if len(present) == 0 {
+// ReadBy returns those of the named files that a build can read.
+func (f Files) ReadBy(b BuildPaths, names []string) ([]string, error) {
+	if names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !f.survey.Has(name) }); len(names) == 0 {
 		return nil, nil
 	}
-	ignore, err := newDockerignore(dockerfile, func(name string) ([]byte, error) {
+	filter, err := newBuildFilter(b, func(name string) ([]byte, error) {
 		if !f.survey.Has(name) {
 			return nil, fs.ErrNotExist
 		}
@@ -105,7 +104,7 @@ func (f Files) InContext(dockerfile string, names []string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Sorted(slices.Values(present)), ignore.excludes), nil
+	return slices.DeleteFunc(names, func(name string) bool { return !filter.reads(name, false) }), nil
 }
 
 // Unbuilt is Survey.Unbuilt.

@@ -19,7 +19,7 @@ import (
 func (s Survey) Redactable(tree *Folder, selected Selection) (map[string]string, error) {
 	var builds []buildFilter
 	for _, b := range selected.Builds {
-		filter, err := tree.buildFilter(b)
+		filter, err := newBuildFilter(b, tree.readText)
 		if err != nil {
 			return nil, err
 		}

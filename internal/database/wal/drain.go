@@ -74,8 +74,10 @@ func (a *Archive) drain(ctx context.Context, own *project, w *fsm.Deployment) er
 	} else if err != nil {
 		return fmt.Errorf("failed to collect WAL on node %s: %w", a.Node, err)
 	}
-	if err := own.noteRewrites(files); err != nil {
-		return fmt.Errorf("failed to list the WAL on node %s: %w", a.Node, err)
+	if s.GroupOf(w) == nil { // after a failover, members can have different versions of the former timeline's last segment
+		if err := own.noteRewrites(files); err != nil {
+			return fmt.Errorf("failed to list the WAL on node %s: %w", a.Node, err)
+		}
 	}
 	for _, f := range files {
 		if wanted(s, p, w) {

@@ -28,7 +28,7 @@ func (p *project) noteRewrites(spooled []spool.File) error {
 	for _, f := range spooled {
 		rewrite := slices.ContainsFunc(versions[position(f)], func(commit int64) bool { return commit != f.LastCommit })
 		if rewrite && !p.rewrites[f.Archive] {
-			p.gap = spool.Gap{Time: time.Now(), Reason: "the database has lost commits that it had archived, probably because its disk was restored from an image"}
+			p.gap = spool.Gap{Time: time.Now(), Reason: "the database has lost commits, probably because its disk was restored from an image; an earlier snapshot may have them"}
 		}
 		p.rewrites[f.Archive] = rewrite
 	}
