@@ -146,6 +146,11 @@ func TestDockerfileDeployment(t *testing.T) {
 		if got := peek(s.disk, s.disk.secrets, "TOKEN"); got != "hunter3" {
 			t.Errorf("the build's steps find %q", got)
 		}
+		s.disk.set(func() {
+			if slices.Index(s.disk.calls, "Secrets.Seal") < slices.Index(s.disk.calls, "Images.Build") {
+				t.Errorf("the variables are encrypted with a key that may be deleted during the build: %q", s.disk.calls)
+			}
+		})
 		s.wantLog(1, fsm.PhaseBuilding, "Step 1/2 : FROM scratch")
 		s.wantDisk("container shop/"+id(1), "image "+img)
 	})

@@ -70,22 +70,25 @@ func (st *step) buildSource(ctx context.Context, archive Blob) (fsm.StepReport, 
 		if needs, has := spec.Needs(), st.a.cfg.Replica.State().Level(); needs > has {
 			return fsm.StepReport{}, fsm.UpgradePending(needs, has, nil).WithHint("the project file requires a newer Kontiki version on all nodes: see `kontiki upgrade`")
 		}
-		if report.Spec, err = st.sealed(ctx, found); err != nil {
-			return fsm.StepReport{}, err
-		}
+		st.log.hide(st.a.cfg.Apps.Mask, slices.Collect(maps.Values(found.Env))...)
 	}
 	if spec.Build, err = st.expandedBuild(ctx, st.d, spec.Build); err != nil {
 		return fsm.StepReport{}, err
 	}
 	switch {
 	case found.Declare != nil:
-		err = st.declareServices(ctx, found.Declare, &report)
+		if report.Spec, err = st.sealed(ctx, found); err == nil {
+			err = st.declareServices(ctx, found.Declare, &report)
+		}
 	case found.Kind == fsm.ArtifactImage:
 		err = st.buildImage(ctx, archive, spec, found.Env, found.Generated, &report)
 	case found.Generated != nil:
 		err = st.buildGeneratedSite(ctx, archive, spec.Build, found, &report)
 	default:
 		err = st.buildSite(ctx, archive, found, spec.Build.Output, &report)
+	}
+	if err == nil && found.Declare == nil { // during a long build, the cluster's key may have been rotated and deleted
+		report.Spec, err = st.sealed(ctx, found)
 	}
 	if err != nil {
 		return fsm.StepReport{}, err
@@ -100,13 +103,15 @@ func (st *step) buildSource(ctx context.Context, archive Blob) (fsm.StepReport, 
 }
 
 // sealed returns the spec that was read from the source. Its variables are encrypted, so that it can be stored in the
-// Raft log.
+// Raft log. It returns nil if the source has none.
 func (st *step) sealed(ctx context.Context, found Inspection) (*fsm.Spec, error) {
+	if found.Spec == nil {
+		return nil, nil
+	}
 	spec := *found.Spec
 	if len(found.Env) == 0 {
 		return &spec, nil
 	}
-	st.log.hide(st.a.cfg.Apps.Mask, slices.Collect(maps.Values(found.Env))...)
 	env, err := st.a.cfg.Apps.Secrets.SealEnv(ctx, found.Env)
 	if err != nil {
 		return nil, fmt.Errorf("failed to encrypt the project file's variables: %w", err)

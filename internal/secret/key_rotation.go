@@ -212,8 +212,9 @@ func (s *Sealer) resealAll(ctx context.Context, key string, term uint64) (int, e
 		count, batch = count+done, batch[:0]
 		failed = append(failed, err)
 	}
+	done := map[[2]string]fsm.Sealed{}
 	for o := range sealedObjects(s.cfg.State()) {
-		bodies, err := s.resealed(ctx, o, key)
+		bodies, err := s.resealed(ctx, o, key, done)
 		failed = append(failed, err)
 		for _, b := range bodies {
 			if batch = append(batch, b); len(batch) == resealBatch {
@@ -228,8 +229,9 @@ func (s *Sealer) resealAll(ctx context.Context, key string, term uint64) (int, e
 	return count, errors.Join(failed...)
 }
 
-// resealed returns the commands that re-encrypt an object's values with key, if any are needed.
-func (s *Sealer) resealed(ctx context.Context, o sealedObject, key string) ([]fsm.SecretReseal, error) {
+// resealed returns the commands that re-encrypt an object's values with key, if any are needed. done has the earlier results by scope
+// and ciphertext. Copies must stay equal, because the state machine recognizes an inherited value by its ciphertext.
+func (s *Sealer) resealed(ctx context.Context, o sealedObject, key string, done map[[2]string]fsm.Sealed) ([]fsm.SecretReseal, error) {
 	var out []fsm.SecretReseal
 	var failed []error
 	size := resealBytes
@@ -238,14 +240,18 @@ func (s *Sealer) resealed(ctx context.Context, o sealedObject, key string) ([]fs
 		if old.Key == key {
 			continue
 		}
-		value, err := s.OpenSecret(ctx, o.scope(name), old)
-		if err != nil {
-			failed = append(failed, fmt.Errorf("%s: %w", o.object, err))
-			continue
-		}
-		sealed, err := s.seal(key, o.scope(name), value)
-		if err != nil {
-			return out, err
+		id := [2]string{o.scope(name), string(old.Box)}
+		sealed, found := done[id]
+		if !found {
+			value, err := s.OpenSecret(ctx, o.scope(name), old)
+			if err != nil {
+				failed = append(failed, fmt.Errorf("%s: %w", o.object, err))
+				continue
+			}
+			if sealed, err = s.seal(key, o.scope(name), value); err != nil {
+				return out, err
+			}
+			done[id] = sealed
 		}
 		if size += len(old.Box) + len(sealed.Box); size > resealBytes {
 			size = len(old.Box) + len(sealed.Box)

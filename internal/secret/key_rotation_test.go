@@ -260,3 +260,16 @@ func TestRotationInterruptedAtEveryPoint(t *testing.T) {
 		})
 	}
 }
+
+func TestCopiesOfAValueStayEqual(t *testing.T) {
+	l := newLone(t, true)
+	env, err := l.SealEnv(t.Context(), map[string]string{"A": "a"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.f.Must(t, fsm.ProjectCreate{Name: "p"}, fsm.ProjectCreate{Name: "q"}, fsm.ProjectEnv{Project: "p", Set: env}, fsm.ProjectEnv{Project: "q", Set: env})
+	r, err := l.Rotate(t.Context(), l.commit)
+	if p, q := l.f.State().Project("p").Env["A"], l.f.State().Project("q").Env["A"]; err != nil || p.Key != r.Key || string(p.Box) != string(q.Box) {
+		t.Errorf("the copies are %v and %v: %v", p, q, err)
+	}
+}
