@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -24,21 +25,21 @@ type backupFile struct {
 	backup.Manifest
 	path    string
 	with    backup.Openers
-	writers map[string]fsm.VolumeWriter // by volume
+	project fsm.Project // zero if the backup lacks it
 }
 
 func openBackup(ctx context.Context, a *cli.App, key backupcmd.KeyFlags, path, project string) (b backupFile, err error) {
 	if b.with, err = backupcmd.Openers(a, key); err != nil {
 		return b, err
 	}
-	readWriters := func(state io.Reader) error {
+	readProject := func(state io.Reader) error {
 		// The volumes must stay readable if the state is not, as when it is from a later version.
 		if machine := fsm.New(); machine.Restore(io.NopCloser(state)) == nil && machine.State().Project(project) != nil {
-			b.writers = machine.State().Project(project).VolumeWriters
+			b.project = *machine.State().Project(project)
 		}
 		return nil
 	}
-	if b.Manifest, err = backup.ReadFile(ctx, path, b.with, backup.Visitor{State: readWriters}); err != nil {
+	if b.Manifest, err = backup.ReadFile(ctx, path, b.with, backup.Visitor{State: readProject}); err != nil {
 		return b, cmp.Or(ctx.Err(), cli.ConfigError(err))
 	}
 	b.path = path
@@ -51,7 +52,7 @@ func openBackup(ctx context.Context, a *cli.App, key backupcmd.KeyFlags, path, p
 // origin describes where a volume's data is from.
 func (b backupFile) origin(data backup.VolumeData, name string) string {
 	text := fmt.Sprintf("the backup created at %s (cluster %s, node %s)", b.CreatedAt.Std().UTC().Format(time.RFC3339), b.Cluster, data.Node)
-	if image := b.writers[name].Image; image != "" {
+	if image := b.project.VolumeWriters[name].Image; image != "" {
 		text += ", written by " + cli.Visible(image)
 	}
 	return text
@@ -59,13 +60,23 @@ func (b backupFile) origin(data backup.VolumeData, name string) string {
 
 // checkWriter returns an error if the database of a missing volume could not safely open the backup's data.
 func (b backupFile) checkWriter(lost api.Volume) error {
-	conflict := b.writers[lost.Name].ConflictWith(lost.OpenedBy)
+	conflict := b.project.VolumeWriters[lost.Name].ConflictWith(lost.OpenedBy)
 	if conflict == "" {
 		return nil
 	}
 	return errs.New(errs.Conflict, "cannot restore volume %s: %s", lost.Name, cli.Visible(conflict)).
 		WithHint("use a newer backup, or select another volume with --volume. For the steps that return to the earlier image, run: kontiki volume restore %s %s --volume %s --replace",
 			lost.Project, b.path, lost.Name)
+}
+
+// generatedElsewhere returns the variables that were generated for the backup's project, if the current one was created at another time.
+func (b backupFile) generatedElsewhere(created fsm.Time) (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(b.project.Env)) {
+		if kind, _ := fsm.GeneratedVariable(name); kind != "" && created != b.project.CreatedAt {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // extract writes one volume as a plain tar archive.
@@ -135,6 +146,14 @@ func (v *volumeRestoreCmd) replaceFromBackup(ctx context.Context, project string
 	if others := mountedWith(volumes.Items, name); len(others) > 0 {
 		v.app.Say("  ! its services also use %s, which this does not restore. If the data must match, run kontiki stop %s first, and restore each volume before the next deployment", strings.Join(others, ", "), project)
 	}
+	current, err := c.Project(ctx, project)
+	if err != nil {
+		return err
+	}
+	if names := b.generatedElsewhere(current.CreatedAt); len(names) > 0 {
+		v.app.Say("  ! the project was created again after the backup, and the data may require the former values of %s. "+
+			"Unless kontiki projects restore has created it, delete it and use that command, which restores them too", cli.FirstNames(names))
+	}
 	for _, x := range records {
 		if warnOfArchive(v.app, x); x.RollForward == "" && x.Snapshot != nil && x.Snapshot.HasBase(name) {
 			noteLaterRecovery(v.app, project, name)
@@ -150,7 +169,7 @@ func (v *volumeRestoreCmd) replaceFromBackup(ctx context.Context, project string
 		return c.ImportVolume(ctx, project, name, api.ImportVolume{To: v.to, StripComponents: new(0), WrittenBy: writer}, archive)
 	}
 	v.app.Notice("Uploading the volume's data")
-	started, err := upload(b.writers[name])
+	started, err := upload(b.project.VolumeWriters[name])
 	if errs.CodeOf(err) == errs.UnknownField {
 		v.app.Notice("Warning: this version of the cluster cannot check that the database's image can open the data")
 		started, err = upload(fsm.VolumeWriter{})
