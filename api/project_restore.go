@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -71,6 +72,10 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 		}
 	}
 	v := s.LatestSnapshotAnywhere(p.Name, r.Name, r.Node)
+	if moved := movedReplica(s, p, r); moved != nil {
+		out = append(out, fmt.Sprintf("volume %s: a replica on node %s, which the backup does not know, has a newer snapshot. If that replaced the one on node %s, "+
+			"run kontiki volume restore %s --snapshot %d --volume %[1]s once the backup's data is restored", r.Name, moved.Node, r.Node, p.Name, moved.Number))
+	}
 	if v != nil && !s.VolumeInUse(p.Name, r.Name) && v.WrittenBy[r.Name].AddCommand(p.Name, r.Name) != "" {
 		out = append(out, "volume "+r.Name+": no restored deployment uses its database. Once the volume is restored, start it with "+v.WrittenBy[r.Name].AddCommand(p.Name, r.Name))
 	}
@@ -90,6 +95,25 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 			"find the end of its previous range with kontiki db status "+name+", and recover it with kontiki db restore "+name+" --at TIME --switch")
 	}
 	return out
+}
+
+// movedReplica returns the newest snapshot of a volume on a node that the backup lacks, if that is newer than the backup's data for r.
+func movedReplica(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord) (newest *fsm.VolumeSnapshot) {
+	i := slices.IndexFunc(p.Kept, func(k fsm.KeptVolumes) bool { return k.From == r.Node && slices.Contains(k.Names, r.Name) })
+	if i < 0 || !p.Restoring(r) {
+		return nil
+	}
+	at := p.Kept[i].ReadAt
+	if own := s.LatestSnapshotAnywhere(p.Name, r.Name, r.Node); own != nil {
+		at = max(at, own.Instant())
+	}
+	for _, v := range s.VolumeSnapshots(p.Name) {
+		known := slices.ContainsFunc(p.Volumes, func(o fsm.VolumeRecord) bool { return o.Name == r.Name && o.Node == v.Node })
+		if !known && at != 0 && v.Instant() > at && v.Restorable() && slices.Contains(v.Volumes, r.Name) && !slices.Contains(v.Discarded, r.Name) {
+			newest, at = v, v.Instant()
+		}
+	}
+	return newest
 }
 
 // ImportedProjectOf describes a project right after its import.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -385,5 +386,20 @@ func TestARenumberedImportKeepsTheOrderOfANode(t *testing.T) {
 	}
 	if v := l.State().ChooseSnapshot(fsm.SnapshotQuery{Project: "db", Volumes: []string{"other"}, Node: "n2"}).Snapshot; v == nil || v.CreatedAt != times[149] {
 		t.Errorf("got %+v", v)
+	}
+}
+
+func TestARestoreFromABackupNamesTheSnapshotOfAMovedReplica(t *testing.T) {
+	for readAt, want := range map[fsm.Time]bool{1500: true, 2500: false} {
+		l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+		b, snapshots := l.exportAndDelete(), catalogOf(1000, 2000)
+		snapshots.Snapshots[1].Node, snapshots.Volumes = "n4", []fsm.VolumeRecord{{Name: "data", Node: "n4"}, {Name: "data", Node: "n5"}}
+		snapshots.BackupAt, b.Snapshots = readAt, &snapshots
+		b.Data = []fsm.KeptVolumes{{Digest: "sha256:" + strings.Repeat("b", 64), Size: 1, Names: []string{"data"}, From: "n1", Holder: "n2", ReadAt: readAt}}
+		l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, b)
+		got := api.ImportedProjectOf(l.State(), l.project())
+		if !got.Volumes[0].Backup || strings.Contains(strings.Join(got.Warnings, ""), "kontiki volume restore db --snapshot 2 --volume data") != want {
+			t.Errorf("with data that was read at %d, the result is %+v", readAt, got)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -106,6 +107,7 @@ func TestSystemVolumeExportAndImport(t *testing.T) {
 }
 
 // A snapshot is stored in S3. After the project and its local snapshots are deleted, an older backup restores it with that data.
+// A restore of only the backup's data does not hide that snapshot from a later one.
 func TestSystemProjectIsRestoredFromS3(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine})
@@ -117,7 +119,25 @@ func TestSystemProjectIsRestoredFromS3(t *testing.T) {
 	harness.WantText(t, c.CLI(t, s.owner, "volume", "snapshot", s.project, "--max-pause", "1m"), "Copies: n1, S3")
 	c.CLI(t, s.owner, "projects", "delete", s.project, "--yes")
 
-	harness.WantText(t, c.CLI(t, s.owner, append([]string{"projects", "restore", s.project, "--yes"}, backup...)...), "from snapshot 1")
+	restore := func(flags ...string) string {
+		return c.CLI(t, s.owner, slices.Concat([]string{"projects", "restore", s.project, "--yes"}, backup, flags)...)
+	}
+	harness.WantText(t, restore(), "from snapshot 1")
+	s.awaitFile(t, "snapshot", s.owner)
+	c.CLI(t, s.owner, "projects", "delete", s.project, "--yes")
+
+	restore("--no-snapshots")
+	s.awaitFile(t, "backup", s.owner)
+	c.CLI(t, s.owner, "volume", "snapshot", s.project, "--max-pause", "1m")
+	c.CLI(t, s.owner, "projects", "delete", s.project, "--yes")
+	out := restore("--json")
+	from := regexp.MustCompile(`--snapshots-from (s3://[^"]+)`).FindStringSubmatch(out)
+	if from == nil {
+		t.Fatalf("the restore does not name the skipped snapshots:\n%s", out)
+	}
+	s.awaitFile(t, "backup", s.owner)
+	c.CLI(t, s.owner, "projects", "delete", s.project, "--yes")
+	restore("--snapshots-from", from[1])
 	s.awaitFile(t, "snapshot", s.owner)
 }
 

@@ -3,6 +3,7 @@ package project
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -42,6 +43,8 @@ time with its variables.`,
 	}
 	p.key.Add(c)
 	c.Flags().BoolVar(&p.options.NoSnapshots, "no-snapshots", false, "do not restore volumes from snapshots in S3")
+	c.Flags().StringVar(&p.options.SnapshotsFrom, "snapshots-from", "", "use the snapshots at this S3 `URL`, which a restore prints if it skips another copy of the project")
+	c.MarkFlagsMutuallyExclusive("no-snapshots", "snapshots-from")
 	c.Flags().BoolVar(&p.options.NoDomains, "no-domains", false, "do not restore the project's custom domains")
 	c.Flags().BoolVar(&p.options.Stopped, "stopped", false, "restore the project and its data without starting its services and jobs")
 	cli.AddYesFlag(c, &p.yes)
@@ -52,6 +55,9 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 	name := args[0]
 	o := p.options
 	o.Project, o.File = name, args[1]
+	if from := o.SnapshotsFrom; from != "" && (fsm.BucketOf(from) == "" || !strings.HasPrefix(path.Base(from), name+".")) {
+		return cli.Usage("use the URL that kontiki projects restore has printed", "--snapshots-from is not the s3:// URL of a directory of project %s", name)
+	}
 	if o.With, err = backup.Openers(p.app, p.key); err != nil {
 		return err
 	}
@@ -60,7 +66,7 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 		return cli.ConfigError(err)
 	}
 	defer archive.Stop()
-	if err := checkLevel(ctx, c, archive); err != nil {
+	if err := checkLevel(ctx, c, archive, o.SnapshotsFrom != ""); err != nil {
 		return err
 	}
 	p.showPlan(archive)
@@ -88,8 +94,8 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 }
 
 // checkLevel refuses an archive with settings that a node of an earlier version would silently ignore.
-func checkLevel(ctx context.Context, c *client.Client, archive *projectbackup.Archive) error {
-	if len(archive.StoppedJobs) == 0 && !archive.Manifest.Level.Has(feature.StoppedJobs) {
+func checkLevel(ctx context.Context, c *client.Client, archive *projectbackup.Archive, selectsSnapshots bool) error {
+	if !selectsSnapshots && len(archive.StoppedJobs) == 0 && !archive.Manifest.Level.Has(feature.StoppedJobs) {
 		return nil
 	}
 	const hint = "upgrade all nodes, and finish the upgrade first: kontiki upgrade --finish"
@@ -98,6 +104,8 @@ func checkLevel(ctx context.Context, c *client.Client, archive *projectbackup.Ar
 		return err
 	case len(archive.StoppedJobs) > 0 && !me.Level.Has(feature.StoppedJobs):
 		return errs.New(errs.UpgradePending, "the cluster cannot keep these jobs stopped: %s", strings.Join(archive.StoppedJobs, ", ")).WithHint(hint)
+	case selectsSnapshots && !me.Level.Has(feature.Recovery):
+		return errs.New(errs.UpgradePending, "the cluster does not support --snapshots-from").WithHint(hint)
 	case archive.Manifest.Level > me.Level:
 		return errs.New(errs.UpgradePending, "the backup is from a cluster with a later version, so this cluster could omit some of its settings").WithHint(hint)
 	}

@@ -43,6 +43,8 @@ type contents struct {
 	Snapshots string `json:"snapshots,omitempty"`
 	// Earlier is the URL of the generation that had the project's newest snapshot, which differs until that has been uploaded to Snapshots.
 	Earlier string `json:"earlier_snapshots,omitempty"`
+	// Catalog is the s3:// URL of the project's directory, if the user has selected one. No other is then searched.
+	Catalog string `json:"catalog,omitempty"`
 	// InS3 is set if the project had snapshots in S3 when the backup was created.
 	InS3 bool `json:"in_s3,omitempty"`
 }
@@ -55,6 +57,8 @@ type Options struct {
 	NoSnapshots bool // restore volumes only from the backup's data
 	NoDomains   bool // omit the custom domains
 	Stopped     bool // start no service or job
+	// SnapshotsFrom is the s3:// URL of a project's directory to use instead of the one that the backup leads to.
+	SnapshotsFrom string
 }
 
 // Archive is a project in a backup file. Seek to the start before reading, and call Stop afterwards.
@@ -135,7 +139,7 @@ func Open(ctx context.Context, o Options) (*Archive, error) {
 		if c.CatalogKey, err = catalogKey(keys, o.Project); err != nil {
 			return nil, err
 		}
-		c.Snapshots = layout.OwnGeneration(s)
+		c.Snapshots, c.Catalog = layout.OwnGeneration(s), strings.TrimSuffix(o.SnapshotsFrom, "/")
 		for _, v := range s.VolumeSnapshots(o.Project) {
 			if v.S3 != "" && c.Snapshots != "" {
 				c.InS3, c.Earlier = true, v.S3[:strings.LastIndex(v.S3, "/")]

@@ -208,9 +208,29 @@ func (im *Importer) commands(ctx context.Context, c contents, b fsm.ProjectImpor
 	return b, snapshots, warnings, nil
 }
 
-// findSnapshots returns the commands that import the project's snapshots. If the backup is of this cluster, or of the one that it
+// findSnapshots returns the commands that import the project's snapshots.
+func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Project) (_ []fsm.SnapshotsImport, warnings []string, err error) {
+	var b *fsm.SnapshotsImport
+	switch {
+	case c.CatalogKey == nil:
+	case c.Catalog != "":
+		b, err = im.Snapshots.FindCatalog(ctx, p, c.CatalogKey, c.Catalog)
+	default:
+		b, warnings, err = im.searchSnapshots(ctx, c, p)
+	}
+	if err != nil || b == nil {
+		return nil, warnings, err
+	}
+	if b.Archived, err = wal.Archived(ctx, im.Snapshots, b.Snapshots, backup.VolumeNames(c.Data, p.Name)); err != nil {
+		return nil, warnings, err
+	}
+	b.Recover, b.BackupAt = true, c.BackupAt
+	return b.Split(), warnings, nil
+}
+
+// searchSnapshots returns the project's snapshots, or nil. If the backup is of this cluster, or of the one that it
 // was restored from until then, its current generation has the newest ones.
-func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Project) (_ []fsm.SnapshotsImport, warnings []string, _ error) {
+func (im *Importer) searchSnapshots(ctx context.Context, c contents, p *fsm.Project) (_ *fsm.SnapshotsImport, warnings []string, _ error) {
 	s, generations := im.State(), []string{c.Snapshots}
 	if s.Cluster().ID == c.Cluster && remote.OfAnotherCopy(s, c.Snapshots, c.BackupAt) {
 		warnings = append(warnings, "the backup was created by another copy of this cluster, so only that copy's snapshots are used. "+
@@ -218,17 +238,21 @@ func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Projec
 	} else if s.Cluster().ID == c.Cluster {
 		generations = remote.GenerationsSince(s, c.Snapshots)
 	}
-	if c.CatalogKey == nil {
-		return nil, nil, nil
-	}
 	generations = slices.DeleteFunc(append(generations, c.Earlier), func(url string) bool { return url == "" })
 	b, skipped, err := im.Snapshots.FindProject(ctx, p, c.CatalogKey, generations...)
 	if err == nil && b == nil && c.InS3 {
 		err = errs.New(errs.NotFound, "the snapshots are no longer in %s", c.Snapshots).
 			WithHint("check the backup_endpoint setting (snapshots are removed seven days after their project is deleted)")
 	}
-	if warnings = append(warnings, skipped...); err != nil || b == nil {
+	if warnings = append(warnings, skipped...); err != nil {
 		return nil, warnings, err
+	}
+	copies, err := im.Snapshots.OtherCopies(ctx, p, c.CatalogKey, c.Snapshots, c.BackupAt, b)
+	if warnings = append(warnings, copies...); err != nil {
+		warnings = append(warnings, fmt.Sprintf("cannot check whether another copy of the project has newer snapshots: %v", err))
+	}
+	if b == nil {
+		return nil, warnings, nil
 	}
 	if name, earlier := strings.CutPrefix(b.Catalog, c.Earlier+"/"); earlier { // WAL reaches a new location before the snapshots do
 		for i, v := range b.Snapshots {
@@ -237,9 +261,5 @@ func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Projec
 			}
 		}
 	}
-	if b.Archived, err = wal.Archived(ctx, im.Snapshots, b.Snapshots, backup.VolumeNames(c.Data, p.Name)); err != nil {
-		return nil, warnings, err
-	}
-	b.Recover, b.BackupAt = true, c.BackupAt
-	return b.Split(), warnings, nil
+	return b, warnings, nil
 }

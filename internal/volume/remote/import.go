@@ -81,6 +81,8 @@ func CheckLevel(s *fsm.State, imports []fsm.SnapshotsImport) error {
 
 // unusedSnapshots returns a warning for each volume that keeps other data than that of its newest snapshot in an import.
 func unusedSnapshots(s *fsm.State, p *fsm.Project, b fsm.SnapshotsImport) (warnings []string) {
+	// The user has selected a generation before the backup's, but the backup's own data and snapshots still count.
+	earlier := b.Catalog != "" && path.Base(path.Dir(b.Catalog)) < s.Cluster().FormerGeneration
 	for _, r := range p.Volumes {
 		var newest fsm.VolumeSnapshot
 		for _, v := range b.Snapshots {
@@ -94,7 +96,8 @@ func unusedSnapshots(s *fsm.State, p *fsm.Project, b fsm.SnapshotsImport) (warni
 				continue
 			}
 			// Without the backup's time, the import cannot replace backup data that is waiting to be restored.
-			unused := r.Missing == "" && slices.Contains(v.Discarded, r.Name) || b.BackupAt == 0 && p.Restoring(r)
+			unused := r.Missing == "" && slices.Contains(v.Discarded, r.Name) || b.BackupAt == 0 && p.Restoring(r) ||
+				earlier && b.Recover && r.Missing != "" && !slices.ContainsFunc(p.Recoveries, func(x fsm.Recovery) bool { return x.Volume == r.Name && x.Snapshot == v.Number })
 			if unused && v.Root == newest.Root && v.CreatedAt == newest.CreatedAt {
 				warnings = append(warnings, fmt.Sprintf("volume %s: not restored from its newest snapshot in S3, which was created at %s. To use that snapshot, run kontiki volume restore %s --snapshot %d --volume %[1]s",
 					r.Name, v.Instant().Std().UTC().Format(time.RFC3339), p.Name, v.Number))
@@ -181,73 +184,6 @@ func notUploaded(s *fsm.State, generation directory, found []fsm.SnapshotsImport
 		}
 	}
 	return imports
-}
-
-// FindProject returns the command that imports the snapshots of a project from a backup, or nil if there are none. It
-// searches the generations at the given URLs in order. If snapshots_to has changed, a generation has several, and the one with
-// the newest snapshot is used. key is the project's catalog key. The warnings say what it has skipped.
-func (r *Storage) FindProject(ctx context.Context, p *fsm.Project, key []byte, generations ...string) (found *fsm.SnapshotsImport, warnings []string, _ error) {
-	var generation string
-	for _, url := range generations {
-		if found != nil && path.Base(url) != generation {
-			continue
-		}
-		b, other, err := r.projectIn(ctx, url, p, key)
-		switch {
-		case err != nil && found == nil:
-			return nil, nil, err
-		case err != nil: // a former location may be gone
-			warnings = append(warnings, fmt.Sprintf("cannot read %s, so any newer snapshots there are not restored: %v", url, err))
-		case b != nil && (found == nil || lastCreated(b) > lastCreated(found)):
-			found, generation = b, path.Base(url)
-		}
-		if other {
-			warnings = append(warnings, fmt.Sprintf("skipped the snapshots of a different project named %s in S3; to use them, restore a backup of that project", p.Name))
-		}
-	}
-	return found, slices.Compact(warnings), nil
-}
-
-// projectIn returns importOf for the generation at a URL.
-func (r *Storage) projectIn(ctx context.Context, url string, p *fsm.Project, key []byte) (b *fsm.SnapshotsImport, other bool, err error) {
-	dir, err := r.open(ctx, url)
-	if err != nil {
-		return nil, false, err
-	}
-	byProject, err := projectDirs(ctx, dir)
-	if err != nil {
-		return nil, false, err
-	}
-	return r.importOf(ctx, dir, byProject[p.Name], key, p, false)
-}
-
-func lastCreated(b *fsm.SnapshotsImport) (t fsm.Time) {
-	for _, v := range b.Snapshots {
-		if !v.CreatedAt.Ahead(fsm.Now()) { // otherwise a clock was wrong
-			t = max(t, v.CreatedAt)
-		}
-	}
-	return t
-}
-
-// FindRemaining returns the command that finishes the project's UnfinishedImport. It changes no volumes, and omits the snapshots
-// that were added to the catalog after the project was created. key is the project's catalog key.
-func (r *Storage) FindRemaining(ctx context.Context, p *fsm.Project, key []byte) (*fsm.SnapshotsImport, error) {
-	parent, name := path.Split(p.UnfinishedImport)
-	generation, err := r.open(ctx, strings.TrimSuffix(parent, "/"))
-	if err != nil {
-		return nil, err
-	}
-	b, _, err := r.importOf(ctx, generation, []string{name}, key, p, false)
-	if err != nil {
-		return nil, err
-	}
-	if b == nil {
-		return nil, errs.New(errs.NotFound, "the snapshots are no longer in %s", p.UnfinishedImport).WithHint("check the backup_endpoint setting")
-	}
-	b.Volumes, b.Expired = nil, nil
-	b.Snapshots = slices.DeleteFunc(b.Snapshots, func(v fsm.VolumeSnapshot) bool { return v.CreatedAt > p.CreatedAt })
-	return b, nil
 }
 
 // projectDirs returns the directories of a generation by project, oldest first. It includes those of previews.
