@@ -124,10 +124,13 @@ func TestSystemProjectIsRestoredFromS3(t *testing.T) {
 	}
 	harness.WantText(t, restore(), "from snapshot 1")
 	s.awaitFile(t, "snapshot", s.owner)
-	c.CLI(t, s.owner, "projects", "delete", s.project, "--yes")
 
+	backup = c.BackUp(t) // it has the key of the snapshots
+	s.write(t, "newest")
+	c.CLI(t, s.owner, "volume", "snapshot", s.project, "--max-pause", "1m")
+	c.CLI(t, s.owner, "projects", "delete", s.project, "--yes")
 	restore("--no-snapshots")
-	s.awaitFile(t, "backup", s.owner)
+	s.awaitFile(t, "snapshot", s.owner)
 	c.CLI(t, s.owner, "volume", "snapshot", s.project, "--max-pause", "1m")
 	c.CLI(t, s.owner, "projects", "delete", s.project, "--yes")
 	out := restore("--json")
@@ -135,10 +138,10 @@ func TestSystemProjectIsRestoredFromS3(t *testing.T) {
 	if from == nil {
 		t.Fatalf("the restore does not name the skipped snapshots:\n%s", out)
 	}
-	s.awaitFile(t, "backup", s.owner)
+	s.awaitFile(t, "snapshot", s.owner)
 	c.CLI(t, s.owner, "projects", "delete", s.project, "--yes")
 	restore("--snapshots-from", from[1])
-	s.awaitFile(t, "snapshot", s.owner)
+	s.awaitFile(t, "newest", s.owner)
 }
 
 // A node with a lease is killed. Its container is stopped, and the project starts on another node with the newest snapshot.
