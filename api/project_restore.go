@@ -74,7 +74,7 @@ func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source V
 	v := s.LatestSnapshotAnywhere(p.Name, r.Name, r.Node)
 	if moved := movedReplica(s, p, r); moved != nil {
 		out = append(out, fmt.Sprintf("volume %s: a replica on node %s, which the backup does not know, has a newer snapshot. If that replaced the one on node %s, "+
-			"run kontiki volume restore %s --snapshot %d --volume %[1]s once the backup's data is restored", r.Name, moved.Node, r.Node, p.Name, moved.Number))
+			"wait until kontiki volume list %s shows the node that has the backup's data, and run kontiki volume restore %[4]s --snapshot %d --volume %[1]s --to NODE", r.Name, moved.Node, r.Node, p.Name, moved.Number))
 	}
 	if v != nil && !s.VolumeInUse(p.Name, r.Name) && v.WrittenBy[r.Name].AddCommand(p.Name, r.Name) != "" {
 		out = append(out, "volume "+r.Name+": no restored deployment uses its database. Once the volume is restored, start it with "+v.WrittenBy[r.Name].AddCommand(p.Name, r.Name))

@@ -152,7 +152,7 @@ func (v *volumeRestoreCmd) replaceFromBackup(ctx context.Context, project string
 	}
 	if names := b.generatedElsewhere(current.CreatedAt); len(names) > 0 {
 		v.app.Say("  ! the project was created again after the backup, and the data may require the former values of %s. "+
-			"Unless kontiki projects restore has created it, delete it and use that command, which restores them too", cli.FirstNames(names))
+			"It has those if it was restored from a backup or the trash. If it was deployed again, kontiki projects restore restores them, with all volumes", cli.FirstNames(names))
 	}
 	for _, x := range records {
 		if warnOfArchive(v.app, x); x.RollForward == "" && x.Snapshot != nil && x.Snapshot.HasBase(name) {

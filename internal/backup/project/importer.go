@@ -190,7 +190,7 @@ func (im *Importer) commands(ctx context.Context, c contents, b fsm.ProjectImpor
 		return b, nil, nil, err
 	}
 	snapshots, warnings, err := im.findSnapshots(ctx, c, &b.Project)
-	if err != nil && len(b.Project.Volumes) == 0 {
+	if err != nil && len(b.Project.Volumes) == 0 && c.Catalog == "" {
 		warnings = append(warnings, fmt.Sprintf("cannot check S3 for volumes that are newer than the backup: %v. If the project had any, fix the error, delete the project and restore it again", err))
 	} else if err != nil {
 		return b, nil, nil, errs.New(errs.Conflict, "cannot read the project's snapshots: %w", err).

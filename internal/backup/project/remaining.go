@@ -26,6 +26,10 @@ func (im *Importer) Remaining(ctx context.Context, p *fsm.Project, archive io.Re
 	if p.UnfinishedRestore == "" || c.CatalogKey == nil { // the import is not part of a project restore, or --no-snapshots
 		return nil, nil
 	}
+	if c.Catalog != "" && c.Catalog != p.UnfinishedImport {
+		return nil, errs.New(errs.Exists, "project %q already exists: it was partly restored from %s", p.Name, p.UnfinishedImport).
+			WithHint("to use other snapshots, delete the project first")
+	}
 	b, err := im.Snapshots.FindRemaining(ctx, p, c.CatalogKey)
 	if err != nil {
 		return nil, fmt.Errorf("project %q is restored, but its older snapshots cannot be imported: %w", p.Name, err)

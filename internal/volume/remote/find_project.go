@@ -71,7 +71,8 @@ func (r *Storage) FindCatalog(ctx context.Context, p *fsm.Project, key []byte, u
 	}
 	b, _, err := r.importOf(ctx, generation, []string{name}, key, p, false)
 	if err == nil && b == nil {
-		err = errs.New(errs.NotFound, "%s has no snapshots of this project", url).WithHint("check the backup_endpoint setting")
+		err = errs.New(errs.NotFound, "%s has no snapshots of this project", url).
+			WithHint("check the backup_endpoint setting (snapshots are removed seven days after their project is deleted)")
 	}
 	return b, err
 }
@@ -119,7 +120,7 @@ func (r *Storage) OtherCopies(ctx context.Context, p *fsm.Project, catalogKey []
 			if err != nil {
 				return warnings, err
 			}
-			if c == nil || c.Key != key {
+			if c == nil || c.Key != key || dir.url == chosen.Catalog {
 				continue
 			}
 			if v := divergedSnapshot(chosen.Snapshots, c.Snapshots, backupAt); v != nil {
