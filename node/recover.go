@@ -56,6 +56,8 @@ type Recovery struct {
 	Trash []LostVolumes `json:"trash,omitempty"`
 	// Unmanaged lists the services with data in a host path or driver volume on the removed nodes. The recovery stops them.
 	Unmanaged []UnmanagedService `json:"unmanaged,omitempty"`
+	// Warnings describes the deployments in progress that the recovery cancels.
+	Warnings []string `json:"warnings,omitempty"`
 	// Running lists the other nodes that are still running, without a quorum.
 	Running []member.Survivor `json:"running"`
 	Copy    string            `json:"copy_path"` // path of the copy of the original log; "" before the recovery
@@ -139,6 +141,9 @@ func describeRecovery(s *fsm.State, self string, kept ...string) Recovery {
 		if !stays(n.ID) {
 			r.Leave = append(r.Leave, n.ID)
 		}
+	}
+	if len(r.Leave) > 0 {
+		r.Warnings = migrationWarnings(s)
 	}
 	for p := range s.Projects("") {
 		r.Projects++
@@ -269,6 +274,9 @@ func recoveryCommands(s *fsm.State, id string, kept ...string) (out []fsm.Body) 
 	}
 	if len(leave) > 0 && s.HasJobs() {
 		out = append(out, fsm.JobsReset{})
+	}
+	if len(leave) > 0 {
+		out = append(out, cancelMigrations(s)...)
 	}
 	if !s.Has(feature.VolumeRecords) && len(describeRecovery(s, id).Volumes) > 0 {
 		// Raise the cluster to level 8 before the other nodes are removed, so that their volumes are recorded.

@@ -44,7 +44,7 @@ type RestoreOptions struct {
 	Stopped func([]UnmanagedService)
 	// Missing, if not nil, is called with the volumes in use that neither the backup nor an imported snapshot restores.
 	Missing func([]LostVolumes)
-	// Warn, if not nil, is called before anything is written if the disk may be too small to unpack the volumes.
+	// Warn, if not nil, is called before anything is written if the disk may be too small to unpack the volumes, and for each deployment that is cancelled.
 	Warn func(message string)
 
 	// Accept, if not nil, is called with the cluster's ID once the backup is verified. Nothing is written if it returns an error.
@@ -139,6 +139,11 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 	err = withSingleVoter(ctx, o.Config, id, bundle, machine, restoreTimeout, func(ctx context.Context, c *cluster.Cluster) error {
 		if _, err := c.ReadIndex(ctx); err != nil { // wait until the node is the leader and has applied the whole log
 			return err
+		}
+		for _, warning := range migrationWarnings(machine.State()) {
+			if o.Warn != nil {
+				o.Warn(warning)
+			}
 		}
 		stopped, err := commitRestore(ctx, c.Propose, machine.State, id, m)
 		if err != nil {
@@ -237,6 +242,7 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	if s.HasJobs() {
 		out = append(out, fsm.JobsReset{})
 	}
+	out = append(out, cancelMigrations(s)...)
 	outdated := 0 // copies that former replicas have left
 	for p := range s.Projects("") {
 		outdated += len(s.Volumes(p)) - len(s.CurrentVolumes(p))

@@ -151,6 +151,9 @@ func (r *recoverCmd) show(found node.Recovery) error {
 	for _, u := range found.Unmanaged {
 		r.app.Say("! %s will be stopped, because its data is in a host path or driver volume on node %s. Any deployment or move in progress in its project will be cancelled", u.Name(), u.Node)
 	}
+	for _, warning := range found.Warnings {
+		r.app.Say("! %s", warning)
+	}
 	for _, project := range found.Databases {
 		r.app.Say("! the replicated database of project %s loses members. If only one remains, commits that it lacks are lost unless they were archived", project)
 	}

@@ -1,0 +1,48 @@
+package node
+
+import (
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/backup"
+)
+
+func TestARestoreAndARecoveryRepeatNoMigration(t *testing.T) {
+	for name, commands := range map[string]func(*fsm.State) []fsm.Body{
+		"recover": func(s *fsm.State) []fsm.Body { return recoveryCommands(s, "n1") },
+		"restore": func(s *fsm.State) []fsm.Body {
+			return restoreCommands(s, Identity{NodeID: "n3", ClusterAddr: "10.0.0.3:7401"}, backup.Manifest{})
+		},
+	} {
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "10.0.0.1:7401", Engine: fsm.EngineDocker},
+			fsm.Node{ID: "n2", ClusterAddr: "10.0.0.2:7401", Engine: fsm.EngineDocker})
+		log.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+		plain, migrating := fsm.DefaultSpec(), fsm.DefaultSpec()
+		migrating.Container.Release = []fsm.ReleaseCommand{{Command: []string{"./migrate"}}}
+		image := fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:2"}}
+		upload := fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("a", 64), Size: 5, Format: "tar"}
+		log.DeployImage(t, "unbuilt", "n1", migrating)
+		want := map[string]fsm.Status{}
+		for _, c := range []struct {
+			project string
+			source  fsm.Source
+			spec    fsm.Spec
+			want    fsm.Status
+		}{{"image", image, migrating, fsm.StatusCancelled}, {"unbuilt", upload, plain, fsm.StatusCancelled}, {"plain", upload, plain, fsm.StatusQueued}} {
+			id := fsm.NewID()
+			log.Must(t, fsm.DeploymentCreate{ID: id, Project: c.project, Create: true, Spec: c.spec, Source: c.source})
+			want[id] = c.want
+		}
+		if warnings := describeRecovery(log.State(), "n1").Warnings; len(warnings) != 2 {
+			t.Errorf("%s: the warnings are %q", name, warnings)
+		}
+		log.Must(t, commands(log.State())...)
+		for id, status := range want {
+			if d := log.State().Deployment(id); d.Status != status {
+				t.Errorf("%s: the deployment of %s is %s, want %s", name, d.Project, d.Status, status)
+			}
+		}
+	}
+}
