@@ -138,7 +138,7 @@ func (sv *Supervisor) copyData(ctx context.Context, d *fsm.Deployment, id string
 
 // packData writes a container's databases, and then its uploads, to an archive.
 func (sv *Supervisor) packData(ctx context.Context, id string, data writtenData, a *dataArchive) error {
-	if err := a.addParents("/"); err != nil {
+	if err := a.addParents("/", nil); err != nil {
 		return err
 	}
 	for _, name := range data.databases {
@@ -242,25 +242,28 @@ func (a *dataArchive) add(h *tar.Header, content io.Reader) error {
 		a.incomplete = true
 		return nil
 	}
-	if err := a.addParents(path.Dir(h.Name)); err != nil {
+	h.Uid, h.Gid = a.ids.Owner(h)
+	if err := a.addParents(path.Dir(h.Name), h); err != nil {
 		return err
 	}
 	a.room -= h.Size + entryCost
-	h.Uid, h.Gid = a.ids.Owner(h)
 	return a.write(h, content)
 }
 
-// addParents adds a directory and those above it, unless the archive has them.
-func (a *dataArchive) addParents(dir string) error {
+// addParents adds a directory and those above it, unless the archive has them. They get the owner of the entry in them, because an
+// import makes one the root of a volume, in which the service must be able to create files.
+func (a *dataArchive) addParents(dir string, of *tar.Header) error {
 	if a.added[dir] {
 		return nil
 	}
+	h := &tar.Header{Name: dir, Typeflag: tar.TypeDir, Mode: 0o755, ModTime: time.Now()}
 	if dir != "/" {
-		if err := a.addParents(path.Dir(dir)); err != nil {
+		if err := a.addParents(path.Dir(dir), of); err != nil {
 			return err
 		}
+		h.Uid, h.Gid = of.Uid, of.Gid
 	}
-	return a.write(&tar.Header{Name: dir, Typeflag: tar.TypeDir, Mode: 0o755, ModTime: time.Now()}, nil)
+	return a.write(h, nil)
 }
 
 func (a *dataArchive) write(h *tar.Header, content io.Reader) error {
