@@ -33,6 +33,9 @@ const (
 )
 
 func invalidArchive(err error) error {
+	if strings.Contains(err.Error(), "sparse map too long") { // archive/tar does not export the error
+		return errs.New(errs.InvalidArchive, "a sparse file in the archive has too many holes").WithHint("create the archive without --sparse; the import restores the holes")
+	}
 	return errs.New(errs.InvalidArchive, "invalid archive: %w", err).WithHint("create the archive with: tar -c -C <directory> .")
 }
 

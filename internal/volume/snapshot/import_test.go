@@ -271,3 +271,14 @@ func FuzzImport(f *testing.F) {
 		}
 	})
 }
+
+func TestATooLongSparseMapHasAHintThatKeepsAttributes(t *testing.T) {
+	var header bytes.Buffer
+	must(t, tar.NewWriter(&header).WriteHeader(&tar.Header{Name: "table.ibd", Size: 2 << 20,
+		PAXRecords: map[string]string{"GNU_sparse.major": "1", "GNU_sparse.minor": "0", "GNU_sparse.realsize": "9999999999"}}))
+	archive := append(bytes.ReplaceAll(header.Bytes(), []byte(sparsePlaceholder), []byte(sparsePrefix)), "500000\n"...)
+	_, err := newFixture(t).importArchive(append(archive, bytes.Repeat([]byte("0\n"), 1<<20)...))
+	if err == nil || !strings.Contains(errs.From(err).Hint, "without --sparse") {
+		t.Errorf("the import returned %v", err)
+	}
+}

@@ -56,13 +56,16 @@ func plainHeader(e entry) (*tar.Header, error) {
 // archive/tar drops the records of sparse files, so they are written with a prefix of the same length that is then replaced.
 const sparsePrefix, sparsePlaceholder = "GNU.sparse.", "GNU_sparse."
 
+// maxSparseRanges keeps the map of a sparse file below 1 MiB, the most that archive/tar reads. A range has two numbers of up to 13 digits.
+const maxSparseRanges = 1<<20/28 - 100
+
 func (r *blockReader) exportTar(ctx context.Context, out *bufio.Writer, e entry, sparse bool) error {
 	h, err := plainHeader(e)
 	if err != nil {
 		return err
 	}
 	var ranges []byte // the map of a sparse file
-	if sparse = sparse && int64(len(e.blocks))*blockSize < e.Size; sparse {
+	if sparse = sparse && int64(len(e.blocks))*blockSize < e.Size && len(e.ranges()) <= maxSparseRanges; sparse {
 		for key, value := range map[string]string{"major": "1", "minor": "0", "name": h.Name, "realsize": strconv.FormatInt(h.Size, 10)} {
 			h.PAXRecords[sparsePlaceholder+key] = value
 		}
