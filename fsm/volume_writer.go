@@ -295,7 +295,7 @@ func (s *State) checkRestorable(project, volume string, w VolumeWriter, elsewher
 }
 
 // checkRecoverable returns an error if a database would start on the snapshot's data, and cannot safely open it. A restored deployment
-// can be older than its data. An attached Redis is exempt: it rejects such data, and kontiki db update then corrects its image.
+// can be older than its data. An attached Redis is exempt if kontiki db update can correct its image, because it rejects such data.
 func (s *State) checkRecoverable(v *VolumeSnapshot, volumes []string) error {
 	for _, name := range volumes {
 		w := v.WrittenBy[name]
@@ -304,7 +304,7 @@ func (s *State) checkRecoverable(v *VolumeSnapshot, volumes []string) error {
 		case db.Attached == "":
 			return err.WithField("image").WithHint("run `kontiki stop %s`, wait until `kontiki volume list %[1]s` shows that the restore has finished, "+
 				"and deploy the database with %s", v.Project, w.describe())
-		case db.Attached != EngineRedis:
+		case db.Attached != EngineRedis, db.Source.Image != nil && imageConflict(EngineRedis, db.Source.Image, &Image{Reference: w.Image}) != "":
 			return err.WithField("image").WithHint("%s", s.manualRecovery(v, name, db))
 		}
 	}

@@ -262,3 +262,23 @@ func TestReplicasBesideADatabaseKeepTheirVolumesDuringAMove(t *testing.T) {
 		t.Errorf("the current volumes are on %v after %+v", got, s.State().Project("shop").Restore)
 	}
 }
+
+func TestARecoveryOfRedisPrintsStepsThatAreAccepted(t *testing.T) {
+	for image, want := range map[string]string{"redis:8.0": "select its image with kontiki db update", "valkey/valkey:9": "kontiki db remove shop redis"} {
+		s := newShop(t)
+		s.deploy()
+		volume := s.add(attach.Options{Engine: fsm.EngineRedis, Image: "redis:7.4"}).Spec.Container.Volumes[0].Name
+		b, err := s.State().ExportProject("shop")
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.Snapshots = &fsm.SnapshotsImport{Project: "shop", Key: fsm.Sealed{Key: "k1", Box: []byte("box")}, Last: 1, Recover: true, Snapshots: []fsm.VolumeSnapshot{{
+			Number: 1, Node: "n1", Volumes: []string{volume}, Trigger: fsm.SnapshotManual, CreatedAt: 2000, Root: "sha256:" + strings.Repeat("a", 64), S3: "s3://bucket/shop",
+			WrittenBy: map[string]fsm.VolumeWriter{volume: {Engine: fsm.EngineRedis, Image: image}}}}}
+		b.ID, s = fsm.NewID(), newShop(t)
+		s.Must(t, b)
+		if warnings := strings.Join(api.ImportedProjectOf(s.State(), s.State().Project("shop")).Warnings, "\n"); !strings.Contains(warnings, want) {
+			t.Errorf("%s: the warnings are %q", image, warnings)
+		}
+	}
+}
