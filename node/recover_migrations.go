@@ -11,13 +11,15 @@ import (
 // or recovered state may not know that they have done so since, and that later deployments have migrated the data further.
 func pendingMigrations(s *fsm.State) (out []*fsm.Deployment) {
 	declares := func(w *fsm.Deployment) bool { return len(w.Spec.Container.Release) > 0 || w.OneShot && !w.IsJob() }
-	pending := func(w *fsm.Deployment) bool { return !w.Status.Terminal() && w.Tasks.Done < s.TaskCount(w) }
+	pending := func(w *fsm.Deployment) bool {
+		return !w.Status.Terminal() && !w.Stopped && s.RunsTasks(w) && declares(w) && (!w.IsImage() || w.Tasks.Done < s.TaskCount(w))
+	}
 	for p := range s.Projects("") {
 		for d := range s.DeploymentsOf(p.Name, 0) {
 			if d.Status.Terminal() || d.Preview {
 				continue
 			}
-			expected := !d.ServicesKnown() && s.RunsTasks(d) && (declares(d) || slices.ContainsFunc(s.ActiveWorkloads(p), declares))
+			expected := !d.ServicesKnown() && s.RunsTasks(d) && slices.ContainsFunc(s.Workloads(s.ActiveOf(p)), declares)
 			if expected || slices.ContainsFunc(s.Workloads(d), pending) {
 				out = append(out, d)
 			}

@@ -46,3 +46,28 @@ func TestARestoreAndARecoveryRepeatNoMigration(t *testing.T) {
 		}
 	}
 }
+
+func TestAOneShotServiceIsPendingFromTheQueueUntilItHasRun(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "10.0.0.1:7401", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	for _, input := range []string{"v1", "v2"} {
+		id, migrate := fsm.NewID(), fsmtest.Job("migrate")
+		migrate.Input, migrate.Spec.Jobs = input, nil
+		log.Must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Create: true, Spec: fsm.DefaultSpec(),
+			Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("a", 64), Size: 5, Format: "tar"}})
+		log.Run(t, id, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
+			if w.ID == id && w.Phase == fsm.PhaseBuilding {
+				r.Artifact, r.Services = nil, []fsm.Service{fsmtest.Service("web", input), migrate}
+			}
+			s := log.State()
+			task := s.Workload(s.Deployment(id), "migrate")
+			want := task == nil && input == "v2" || task != nil && task.Tasks.Done == 0
+			if got := len(pendingMigrations(s)) > 0; got != want {
+				t.Errorf("%s, phase %s of %q: pending is %t", input, w.Phase, w.Service, got)
+			}
+		})
+		if d := log.State().Deployment(id); !d.Live() || log.State().Workload(d, "migrate") == nil {
+			t.Fatalf("the deployment is %s: %+v", d.Status, d.Failure)
+		}
+	}
+}
