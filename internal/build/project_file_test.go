@@ -79,3 +79,14 @@ func TestAnEnvFileInABuildContextIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEnvFileInAServicesBuildContextIsReported(t *testing.T) {
+	declared := declareIn(t, composeCluster(t), uploadOf(t, "", nil), map[string]string{
+		"compose.yaml":   "services: {web: {build: web, ports: ['80:80']}}",
+		"kontiki.yaml":   "environments: {live: {env_file: [web/live.env, outside.env]}}",
+		"web/Dockerfile": "FROM scratch\nCOPY . .\n", "web/live.env": "A=1", "outside.env": "B=1",
+	}, nil)
+	if all := strings.Join(declared.Warnings, "\n"); !strings.Contains(all, "may contain web/live.env") || strings.Contains(all, "outside.env") {
+		t.Errorf("the warnings are %q", declared.Warnings)
+	}
+}

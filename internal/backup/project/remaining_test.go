@@ -14,10 +14,10 @@ import (
 )
 
 func TestOnlyTheSameBackupFinishesARestore(t *testing.T) {
-	archive := func(cluster string, at fsm.Time) *bytes.Buffer {
+	archive := func(cluster string, at fsm.Time, catalog string) *bytes.Buffer {
 		var buf bytes.Buffer
 		w := tar.NewWriter(&buf)
-		head, err := json.Marshal(contents{Cluster: cluster, BackupAt: at})
+		head, err := json.Marshal(contents{Cluster: cluster, BackupAt: at, Catalog: catalog, CatalogKey: []byte(catalog)})
 		add := func(name string, data []byte) {
 			if err == nil {
 				err = w.WriteHeader(&tar.Header{Name: name, Size: int64(len(data))})
@@ -33,17 +33,20 @@ func TestOnlyTheSameBackupFinishesARestore(t *testing.T) {
 		}
 		return &buf
 	}
-	_, first, err := readHead(tar.NewReader(archive("a", 1000)))
+	_, first, err := readHead(tar.NewReader(archive("a", 1000, "")))
 	if err != nil {
 		t.Fatal(err)
 	}
 	p, im := &fsm.Project{Name: "db", UnfinishedImport: "s3://bucket/db", UnfinishedRestore: first.Backup}, &Importer{}
-	if _, err := im.Remaining(t.Context(), p, archive("a", 1000)); err != nil {
+	if _, err := im.Remaining(t.Context(), p, archive("a", 1000, "")); err != nil {
 		t.Errorf("the same backup: %v", err)
 	}
-	for name, other := range map[string]*bytes.Buffer{"a later backup": archive("a", 1001), "another cluster": archive("b", 1000)} {
+	for name, other := range map[string]*bytes.Buffer{"a later backup": archive("a", 1001, ""), "another cluster": archive("b", 1000, "")} {
 		if _, err := im.Remaining(t.Context(), p, other); errs.CodeOf(err) != errs.Exists || !strings.Contains(err.Error(), "different backup") {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+	if _, err := im.Remaining(t.Context(), p, archive("a", 1000, "s3://bucket/drill")); errs.CodeOf(err) != errs.Exists || !strings.Contains(err.Error(), "s3://bucket/db") {
+		t.Errorf("other snapshots: %v", err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sort"
 	"strconv"
 	"strings"
 	"testing"
@@ -280,5 +281,28 @@ func TestATooLongSparseMapHasAHintThatKeepsAttributes(t *testing.T) {
 	_, err := newFixture(t).importArchive(append(archive, bytes.Repeat([]byte("0\n"), 1<<20)...))
 	if err == nil || !strings.Contains(errs.From(err).Hint, "without --sparse") {
 		t.Errorf("the import returned %v", err)
+	}
+}
+
+func TestTheLongestExportedSparseMapCanBeRead(t *testing.T) {
+	withRanges := func(count int) (ranges []byte, size int64) {
+		e := entry{Header: &tar.Header{Size: 1 << 40}, blocks: make([]fileBlock, count)}
+		for i := range e.blocks {
+			e.blocks[i].index = int64(2 * i)
+		}
+		return sparseMap(e)
+	}
+	const tooMany = 1 << 16
+	count := sort.Search(tooMany, func(count int) bool { ranges, _ := withRanges(count); return ranges == nil })
+	if count == tooMany || count < tooMany/2 {
+		t.Fatalf("the limit is %d ranges", count)
+	}
+	ranges, size := withRanges(count - 1)
+	var header bytes.Buffer
+	must(t, tar.NewWriter(&header).WriteHeader(&tar.Header{Name: "table.ibd", Size: size + int64(len(ranges)),
+		PAXRecords: map[string]string{"GNU_sparse.major": "1", "GNU_sparse.minor": "0", "GNU_sparse.realsize": "1099511627776"}}))
+	archive := append(bytes.ReplaceAll(header.Bytes(), []byte(sparsePlaceholder), []byte(sparsePrefix)), ranges...)
+	if h, err := tar.NewReader(bytes.NewReader(archive)).Next(); err != nil || h.Size != 1<<40 {
+		t.Errorf("read %+v: %v", h, err)
 	}
 }

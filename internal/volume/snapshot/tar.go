@@ -56,26 +56,36 @@ func plainHeader(e entry) (*tar.Header, error) {
 // archive/tar drops the records of sparse files, so they are written with a prefix of the same length that is then replaced.
 const sparsePrefix, sparsePlaceholder = "GNU.sparse.", "GNU_sparse."
 
-// maxSparseRanges keeps the map of a sparse file below 1 MiB, the most that archive/tar reads. A range has two numbers of up to 13 digits.
-const maxSparseRanges = 1<<20/28 - 100
+// sparseMap returns the padded map of a sparse file, and the size of its data. The map is nil if the file has no holes, or more
+// than archive/tar reads.
+func sparseMap(e entry) (ranges []byte, size int64) {
+	if int64(len(e.blocks))*blockSize >= e.Size {
+		return nil, 0
+	}
+	parts := append(e.ranges(), volume.Range{Offset: e.Size}) // an empty range marks the end of the file
+	ranges = fmt.Appendf(nil, "%d\n", len(parts))
+	for _, part := range parts {
+		ranges, size = fmt.Appendf(ranges, "%d\n%d\n", part.Offset, part.Length), size+part.Length
+	}
+	if len(ranges) > 1<<20 {
+		return nil, 0
+	}
+	return append(ranges, make([]byte, -len(ranges)&(tarBlock-1))...), size
+}
 
 func (r *blockReader) exportTar(ctx context.Context, out *bufio.Writer, e entry, sparse bool) error {
 	h, err := plainHeader(e)
 	if err != nil {
 		return err
 	}
-	var ranges []byte // the map of a sparse file
-	if sparse = sparse && int64(len(e.blocks))*blockSize < e.Size && len(e.ranges()) <= maxSparseRanges; sparse {
+	ranges, size := sparseMap(e)
+	if sparse = sparse && ranges != nil; sparse {
 		for key, value := range map[string]string{"major": "1", "minor": "0", "name": h.Name, "realsize": strconv.FormatInt(h.Size, 10)} {
 			h.PAXRecords[sparsePlaceholder+key] = value
 		}
-		parts := e.ranges()
-		ranges, h.Size = fmt.Appendf(nil, "%d\n", len(parts)+1), 0
-		for _, part := range append(parts, volume.Range{Offset: e.Size}) { // an empty range marks the end of the file
-			ranges, h.Size = fmt.Appendf(ranges, "%d\n%d\n", part.Offset, part.Length), h.Size+part.Length
-		}
-		ranges = append(ranges, make([]byte, -len(ranges)&(tarBlock-1))...)
-		h.Name, h.Size = "./"+path.Join(path.Dir(h.Name), "GNUSparseFile.0", path.Base(h.Name)), h.Size+int64(len(ranges))
+		h.Name, h.Size = "./"+path.Join(path.Dir(h.Name), "GNUSparseFile.0", path.Base(h.Name)), size+int64(len(ranges))
+	} else {
+		ranges = nil
 	}
 	var header bytes.Buffer
 	if err := tar.NewWriter(&header).WriteHeader(h); err != nil {
