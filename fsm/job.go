@@ -243,9 +243,10 @@ func (t *tx) setJobsStopped(project string, stopped bool, selected func(name str
 	return changed
 }
 
-// JobNode returns the node for the job's next run, or "" if no node can run it now. A job with volumes runs where its
-// data is. Any other job prefers the current node, and then the nodes that already have its image. From Level9 on, only
-// the leader chooses another node; see JobUpdate. A node in engineDown is chosen only if no other node can run the job.
+// JobNode returns the node for the job's next run, or "" if no node can run it now. A job with volumes, or with a service's
+// host path or driver volume, runs where its data is. Any other job prefers the current node, and then the nodes that already have
+// its image. From Level9 on, only the leader chooses another node; see JobUpdate. A node in engineDown is chosen only if no other
+// node can run the job.
 func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback string) {
 	w := s.Deployment(j.Deployment)
 	if p := s.Project(j.Project); w == nil || s.StoppedForRestore(p) || s.awaitsBackupData(p, w) || s.CheckReplayed(w) != nil || s.JobWaitsFor(j) != "" {
@@ -253,6 +254,9 @@ func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback 
 	}
 	usual := slices.DeleteFunc(slices.Concat(w.nodes(), w.Targets), func(id string) bool { return !s.staying(id) })
 	data := s.OriginalNodes(w, s.VolumeNodes(w))
+	if len(data) == 0 {
+		data = s.MountedDataNodes(w)
+	}
 	if len(data) == 0 && w.HasVolumes() && !(w.IsJob() && s.Has(feature.JobVolumes)) { // the claim records a Compose job's volumes
 		data = usual
 	}

@@ -82,6 +82,39 @@ func (s *State) UnmanagedDataNodes(w *Deployment) (nodes []string) {
 	return nodes
 }
 
+// MountsDataOf reports whether d mounts, even read-only, some of the host path or driver volume that keeps owner on its node.
+func (d *Deployment) MountsDataOf(owner *Deployment) bool {
+	within := func(a, b Mount) bool { return strings.HasPrefix(a.Source+"/", b.Source+"/") }
+	return slices.ContainsFunc(d.Spec.Container.Options().Mounts, func(m Mount) bool {
+		return slices.ContainsFunc(owner.Spec.Container.Options().Mounts, func(o Mount) bool {
+			return o.holdsData() && o.Type == m.Type && (within(m, o) || within(o, m))
+		})
+	}) && owner.HasUnmanagedData()
+}
+
+// MountedDataNodes returns the nodes of the services whose data a job or one-shot service mounts; see MountsDataOf. On another node it
+// would succeed on the wrong files. Its own volumes and constraints take precedence.
+func (s *State) MountedDataNodes(w *Deployment) (nodes []string) {
+	if len(w.Spec.Container.Options().Mounts) == 0 || w.Spec.Replicas == ReplicasAll || !s.Has(feature.JobVolumes) || len(s.VolumeNodes(w)) > 0 {
+		return nil
+	}
+	for _, owner := range s.Workloads(s.Owner(w)) {
+		if !w.MountsDataOf(owner) {
+			continue
+		}
+		homes := s.UnmanagedDataNodes(owner)
+		if len(homes) == 0 && owner.Status == StatusRunning { // the service is new, or moves
+			homes = owner.Targets
+		}
+		for _, id := range homes {
+			if s.staying(id) && w.Scheduling.Unmet(s.Node(id)) == "" {
+				nodes = with(nodes, id)
+			}
+		}
+	}
+	return nodes
+}
+
 // StopCommand returns the command that stops the workload's service.
 func (d *Deployment) StopCommand() string {
 	return strings.TrimSpace("kontiki stop " + d.Project + " " + d.Service)

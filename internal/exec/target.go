@@ -26,12 +26,12 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 		// One-shot and stopped services have no running replicas. Use the nodes that have their volumes.
 		if kind == Run && (w.Stopped || len(instances) == 0) {
 			instances = nil // a stopped service keeps those of unreachable nodes
-			nodes := w.Targets
-			if data := s.VolumeNodes(w); w.OneShot && len(data) > 0 { // its targets do not follow the volumes
-				nodes = data
+			nodes, anywhere := w.Targets, !w.HasVolumes() && !w.HasUnmanagedData() && t.Node == ""
+			if data := slices.Concat(s.VolumeNodes(w), s.MountedDataNodes(w)); w.OneShot && len(data) > 0 { // its targets do not follow the data
+				nodes, anywhere = data, false
 			}
 			for n := range s.Nodes() { // its targets may have been lost or removed
-				if !w.HasVolumes() && !w.HasUnmanagedData() && t.Node == "" && n.TakesWork() && n.State == fsm.NodeReady && n.HasDocker() && n.Runs(w) && w.Scheduling.Unmet(n) == "" {
+				if anywhere && n.TakesWork() && n.State == fsm.NodeReady && n.HasDocker() && n.Runs(w) && w.Scheduling.Unmet(n) == "" {
 					nodes = append(slices.Clip(nodes), n.ID)
 				}
 			}

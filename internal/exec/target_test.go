@@ -74,6 +74,18 @@ func TestRunFollowsTheVolumesOfAJob(t *testing.T) {
 	}
 }
 
+func TestRunStaysWithTheHostPathThatAJobMounts(t *testing.T) {
+	l, db, dump := fsmtest.NewReplicated(t, 2), fsmtest.Service("db", "v1"), fsmtest.Job("dump")
+	l.Must(t, fsm.ProjectCreate{Name: "shop"}, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/pg"})
+	dump.Spec.Container.Compose.Mounts = []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/pg", Target: "/var/lib/postgresql/data"}}
+	db.Image, db.Spec.Container.Compose = &fsm.Image{Reference: "postgres:17"}, &fsm.Compose{Mounts: dump.Spec.Container.Compose.Mounts}
+	l.DeployServices(t, "shop", "n2", fsm.DefaultSpec(), db, dump)
+	l.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+	if r, _ := exec.Select(l.State(), exec.Run, api.ExecTarget{Project: "shop", Service: "dump"}); r.Node != "n2" {
+		t.Errorf("selected node %q", r.Node)
+	}
+}
+
 func TestRunWithoutVolumesLeavesALostNode(t *testing.T) {
 	l := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n2", ClusterAddr: "n2:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
 	l.Must(t, fsm.ClusterLevel{Level: fsm.Level8}, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady})

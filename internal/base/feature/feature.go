@@ -82,7 +82,7 @@ const (
 	ReplacedData       Feature = 9 // a deployment is refused if more replicas or a new volume would replace a service's data; a renamed service takes over its host path
 	StoppedJobs        Feature = 9 // stop and start accept the names of jobs
 	JobsAwaitTasks     Feature = 9 // a job does not start on volumes that are being migrated, or with an image whose migration has not run
-	JobVolumes         Feature = 9 // a volume that only a job or a one-shot service mounts is in use, and a job's first run creates it on any available node
+	JobVolumes         Feature = 9 // a volume that only a job or a one-shot service mounts is in use, and a job's first run creates it on any available node; both follow a service's host path
 	CompletedWork      Feature = 9 // a move, a restore or an import runs no finished service or migration again, and a failover ends the old owner's job runs
 	VolumeRetention    Feature = 9 // snapshot retention counts each volume's history separately
 	AwaitPreviews      Feature = 9 // a move or restore is refused while a preview is in progress

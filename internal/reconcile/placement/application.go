@@ -87,8 +87,11 @@ func (a *application) criteria(group []*fsm.Deployment, candidates []*fsm.Node, 
 		return fsm.NodeUsage{Memory: percent}.Crowded() && percent >= lowest+shortageTolerance
 	}
 	var sharing []*fsm.Deployment
-	if len(w.Spec.SharedFiles()) > 0 {
-		sharing = slices.DeleteFunc(a.State.Workloads(a.State.Owner(w)), func(o *fsm.Deployment) bool { return o.ID == w.ID || !o.Spec.SharesFiles(w.Spec) })
+	if len(w.Spec.SharedFiles())+len(w.Spec.Container.Options().Mounts) > 0 {
+		sharing = slices.DeleteFunc(a.State.Workloads(a.State.Owner(w)), func(o *fsm.Deployment) bool {
+			joins := live == nil && w.MountsDataOf(o) // a live service may have other files on its own node
+			return o.ID == w.ID || !joins && !o.Spec.SharesFiles(w.Spec)
+		})
 	}
 	stores, failed := a.State.VolumeNodes(w), a.failedEngines(group)
 	return []criterion{

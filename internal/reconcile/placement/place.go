@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -46,6 +47,7 @@ func (s *Scheduler) assign(d *fsm.Deployment) (map[string]fsm.Assignment, *errs.
 	if err != nil {
 		return nil, err
 	}
+	slices.SortStableFunc(groups, func(a, b fsm.PlacementGroup) int { return cmp.Compare(placementOrder(a), placementOrder(b)) })
 	a, out := s.application(d), map[string]fsm.Assignment{}
 	for _, g := range groups {
 		a.pending = append(a.pending, slices.DeleteFunc(slices.Clone(g.Workloads), func(w *fsm.Deployment) bool { return w.Replica > 0 })...)
@@ -69,6 +71,14 @@ func (s *Scheduler) assign(d *fsm.Deployment) (map[string]fsm.Assignment, *errs.
 		}
 	}
 	return out, nil
+}
+
+// placementOrder puts the services with data in a host path or driver volume first, so that others that mount it can follow them.
+func placementOrder(g fsm.PlacementGroup) int {
+	if slices.ContainsFunc(g.Workloads, (*fsm.Deployment).HasUnmanagedData) {
+		return 0
+	}
+	return 1
 }
 
 // replicaCount returns how many replicas of w start on the given number of candidates. They share nodes only if the cluster is
@@ -130,6 +140,8 @@ func (a *application) candidates(g fsm.PlacementGroup) (nodes []*fsm.Node, err *
 	} else if len(home) > 0 {
 		return nil, err.WithHint("start or undrain node %s. To move the service instead, run `%s`, provide its data on another node, and deploy with a constraint that selects that node",
 			home[0], w.StopCommand())
+	} else if home := a.State.MountedDataNodes(w); len(home) > 0 && w.OneShot && !w.IsJob() {
+		return nil, err.WithHint("start or undrain node %s. If other nodes have the same data, give %s a constraint that excludes it", home[0], w.DisplayName())
 	}
 	return nil, err.WithHint("change the service's constraints or reservations, or add or label a node")
 }

@@ -102,6 +102,9 @@ func (s *Scheduler) ReturnsTo(w *fsm.Deployment, node string) bool {
 // lacksData reports whether the workload has to stay on another node, which has its host path or driver volume.
 func (s *Scheduler) lacksData(w *fsm.Deployment, n *fsm.Node) bool {
 	nodes := s.State.UnmanagedDataNodes(w)
+	if w.OneShot && !w.IsJob() { // a job's node is chosen for each run
+		nodes = s.State.MountedDataNodes(w)
+	}
 	return len(nodes) > 0 && !slices.Contains(nodes, n.ID)
 }
 
