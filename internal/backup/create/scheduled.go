@@ -55,7 +55,11 @@ func (c *Creator) Missing(ctx context.Context, b *fsm.Backup) bool {
 	defer cancel()
 	to, err := c.openDestination(ctx, b, func() {})
 	bucket, ok := to.(store.Bucket)
-	return err == nil && ok && errs.CodeOf(bucket.Read(ctx, b.Name, func(io.Reader) error { return nil })) == errs.NotFound
+	if err != nil || !ok {
+		return false
+	}
+	err = bucket.Read(ctx, b.Name, func(io.Reader) error { return nil })
+	return errs.CodeOf(err) == errs.NotFound || store.IsMissingBucket(err)
 }
 
 // Create writes a scheduled backup to its destination; see schedule.Config.Create.
