@@ -27,6 +27,15 @@ func ValidID(s string) bool {
 	return err == nil
 }
 
+// IDTime returns the time at which an ID was created, or 0 if s is not a ULID.
+func IDTime(s string) Time {
+	id, err := ulid.ParseStrict(s)
+	if err != nil {
+		return 0
+	}
+	return Time(id.Time())
+}
+
 // CheckName validates the name of a project, node or similar object: 1 to 63 lower-case letters, digits and inner
 // dashes, without "--", which separates a deployment from its project in host names. what is the object type, for the
 // error.

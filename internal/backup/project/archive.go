@@ -47,6 +47,9 @@ type contents struct {
 	Catalog string `json:"catalog,omitempty"`
 	// InS3 is set if the project had snapshots in S3 when the backup was created.
 	InS3 bool `json:"in_s3,omitempty"`
+	// Newest and NewestRoot are the number and the root of the newest of those.
+	Newest     uint64 `json:"newest_snapshot,omitempty"`
+	NewestRoot string `json:"newest_root,omitempty"`
 }
 
 // Options selects a project in a backup.
@@ -143,6 +146,7 @@ func Open(ctx context.Context, o Options) (*Archive, error) {
 		for _, v := range s.VolumeSnapshots(o.Project) {
 			if v.S3 != "" && c.Snapshots != "" {
 				c.InS3, c.Earlier = true, v.S3[:strings.LastIndex(v.S3, "/")]
+				c.Newest, c.NewestRoot = v.Number, v.Root
 			}
 		}
 		if c.Earlier == c.Snapshots {

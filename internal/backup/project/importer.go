@@ -254,6 +254,9 @@ func (im *Importer) searchSnapshots(ctx context.Context, c contents, p *fsm.Proj
 	if b == nil {
 		return nil, warnings, nil
 	}
+	if !slices.ContainsFunc(b.Snapshots, func(v fsm.VolumeSnapshot) bool { return v.Root == c.NewestRoot }) {
+		warnings = append(warnings, remote.OutdatedCatalog(*b, c.Newest)...)
+	}
 	if name, earlier := strings.CutPrefix(b.Catalog, c.Earlier+"/"); earlier { // WAL reaches a new location before the snapshots do
 		for i, v := range b.Snapshots {
 			if len(v.Bases) > 0 {

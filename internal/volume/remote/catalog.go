@@ -98,15 +98,30 @@ func allCatalogs(ctx context.Context, generation directory) (all []store.Entry, 
 	return all, err
 }
 
-// lastWrite returns the latest time of a generation's catalogs.
-func lastWrite(ctx context.Context, generation directory) (at time.Time, err error) {
+// writeTimes says when a generation was last written to. Neither time is reliable by itself.
+type writeTimes struct {
+	stored  time.Time // by the service's clock; copying the bucket resets it
+	created time.Time // by a node's clock, which may have been wrong; never after stored
+}
+
+// lastWrite returns the latest times of a generation's catalogs.
+func lastWrite(ctx context.Context, generation directory) (last writeTimes, err error) {
 	catalogs, err := allCatalogs(ctx, generation)
 	for _, c := range catalogs {
-		if c.Modified.After(at) {
-			at = c.Modified
+		created := c.Modified
+		_, rest, _ := strings.Cut(c.Name, "-")
+		id, _, _ := strings.Cut(rest, "-")
+		if at := fsm.IDTime(id); at != 0 && at.Std().Before(created) {
+			created = at.Std()
+		}
+		if c.Modified.After(last.stored) {
+			last.stored = c.Modified
+		}
+		if created.After(last.created) {
+			last.created = created
 		}
 	}
-	return at, err
+	return last, err
 }
 
 // readCatalog returns the newest catalog of a project's directory, or nil if there is none.

@@ -47,11 +47,20 @@ func (r *Storage) ImportSnapshots(ctx context.Context, in api.ImportSnapshots, c
 		s := r.State()
 		if p := s.Project(b.Project); p != nil {
 			imported := api.ImportedProjectOf(s, p)
-			imported.Warnings = slices.Concat(imported.Warnings, unusedSnapshots(s, p, b), r.deletedSince(ctx, p, b))
+			imported.Warnings = slices.Concat(imported.Warnings, unusedSnapshots(s, p, b), r.deletedSince(ctx, p, b), OutdatedCatalog(b, b.Expired...))
 			out.Projects = append(out.Projects, imported)
 		}
 	}
 	return out, nil
+}
+
+// OutdatedCatalog warns if an import's catalog is older than one of the snapshots that it lacks, although a backup lists them in S3.
+func OutdatedCatalog(b fsm.SnapshotsImport, lacking ...uint64) []string {
+	if len(lacking) == 0 || slices.Max(lacking) <= b.Last {
+		return nil
+	}
+	return []string{fmt.Sprintf("the backup lists snapshot %d, but the catalog in %s ends before it, so that snapshot is not restored. "+
+		"If the bucket is an outdated or incomplete copy, update it and restore the backup again", slices.Max(lacking), b.Catalog)}
 }
 
 // deletedSince warns if the cluster that wrote an import's catalog has deleted p, which a backup has brought back.
@@ -362,7 +371,7 @@ func chooseGeneration(ctx context.Context, all directory, c *fsm.Cluster, wanted
 		return wanted, nil
 	}
 	var choices []string
-	var first time.Time
+	var first writeTimes
 	ambiguous := c.FormerGeneration != "" && names[0] != c.FormerGeneration || c.FormerGeneration == "" && c.Generation != "" && names[0] > c.Generation
 	for i, name := range names {
 		at, err := lastWrite(ctx, all.sub(name))
@@ -372,8 +381,8 @@ func chooseGeneration(ctx context.Context, all directory, c *fsm.Cluster, wanted
 		if i == 0 {
 			first = at
 		}
-		ambiguous = ambiguous || i > 0 && !at.Before(first)
-		choices = append(choices, describeGeneration(c, name, at))
+		ambiguous = ambiguous || i > 0 && !(at.stored.Before(first.stored) && at.created.Before(first.created))
+		choices = append(choices, describeGeneration(c, name, at.created))
 	}
 	// The backup may have been a drill's, which ran beside the generation that it was restored from.
 	for _, e := range entries {
@@ -384,8 +393,11 @@ func chooseGeneration(ctx context.Context, all directory, c *fsm.Cluster, wanted
 		if err != nil {
 			return "", err
 		}
-		if (at.UTC().Format(fsm.GenerationTime) > c.FormerGeneration || at.After(first) && !first.IsZero()) && first.Sub(at) < 24*time.Hour {
-			ambiguous, choices = true, append(choices, describeGeneration(c, e.Name, at))
+		overlaps := func(at, first time.Time) bool {
+			return (at.UTC().Format(fsm.GenerationTime) > c.FormerGeneration || at.After(first) && !first.IsZero()) && first.Sub(at) < 24*time.Hour
+		}
+		if overlaps(at.stored, first.stored) || overlaps(at.created, first.created) {
+			ambiguous, choices = true, append(choices, describeGeneration(c, e.Name, at.created))
 		}
 	}
 	if ambiguous {
