@@ -255,7 +255,7 @@ func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback 
 	usual := slices.DeleteFunc(slices.Concat(w.nodes(), w.Targets), func(id string) bool { return !s.staying(id) })
 	data := s.OriginalNodes(w, s.VolumeNodes(w))
 	if len(data) == 0 {
-		data = s.MountedDataNodes(w)
+		data = s.MountedDataNodes(w, nil)
 	}
 	if len(data) == 0 && w.HasVolumes() && !(w.IsJob() && s.Has(feature.JobVolumes)) { // the claim records a Compose job's volumes
 		data = usual

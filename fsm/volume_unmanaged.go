@@ -84,18 +84,20 @@ func (s *State) UnmanagedDataNodes(w *Deployment) (nodes []string) {
 
 // MountsDataOf reports whether d mounts, even read-only, some of the host path or driver volume that keeps owner on its node.
 func (d *Deployment) MountsDataOf(owner *Deployment) bool {
-	within := func(a, b Mount) bool { return strings.HasPrefix(a.Source+"/", b.Source+"/") }
+	within := func(a, b Mount) bool { return strings.HasPrefix(a.Source+"/", strings.TrimSuffix(b.Source, "/")+"/") }
 	return slices.ContainsFunc(d.Spec.Container.Options().Mounts, func(m Mount) bool {
 		return slices.ContainsFunc(owner.Spec.Container.Options().Mounts, func(o Mount) bool {
-			return o.holdsData() && o.Type == m.Type && (within(m, o) || within(o, m))
+			return o.holdsData() && !IsTimeZoneFile(o.Source) && o.Type == m.Type && (within(m, o) || within(o, m))
 		})
 	}) && owner.HasUnmanagedData()
 }
 
 // MountedDataNodes returns the nodes of the services whose data a job or one-shot service mounts; see MountsDataOf. On another node it
-// would succeed on the wrong files. Its own volumes and constraints take precedence.
-func (s *State) MountedDataNodes(w *Deployment) (nodes []string) {
-	if len(w.Spec.Container.Options().Mounts) == 0 || w.Spec.Replicas == ReplicasAll || !s.Has(feature.JobVolumes) || len(s.VolumeNodes(w)) > 0 {
+// would succeed on the wrong files. Its own volumes, shared files and constraints take precedence. planned has the assignments that
+// are not yet in the state, by workload.
+func (s *State) MountedDataNodes(w *Deployment, planned map[string]Assignment) (nodes []string) {
+	if len(w.Spec.Container.Options().Mounts) == 0 || w.Spec.Replicas == ReplicasAll || !s.Has(feature.JobVolumes) ||
+		len(s.VolumeNodes(w)) > 0 || w.OneShot && !w.IsJob() && w.isGrouped() {
 		return nil
 	}
 	for _, owner := range s.Workloads(s.Owner(w)) {
@@ -103,7 +105,9 @@ func (s *State) MountedDataNodes(w *Deployment) (nodes []string) {
 			continue
 		}
 		homes := s.UnmanagedDataNodes(owner)
-		if len(homes) == 0 && owner.Status == StatusRunning { // the service is new, or moves
+		if a, ok := planned[owner.ID]; ok {
+			homes = a.Nodes
+		} else if len(homes) == 0 && owner.Status == StatusRunning && !owner.Unplaced { // the service is new, or moves
 			homes = owner.Targets
 		}
 		for _, id := range homes {

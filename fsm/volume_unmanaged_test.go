@@ -69,3 +69,18 @@ func TestAHostPathForDumpsIsNotADatabasesData(t *testing.T) {
 		}
 	}
 }
+
+func TestMountsDataOf(t *testing.T) {
+	mounting := func(mounts ...Mount) *Deployment {
+		d := &Deployment{Spec: DefaultSpec()}
+		d.Artifact = &Artifact{Kind: ArtifactImage, Image: &ImageRef{Declares: Declared([]string{"/data"})}}
+		d.Spec.Container.Compose = &Compose{Mounts: mounts}
+		return d
+	}
+	owner := mounting(Mount{Type: MountHost, Source: "/srv/app", Target: "/data"}, Mount{Type: MountHost, Source: "/etc/localtime", Target: "/etc/localtime"})
+	for source, want := range map[string]bool{"/srv/app": true, "/srv/app/db": true, "/srv": true, "/": true, "/srv/apple": false, "/etc/localtime": false} {
+		if got := mounting(Mount{Type: MountHost, Source: source, Target: "/in", ReadOnly: true}).MountsDataOf(owner); got != want {
+			t.Errorf("a mount of %s has the data: %t", source, got)
+		}
+	}
+}

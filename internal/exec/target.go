@@ -27,7 +27,7 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 		if kind == Run && (w.Stopped || len(instances) == 0) {
 			instances = nil // a stopped service keeps those of unreachable nodes
 			nodes, anywhere := w.Targets, !w.HasVolumes() && !w.HasUnmanagedData() && t.Node == ""
-			if data := slices.Concat(s.VolumeNodes(w), s.MountedDataNodes(w)); w.OneShot && len(data) > 0 { // its targets do not follow the data
+			if data := slices.Concat(s.VolumeNodes(w), s.MountedDataNodes(w, nil)); w.OneShot && len(data) > 0 { // its targets do not follow the data
 				nodes, anywhere = data, false
 			}
 			for n := range s.Nodes() { // its targets may have been lost or removed

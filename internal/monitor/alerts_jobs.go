@@ -36,6 +36,10 @@ func (o View) jobAlerts() (out []api.Alert) {
 			cause, hint := "no eligible node", "check the nodes with kontiki peers"
 			if migration := o.State.JobWaitsFor(j); migration != "" {
 				cause, hint = migration, "check the project with kontiki status "+j.Project
+			} else if w := o.State.Deployment(j.Deployment); w != nil {
+				if nodes := o.State.MountedDataNodes(w, nil); len(nodes) > 0 {
+					cause += ", and it must run on " + nodes[0] + ", which has the host path or driver volume that it mounts"
+				}
 			}
 			add("job_missed", "cannot start: "+cause, hint+", or view the job's history with kontiki jobs history %s")
 		} else if r := missedRun(j); r != nil {

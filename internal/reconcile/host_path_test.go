@@ -43,12 +43,43 @@ func TestAOneShotServiceRunsBesideTheHostPathThatItMounts(t *testing.T) {
 		}
 	}
 	s.must(fsm.NodeDrain{ID: "n3"})
-	if d := deploy("drained"); d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Hint, "undrain node n3") {
+	if d := deploy("drained"); d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Hint, "data on node n3") {
 		t.Errorf("a deployment during the drain is %s: %+v", d.Status, d.Failure)
 	}
 	migrate.Scheduling.Constraints = []string{"node.id != n3"}
 	if d := deploy("constrained"); d.Status != fsm.StatusActive {
 		t.Errorf("with a constraint, the deployment is %s: %+v", d.Status, d.Failure)
+	}
+}
+
+func TestAOneShotServiceFollowsAServiceOnANodeThatHasReturned(t *testing.T) {
+	s, db, migrate, _ := newSharedHostPathShop(t)
+	s.must(fsm.NodeDrain{ID: "n3"})
+	id := s.queue([]fsm.Service{migrate, db}, false)
+	s.pass(Observation{})
+	if d := s.f.State().Deployment(id); len(d.Targets) == 0 || slices.Contains(d.Targets, "n3") {
+		t.Fatalf("the provisional targets are %v", d.Targets)
+	}
+	s.must(fsm.NodeDrain{ID: "n3", Undrain: true})
+	if s.settle(); !slices.Equal(s.live(migrate.Name).Targets, []string{"n3"}) {
+		t.Errorf("migrated on %v", s.live(migrate.Name).Targets)
+	}
+}
+
+func TestReplicasThatMountAHostPathStillSpread(t *testing.T) {
+	s, db, _, dump := newSharedHostPathShop(t)
+	web := fsmtest.Service("web", "1")
+	web.Spec.Replicas, web.Spec.Container.Compose = 3, &fsm.Compose{Mounts: dump.Spec.Container.Compose.Mounts}
+	id := s.queue([]fsm.Service{db, web}, false)
+	s.settle()
+	state, nodes := s.f.State(), map[string]bool{}
+	for _, w := range state.Workloads(state.Deployment(id)) {
+		if w.Service == "web" {
+			nodes[w.Targets[0]] = true
+		}
+	}
+	if len(nodes) != 3 {
+		t.Errorf("the replicas run on %v: %+v", nodes, state.Deployment(id).Failure)
 	}
 }
 

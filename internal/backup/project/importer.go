@@ -221,6 +221,9 @@ func (im *Importer) findSnapshots(ctx context.Context, c contents, p *fsm.Projec
 	if err != nil || b == nil {
 		return nil, warnings, err
 	}
+	if !slices.ContainsFunc(b.Snapshots, func(v fsm.VolumeSnapshot) bool { return v.Root == c.NewestRoot }) {
+		warnings = append(warnings, remote.OutdatedCatalog(*b, c.Newest)...)
+	}
 	if b.Archived, err = wal.Archived(ctx, im.Snapshots, b.Snapshots, backup.VolumeNames(c.Data, p.Name)); err != nil {
 		return nil, warnings, err
 	}
@@ -253,9 +256,6 @@ func (im *Importer) searchSnapshots(ctx context.Context, c contents, p *fsm.Proj
 	}
 	if b == nil {
 		return nil, warnings, nil
-	}
-	if !slices.ContainsFunc(b.Snapshots, func(v fsm.VolumeSnapshot) bool { return v.Root == c.NewestRoot }) {
-		warnings = append(warnings, remote.OutdatedCatalog(*b, c.Newest)...)
 	}
 	if name, earlier := strings.CutPrefix(b.Catalog, c.Earlier+"/"); earlier { // WAL reaches a new location before the snapshots do
 		for i, v := range b.Snapshots {

@@ -54,7 +54,7 @@ func (s *Scheduler) assign(d *fsm.Deployment) (map[string]fsm.Assignment, *errs.
 	}
 	for _, g := range groups {
 		a.pending = slices.DeleteFunc(a.pending, func(w *fsm.Deployment) bool { return slices.Contains(g.Workloads, w) })
-		candidates, err := a.candidates(g)
+		candidates, err := a.candidates(g, out)
 		if len(candidates) == 0 {
 			return nil, err
 		}
@@ -73,12 +73,16 @@ func (s *Scheduler) assign(d *fsm.Deployment) (map[string]fsm.Assignment, *errs.
 	return out, nil
 }
 
-// placementOrder puts the services with data in a host path or driver volume first, so that others that mount it can follow them.
+// placementOrder starts with the groups that have no choice of node. Services with data in a host path or driver volume are next, so that
+// others that mount it can follow them.
 func placementOrder(g fsm.PlacementGroup) int {
-	if slices.ContainsFunc(g.Workloads, (*fsm.Deployment).HasUnmanagedData) {
+	switch {
+	case g.DataNodes != nil:
 		return 0
+	case slices.ContainsFunc(g.Workloads, (*fsm.Deployment).HasUnmanagedData):
+		return 1
 	}
-	return 1
+	return 2
 }
 
 // replicaCount returns how many replicas of w start on the given number of candidates. They share nodes only if the cluster is
@@ -97,7 +101,7 @@ func (s *Scheduler) replicaCount(w *fsm.Deployment, candidates int) int {
 }
 
 // candidates returns the nodes that can run a group. If there are none, the error says why, unless waiting may help.
-func (a *application) candidates(g fsm.PlacementGroup) (nodes []*fsm.Node, err *errs.Error) {
+func (a *application) candidates(g fsm.PlacementGroup, planned map[string]fsm.Assignment) (nodes []*fsm.Node, err *errs.Error) {
 	w := g.Workloads[0]
 	var stranded []*fsm.Node // unavailable nodes that store the volumes
 	var obstacles []string
@@ -108,7 +112,7 @@ func (a *application) candidates(g fsm.PlacementGroup) (nodes []*fsm.Node, err *
 			continue
 		}
 		switch unfit, unavailable := unfit(n, a.loads[n.ID], g.Workloads...), a.unavailable(n); {
-		case slices.ContainsFunc(g.Workloads, func(w *fsm.Deployment) bool { return a.lacksData(w, n) }):
+		case slices.ContainsFunc(g.Workloads, func(w *fsm.Deployment) bool { return a.lacksData(w, n, planned) }):
 			obstacles = append(obstacles, n.ID+": "+unmanagedElsewhere)
 		case unfit != "":
 			obstacles = append(obstacles, n.ID+": "+unfit)
@@ -135,13 +139,14 @@ func (a *application) candidates(g fsm.PlacementGroup) (nodes []*fsm.Node, err *
 		return nodes, nil
 	}
 	err = errs.New(errs.Conflict, "no node can run %s (%s)", w.DisplayName(), strings.Join(obstacles, "; "))
-	if home := a.State.UnmanagedDataNodes(w); len(home) > 0 && a.State.ActiveFor(w) == nil && len(a.State.Displaced(w)) == 0 {
+	if home := a.dataNodes(w, planned); len(home) > 0 && w.OneShot {
+		return nil, err.WithHint("it mounts another service's data on node %s: start or undrain the node, or change the image or reservations of %s. "+
+			"If other nodes have the same data, add a constraint that excludes that node", home[0], w.DisplayName())
+	} else if len(home) > 0 && a.State.ActiveFor(w) == nil && len(a.State.Displaced(w)) == 0 {
 		return nil, err.WithHint("start or undrain node %s, on which a removed service or a failed deployment has left the service's data. To do without that data, remove the node or deploy with a constraint that excludes it", home[0])
 	} else if len(home) > 0 {
 		return nil, err.WithHint("start or undrain node %s. To move the service instead, run `%s`, provide its data on another node, and deploy with a constraint that selects that node",
 			home[0], w.StopCommand())
-	} else if home := a.State.MountedDataNodes(w); len(home) > 0 && w.OneShot && !w.IsJob() {
-		return nil, err.WithHint("start or undrain node %s. If other nodes have the same data, give %s a constraint that excludes it", home[0], w.DisplayName())
 	}
 	return nil, err.WithHint("change the service's constraints or reservations, or add or label a node")
 }

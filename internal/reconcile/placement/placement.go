@@ -63,7 +63,7 @@ const unmanagedElsewhere = "the service's host path or driver volume is in use o
 
 // Obstacle returns why a new replica of the workload cannot start on the node, or "".
 func (s *Scheduler) Obstacle(w *fsm.Deployment, n *fsm.Node) string {
-	if s.lacksData(w, n) {
+	if s.lacksData(w, n, nil) {
 		return unmanagedElsewhere
 	}
 	return cmp.Or(s.unavailable(n), unfit(n, s.current().loads[n.ID], w))
@@ -74,7 +74,7 @@ func (s *Scheduler) Eligible(d *fsm.Deployment, n *fsm.Node) bool {
 	returns := func() bool {
 		return s.ReturnsTo(d, n.ID) && s.responds(n) && (!s.Hosts[n.ID].Full() || s.endsOutage(d))
 	}
-	return (s.Schedulable(n) || returns()) && Fits(d, n) && !s.lacksData(d, n)
+	return (s.Schedulable(n) || returns()) && Fits(d, n) && !s.lacksData(d, n, nil)
 }
 
 // endsOutage reports whether w is part of a rollback, or replaces a container that does not serve. Other workloads wait while their disk
@@ -100,12 +100,17 @@ func (s *Scheduler) ReturnsTo(w *fsm.Deployment, node string) bool {
 }
 
 // lacksData reports whether the workload has to stay on another node, which has its host path or driver volume.
-func (s *Scheduler) lacksData(w *fsm.Deployment, n *fsm.Node) bool {
-	nodes := s.State.UnmanagedDataNodes(w)
-	if w.OneShot && !w.IsJob() { // a job's node is chosen for each run
-		nodes = s.State.MountedDataNodes(w)
-	}
+func (s *Scheduler) lacksData(w *fsm.Deployment, n *fsm.Node, planned map[string]fsm.Assignment) bool {
+	nodes := s.dataNodes(w, planned)
 	return len(nodes) > 0 && !slices.Contains(nodes, n.ID)
+}
+
+// dataNodes returns the nodes to which a host path or driver volume ties the workload.
+func (s *Scheduler) dataNodes(w *fsm.Deployment, planned map[string]fsm.Assignment) []string {
+	if w.OneShot && !w.IsJob() { // a job's node is chosen for each run
+		return s.State.MountedDataNodes(w, planned)
+	}
+	return s.State.UnmanagedDataNodes(w)
 }
 
 // Fits reports whether the node meets the deployment's requirements, regardless of its current status.
