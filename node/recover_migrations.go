@@ -39,7 +39,14 @@ func cancelMigrations(s *fsm.State) (out []fsm.Body) {
 // migrationWarnings says what cancelMigrations does.
 func migrationWarnings(s *fsm.State) (out []string) {
 	for _, d := range pendingMigrations(s) {
-		out = append(out, fmt.Sprintf("deployment #%d of project %s is cancelled, because its migration may have run already; deploy the project's current source", d.Number, d.Project))
+		warning := fmt.Sprintf("deployment #%d of project %s is cancelled, because its migration may have run already, fully or in part. "+
+			"Check the data before you deploy the project's current source", d.Number, d.Project)
+		for _, v := range s.VolumeSnapshots(d.Project) {
+			if w := s.Deployment(v.Deployment); w != nil && w.CreatedBy() == d.ID && v.Status == fsm.SnapshotComplete {
+				warning += fmt.Sprintf(". To return to the data from before that deployment, without any later writes: kontiki volume restore %s --snapshot %d", d.Project, v.Number)
+			}
+		}
+		out = append(out, warning)
 	}
 	return out
 }

@@ -71,3 +71,25 @@ func TestAOneShotServiceIsPendingFromTheQueueUntilItHasRun(t *testing.T) {
 		}
 	}
 }
+
+func TestACancelledMigrationNamesTheSnapshotFromBeforeIt(t *testing.T) {
+	log, spec, digest := fsmtest.NewReplicated(t, 1), fsm.DefaultSpec(), "sha256:"+strings.Repeat("a", 64)
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	log.DeployImage(t, "app", "n1", spec)
+	id := fsm.NewID()
+	spec.Container.Release = []fsm.ReleaseCommand{{Command: []string{"./migrate"}}}
+	log.Must(t, fsm.DeploymentCreate{ID: id, Project: "app", Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:2"}}},
+		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}},
+		fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"}, Resolved: &fsm.Resolved{ImageDigest: digest},
+			Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: digest, Reference: "registry.example.org/app@" + digest}}},
+		fsm.SecretKey{Key: "0123456789abcdef"}, fsm.SnapshotKey{Project: "app", Key: fsm.Sealed{Key: "0123456789abcdef", Box: make([]byte, 64)}},
+		fsm.SnapshotOrder{Project: "app", Deployment: id, Node: "n1"})
+	for _, complete := range []bool{false, true} {
+		if complete {
+			log.Must(t, fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("app", 1).Ref(), Root: digest})
+		}
+		if w := migrationWarnings(log.State()); len(w) != 1 || strings.HasSuffix(w[0], "kontiki volume restore app --snapshot 1") != complete {
+			t.Errorf("complete %t: the warnings are %q", complete, w)
+		}
+	}
+}
