@@ -91,7 +91,10 @@ func (p *Project) MissingHostRights(spec Spec) []string {
 
 // CheckHostRights returns a Policy error if the workload requires a host right that its project lacks. Previews never have
 // host rights.
-func (s *State) CheckHostRights(d *Deployment) *errs.Error {
+func (s *State) CheckHostRights(d *Deployment) *errs.Error { return s.checkHostRights(d, nil) }
+
+// checkHostRights is like CheckHostRights, but its hint also has the rights that the other services lack.
+func (s *State) checkHostRights(d *Deployment, services []Service) *errs.Error {
 	workload, file := "the container", "project file"
 	if d.Service != "" {
 		workload, file = "service "+strconv.Quote(d.Service), "compose file"
@@ -101,8 +104,14 @@ func (s *State) CheckHostRights(d *Deployment) *errs.Error {
 			WithHint("remove these settings from the preview's %s", file)
 	}
 	if missing := s.Project(d.Project).MissingHostRights(d.Spec); len(missing) > 0 {
+		all := missing
+		if s.Has(feature.RestoreHints) {
+			for _, service := range services {
+				all = sortedSet(slices.Concat(all, s.Project(d.Project).MissingHostRights(service.Spec)))
+			}
+		}
 		return errs.New(errs.Policy, "%s requires host rights that project %q does not have: %s", workload, d.Project, strings.Join(missing, ", ")).
-			WithHint("an administrator can grant these rights: kontiki host-rights grant %s %s", d.Project, strings.Join(missing, " "))
+			WithHint("an administrator can grant these rights: kontiki host-rights grant %s %s", d.Project, strings.Join(all, " "))
 	}
 	return nil
 }

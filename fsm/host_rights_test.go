@@ -85,6 +85,20 @@ func TestHostRightsRequireAGrant(t *testing.T) {
 	m.refuse(errs.Invalid, HostRightGrant{Project: "shop", Right: "root"})
 }
 
+func TestOneHintGrantsTheRightsOfAllServices(t *testing.T) {
+	mounting := func(name string) Service {
+		return service(name, 1, func(s *Service) {
+			s.Spec.Container.Compose = &Compose{Mounts: []Mount{{Type: MountHost, Source: "/srv/" + name, Target: "/data", ReadOnly: true}}}
+		})
+	}
+	for level, want := range map[Level]string{Level8: "grant shop path:/srv/a:ro", Level9: "grant shop path:/srv/a:ro path:/srv/b:ro"} {
+		m := atLevel(t, level)
+		if d := m.deployment(m.declare(creation(1, "shop"), []Service{mounting("a"), mounting("b")})); !strings.HasSuffix(d.Failure.Hint, want) {
+			t.Errorf("at level %d, the hint is %q", level, d.Failure.Hint)
+		}
+	}
+}
+
 func TestDatabaseRecordsBelongToTheirProject(t *testing.T) {
 	m := atLevel(t, LevelNewest)
 	m.ok(DatabaseDump{Project: "shop", Service: "db", Node: "n1"})

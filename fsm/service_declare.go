@@ -52,7 +52,7 @@ func (t *tx) declare(d *Deployment, b StepReport) error {
 	members := make([]Member, len(b.Services))
 	for i, service := range b.Services {
 		c := d.newChild(service)
-		if err := s.CheckHostRights(c); err != nil {
+		if err := s.checkHostRights(c, b.Services); err != nil {
 			return err
 		}
 		err := cmp.Or(checkNewID(s, c.ID), s.checkPreviewService(d.Project, service), s.allowsPassthrough(d, service.Passthrough), s.CheckBuild(d.Project, c.Spec.Build))
