@@ -32,7 +32,7 @@ type DrainMove struct {
 	Role ReplicationRole `json:"role,omitempty"`
 	// NoPrimary is set while the member's database has no primary. The switchover or failover may need this node.
 	NoPrimary bool `json:"no_primary,omitempty"`
-	// StaysWith names a service that cannot leave the node and shares source files with this one. If volumes are the reason, Volumes is set.
+	// StaysWith names a service that cannot leave the node and shares files with this one. If volumes are the reason, Volumes is set.
 	StaysWith string `json:"stays_with,omitempty"`
 	// Folders lists the writable mounts from the source. What the replica wrote to them does not move with it.
 	Folders []string `json:"folders,omitempty"`

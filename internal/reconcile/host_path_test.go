@@ -83,6 +83,20 @@ func TestReplicasThatMountAHostPathStillSpread(t *testing.T) {
 	}
 }
 
+func TestADrainLeavesASidecarWithTheHostPathThatItMounts(t *testing.T) {
+	s, db, _, dump := newSharedHostPathShop(t)
+	sidecar := fsmtest.Service("backup", "1")
+	sidecar.Spec.Container.Compose = &fsm.Compose{Mounts: dump.Spec.Container.Compose.Mounts}
+	s.queue([]fsm.Service{sidecar, db, fsmtest.Service("web", "1")}, false)
+	s.settle()
+	s.must(fsm.NodeDrain{ID: "n3"})
+	s.settle()
+	elsewhere := func(i fsm.Instance) bool { return i.Node != "n3" }
+	if slices.ContainsFunc(s.live("backup").Instances, elsewhere) || !slices.ContainsFunc(s.live("web").Instances, elsewhere) {
+		t.Errorf("the sidecar runs on %v, and web on %v", s.live("backup").Instances, s.live("web").Instances)
+	}
+}
+
 func TestAJobRunsBesideTheHostPathThatItMounts(t *testing.T) {
 	s, db, _, dump := newSharedHostPathShop(t)
 	id := s.queue([]fsm.Service{dump, db, fsmtest.Job("report")}, false)

@@ -31,8 +31,22 @@ func (s *Handlers) PlanMove(c *rest.Call, state *fsm.State, p *fsm.Project) erro
 	if paths := hostPaths(state, p, &r); len(paths) > 0 {
 		warnings = append(warnings, "these host paths and devices do not move, and must exist on node "+r.Node+": "+strings.Join(paths, ", "))
 	}
+	warnings = append(warnings, separations(state, p, &r)...)
 	return c.Reply(http.StatusOK, api.VolumeMove{From: r.From, To: r.Node, Volumes: r.Volumes, Services: r.Services, Total: movedBytes(state, p, &r),
 		Warning: strings.Join(warnings, "; ")})
+}
+
+// separations warns of the services that a move takes away from another's host path or driver volume.
+func separations(state *fsm.State, p *fsm.Project, r *fsm.Restore) (warnings []string) {
+	moving := state.RestoreWorkloads(p, r)
+	for _, w := range moving {
+		for _, owner := range state.ActiveWorkloads(p) {
+			if w.MountsDataOf(owner) && !slices.Contains(moving, owner) && slices.Contains(state.UnmanagedDataNodes(owner), r.From) {
+				warnings = append(warnings, w.Service+" mounts the data of service "+owner.Service+", which stays on node "+r.From)
+			}
+		}
+	}
+	return warnings
 }
 
 // hostPaths returns the sorted host paths and devices of the services that use the volumes of a move, except those that every node has.

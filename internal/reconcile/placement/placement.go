@@ -243,17 +243,23 @@ func Pinned(d *fsm.Deployment, n *fsm.Node) bool {
 	return (d.HasVolumes() || d.HasUnmanagedData()) && d.Serves(n.ID) && n.State != fsm.NodeLeaving
 }
 
-// Anchor returns a workload that cannot leave a draining node and with which d shares source files there, directly or through
-// other services, or nil. d stays on the node for as long as its anchor does. A workload with volumes takes precedence.
+// follows reports whether w is a service's only replica, and mounts the data that keeps owner on its node. Several replicas spread instead.
+func follows(w, owner *fsm.Deployment) bool {
+	return w.Scale <= 1 && w.Spec.Replicas != fsm.ReplicasAll && w.MountsDataOf(owner)
+}
+
+// Anchor returns a workload that cannot leave a draining node and with which d shares files there, directly or through other services,
+// or nil. Those are source files or, for a single replica, the workload's host path or driver volume. d stays on the node for as long as
+// its anchor does. A workload with volumes takes precedence.
 func Anchor(s *fsm.State, d *fsm.Deployment, n *fsm.Node) (anchor *fsm.Deployment) {
-	if len(d.Spec.SharedFiles()) == 0 || !d.Serves(n.ID) || !Retained(n) {
+	if len(d.Spec.SharedFiles())+len(d.Spec.Container.Options().Mounts) == 0 || !d.Serves(n.ID) || !Retained(n) {
 		return nil
 	}
 	nodes, all := slices.Collect(s.Nodes()), s.Workloads(s.Owner(d))
 	for i, group := 0, []*fsm.Deployment{d}; i < len(group); i++ {
 		for _, w := range all {
 			here := w.Live() && !w.OneShot && w.Serves(n.ID) || s.StoppedWithVolumesOn(w, n.ID)
-			if !here || w.ID == d.ID || slices.Contains(group, w) || !w.Spec.SharesFiles(group[i].Spec) {
+			if !here || w.ID == d.ID || slices.Contains(group, w) || !w.Spec.SharesFiles(group[i].Spec) && !follows(group[i], w) {
 				continue
 			}
 			if w.HasVolumes() || w.HasUnmanagedData() {
