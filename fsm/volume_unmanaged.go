@@ -86,7 +86,7 @@ func (s *State) UnmanagedDataNodes(w *Deployment) (nodes []string) {
 func (d *Deployment) MountsDataOf(owner *Deployment) bool {
 	within := func(a, b Mount) bool { return strings.HasPrefix(a.Source+"/", strings.TrimSuffix(b.Source, "/")+"/") }
 	return slices.ContainsFunc(d.Spec.Container.Options().Mounts, func(m Mount) bool {
-		return slices.ContainsFunc(owner.Spec.Container.Options().Mounts, func(o Mount) bool {
+		return m.isUnmanaged() && !IsTimeZoneFile(m.Source) && slices.ContainsFunc(owner.Spec.Container.Options().Mounts, func(o Mount) bool {
 			return o.holdsData() && !IsTimeZoneFile(o.Source) && o.Type == m.Type && (within(m, o) || within(o, m))
 		})
 	}) && owner.HasUnmanagedData()

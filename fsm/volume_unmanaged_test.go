@@ -83,4 +83,10 @@ func TestMountsDataOf(t *testing.T) {
 			t.Errorf("a mount of %s has the data: %t", source, got)
 		}
 	}
+	owner = mounting(Mount{Type: MountHost, Source: "/", Target: "/data"})
+	for _, source := range []string{"/etc/localtime", "/var/run/docker.sock"} {
+		if mounting(Mount{Type: MountHost, Source: source, Target: source}).MountsDataOf(owner) {
+			t.Errorf("%s counts as data in /", source)
+		}
+	}
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"kontiki/fsm"
 )
@@ -43,7 +44,8 @@ func migrationWarnings(s *fsm.State) (out []string) {
 			"Check the data before you deploy the project's current source", d.Number, d.Project)
 		for _, v := range s.VolumeSnapshots(d.Project) {
 			if w := s.Deployment(v.Deployment); w != nil && w.CreatedBy() == d.ID && v.Status == fsm.SnapshotComplete {
-				warning += fmt.Sprintf(". To return to the data from before that deployment, without any later writes: kontiki volume restore %s --snapshot %d", d.Project, v.Number)
+				warning += fmt.Sprintf("\n  snapshot %d has %s from before that deployment, without any later writes. If it still has a copy, you can run: kontiki volume restore %s --snapshot %[1]d",
+					v.Number, strings.Join(v.Volumes, ", "), d.Project)
 			}
 		}
 		out = append(out, warning)

@@ -33,7 +33,7 @@ func NodeRemoval(has api.PeerRemoval, plan api.DrainPlan) []Line {
 		if m.Unmanaged && m.StaysWith == "" {
 			b.add(Warning, "project %s restarts on another node, which must have the data of its host path or driver volume", m.Project)
 		}
-		if len(m.Folders) > 0 && !m.Volumes {
+		if len(m.Folders) > 0 && (!m.Volumes || m.Unmanaged && m.StaysWith != "") {
 			b.add(Warning, "project %s loses its changes to %s, which do not move to another node", m.Project, strings.Join(m.Folders, ", "))
 		}
 		if m.Databases != "" {

@@ -95,6 +95,10 @@ func TestADrainLeavesASidecarWithTheHostPathThatItMounts(t *testing.T) {
 	if slices.ContainsFunc(s.live("backup").Instances, elsewhere) || !slices.ContainsFunc(s.live("web").Instances, elsewhere) {
 		t.Errorf("the sidecar runs on %v, and web on %v", s.live("backup").Instances, s.live("web").Instances)
 	}
+	s.must(fsm.ProjectStop{Project: "shop", Services: []string{"db"}})
+	if s.settle(); slices.ContainsFunc(s.live("backup").Instances, elsewhere) {
+		t.Errorf("beside a stopped database, the sidecar runs on %v", s.live("backup").Instances)
+	}
 }
 
 func TestAJobRunsBesideTheHostPathThatItMounts(t *testing.T) {

@@ -89,7 +89,7 @@ func (a *application) criteria(group []*fsm.Deployment, candidates []*fsm.Node, 
 	var sharing []*fsm.Deployment
 	if len(w.Spec.SharedFiles())+len(w.Spec.Container.Options().Mounts) > 0 {
 		sharing = slices.DeleteFunc(a.State.Workloads(a.State.Owner(w)), func(o *fsm.Deployment) bool {
-			joins := live == nil && follows(w, o) // a live service may have other files on its own node
+			joins := live == nil && follows(a.State, w, o) // a live service may have other files on its own node
 			return o.ID == w.ID || !joins && !o.Spec.SharesFiles(w.Spec)
 		})
 	}

@@ -244,8 +244,8 @@ func Pinned(d *fsm.Deployment, n *fsm.Node) bool {
 }
 
 // follows reports whether w is a service's only replica, and mounts the data that keeps owner on its node. Several replicas spread instead.
-func follows(w, owner *fsm.Deployment) bool {
-	return w.Scale <= 1 && w.Spec.Replicas != fsm.ReplicasAll && w.MountsDataOf(owner)
+func follows(s *fsm.State, w, owner *fsm.Deployment) bool {
+	return w.MountsDataOf(owner) && w.Spec.Replicas != fsm.ReplicasAll && len(s.Siblings(w)) == 1
 }
 
 // Anchor returns a workload that cannot leave a draining node and with which d shares files there, directly or through other services,
@@ -258,8 +258,8 @@ func Anchor(s *fsm.State, d *fsm.Deployment, n *fsm.Node) (anchor *fsm.Deploymen
 	nodes, all := slices.Collect(s.Nodes()), s.Workloads(s.Owner(d))
 	for i, group := 0, []*fsm.Deployment{d}; i < len(group); i++ {
 		for _, w := range all {
-			here := w.Live() && !w.OneShot && w.Serves(n.ID) || s.StoppedWithVolumesOn(w, n.ID)
-			if !here || w.ID == d.ID || slices.Contains(group, w) || !w.Spec.SharesFiles(group[i].Spec) && !follows(group[i], w) {
+			here := w.Live() && !w.OneShot && w.Serves(n.ID) || s.StoppedWithVolumesOn(w, n.ID) || w.Stopped && slices.Contains(s.UnmanagedDataNodes(w), n.ID)
+			if !here || w.ID == d.ID || slices.Contains(group, w) || !w.Spec.SharesFiles(group[i].Spec) && !follows(s, group[i], w) {
 				continue
 			}
 			if w.HasVolumes() || w.HasUnmanagedData() {

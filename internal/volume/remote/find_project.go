@@ -108,7 +108,6 @@ func (r *Storage) OtherCopies(ctx context.Context, p *fsm.Project, catalogKey []
 	if err != nil {
 		return nil, err
 	}
-	named := map[string]bool{} // by root
 	generations, err := all.list(ctx)
 	for _, g := range slices.DeleteFunc(generations, func(e store.Entry) bool { return !e.Dir || e.Name < first }) {
 		byProject, err := projectDirs(ctx, all.sub(g.Name))
@@ -124,8 +123,7 @@ func (r *Storage) OtherCopies(ctx context.Context, p *fsm.Project, catalogKey []
 			if c == nil || c.Key != key || dir.url == chosen.Catalog {
 				continue
 			}
-			if v := divergedSnapshot(chosen.Snapshots, c.Snapshots, backupAt); v != nil && !named[v.Root] { // each restore of a copy has its snapshots again
-				named[v.Root] = true
+			if v := divergedSnapshot(chosen.Snapshots, c.Snapshots, backupAt); v != nil {
 				warnings = append(warnings, fmt.Sprintf("skipped the snapshots of another copy of the project, the newest of which was created at %s. "+
 					"If that copy has the right data, delete the project, and restore it again with --snapshots-from %s", v.Instant().Std().UTC().Format(time.RFC3339), dir.url))
 			}
