@@ -18,6 +18,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/engine"
 )
 
@@ -91,7 +92,22 @@ func (s Server) Shell(c api.ExecCommand) api.ExecCommand {
 
 // Dump writes a consistent dump of the database. If it returns an error, what it has written is incomplete.
 func (s Server) Dump(ctx context.Context, w io.Writer) error {
-	return s.run(ctx, step{name: "dump", what: "dump the database", output: w})
+	// Docker can discard the end of a slowly read output and still report success, which the marker reveals.
+	const marker = "kontiki: end of the dump"
+	var held []byte
+	err := s.run(ctx, step{name: "dump_until", what: "dump the database", args: []string{marker}, output: iofunc.Writer(func(b []byte) (n int, err error) {
+		held = append(held, b...)
+		if ready := len(held) - len(marker); ready > 0 {
+			_, err = w.Write(held[:ready])
+			held = slices.Delete(held, 0, ready)
+		}
+		return len(b), err
+	})})
+	if err == nil && string(held) != marker {
+		return errs.New(errs.Conflict, "failed to dump the database: Docker discarded the end of the dump, because it was read too slowly").
+			WithHint("dump it again, to a file or over a faster connection")
+	}
+	return err
 }
 
 // importer is the part of an import that depends on the engine.

@@ -1,6 +1,7 @@
 package dump
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 
 	"kontiki/api"
@@ -43,6 +45,46 @@ func TestASwitchFinishesAlthoughItsConnectionFails(t *testing.T) {
 			}
 		}
 	})
+}
+
+// shell runs a command with the programs in a directory, and loses the end of its output.
+type shell struct {
+	engine.Process
+	cmd  *exec.Cmd
+	lost int
+}
+
+func (p shell) Wait(_ context.Context, stdout, _ io.Writer) (int, error) {
+	out, _ := p.cmd.Output() // the exit code shows a failure
+	_, err := io.Copy(stdout, iotest.OneByteReader(bytes.NewReader(out[:len(out)-p.lost])))
+	return p.cmd.ProcessState.ExitCode(), err
+}
+
+func (shell) Close() error { return nil }
+
+func TestADumpThatLosesItsEndFails(t *testing.T) {
+	want := strings.Repeat("row", 100)
+	dir := t.TempDir()
+	for name, script := range map[string]string{"psql": "cat >/dev/null", "pg_dump": "printf " + want + "; exit $CODE"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range []struct {
+		lost         int
+		code, failed string
+	}{{0, "0", ""}, {1, "0", "discarded"}, {100, "0", "discarded"}, {len(want) + 20, "0", "discarded"}, {0, "3", "exit code 3"}} {
+		s := Server{Engine: fsm.EnginePostgres, Log: io.Discard, Start: func(ctx context.Context, command api.ExecCommand) (engine.Process, error) {
+			cmd := exec.CommandContext(ctx, command.Args[0], command.Args[1:]...)
+			cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "CODE=" + c.code}
+			return shell{cmd: cmd, lost: c.lost}, nil
+		}}
+		var got strings.Builder
+		err := s.Dump(t.Context(), &got)
+		if c.failed == "" && (err != nil || got.String() != want) || c.failed != "" && (err == nil || !strings.Contains(err.Error(), c.failed)) {
+			t.Errorf("%+v: got %q, %v", c, got.String(), err)
+		}
+	}
 }
 
 func TestATerminatedSwitchAllowsWritesAgain(t *testing.T) {

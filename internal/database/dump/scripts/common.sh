@@ -24,6 +24,12 @@ warn_of_others() {
 	[ -n "$KONTIKI_SELECTED_DATABASE" ] || [ -z "$1" ] || echo "warning: using only the database $live; the server also has $1. To use another one, specify --database" >&2
 }
 
+# step_dump_until <marker> prints the dump and then the marker.
+step_dump_until() {
+	step_dump
+	printf %s "$1"
+}
+
 # step_space prints the available blocks, the total blocks and the block size of the data's disk, for each line of input.
 step_space() {
 	directory=$(step_directory </dev/null)

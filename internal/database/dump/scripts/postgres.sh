@@ -51,7 +51,7 @@ step_dump() {
 	if [ -n "$(echo 'SELECT 1 FROM _timescaledb_catalog.hypertable LIMIT 1' | sql "$live" 2>/dev/null)" ]; then
 		echo "warning: kontiki db import cannot load a dump that has hypertables. Keep this database until you have restored the dump with TimescaleDB's procedure" >&2
 	fi
-	exec pg_dump --no-password --format=custom
+	pg_dump --no-password --format=custom
 }
 
 step_directory() { echo 'SHOW data_directory' | admin; }

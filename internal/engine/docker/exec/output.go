@@ -11,7 +11,7 @@ import (
 
 const (
 	outputChunk = 32 << 10
-	// runningChunks and exitedChunks limit how many chunks are buffered while a process runs and after it has exited.
+	// runningChunks and exitedChunks limit how many chunks are buffered while a process runs, and how many more after it has exited.
 	// exitedChunks is large enough for all output that can be left in the engine and its pipes.
 	runningChunks = 8
 	exitedChunks  = 256
@@ -31,7 +31,7 @@ type outputReader struct {
 // readAhead reads r until it ends. Once ctx is done, it discards the rest, so that the process can still exit. running reports
 // whether the process is known to be running.
 func readAhead(ctx context.Context, r io.Reader, running func(context.Context) bool) io.Reader {
-	o := &outputReader{ctx: ctx, chunks: make(chan []byte, exitedChunks), taken: make(chan struct{}, 1)}
+	o := &outputReader{ctx: ctx, chunks: make(chan []byte, 2*exitedChunks), taken: make(chan struct{}, 1)}
 	go func() {
 		// The engine resets the connection, after all output, if a process exits without reading its input.
 		if o.err = o.fill(ctx, r, running); errors.Is(o.err, syscall.ECONNRESET) {
@@ -54,8 +54,10 @@ func (o *outputReader) fill(ctx context.Context, r io.Reader, running func(conte
 				// Use a short timeout, because some engines do not respond for two seconds after the process has
 				// exited.
 				limited, cancel := context.WithTimeout(ctx, exitPoll)
-				if limit < exitedChunks && !running(limited) {
-					limit = exitedChunks
+				if running(limited) { // an earlier check may have timed out, and the reserve must be free at the exit
+					limit = runningChunks
+				} else if limit == runningChunks {
+					limit = min(len(o.chunks)+exitedChunks, cap(o.chunks))
 				}
 				cancel()
 			case <-ctx.Done():

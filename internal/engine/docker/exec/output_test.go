@@ -31,3 +31,23 @@ func TestOutputIsReadAheadOnceTheProcessHasExited(t *testing.T) {
 		}
 	})
 }
+
+func TestASlowEngineDoesNotUseUpTheReserve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var unknown atomic.Bool
+		var read atomic.Int64
+		source := io.TeeReader(bytes.NewReader(make([]byte, 3*exitedChunks*outputChunk)), iofunc.Writer(func(b []byte) (int, error) { read.Add(int64(len(b))); return len(b), nil }))
+		readAhead(ctx, source, func(context.Context) bool { return !unknown.Load() })
+		for _, state := range []bool{true, false} {
+			unknown.Store(state)
+			time.Sleep(time.Second)
+		}
+		before := read.Load()
+		unknown.Store(true)
+		if time.Sleep(time.Second); read.Load()-before < 4<<20 {
+			t.Errorf("read only %d bytes after the exit", read.Load()-before)
+		}
+	})
+}
