@@ -22,7 +22,16 @@ func (x *session) download(ctx context.Context, source string) error {
 	if err := x.started(); err != nil {
 		return err
 	}
-	if _, err := io.Copy(x.conn.Writer(api.ExecStdout), r); err != nil {
+	// The engine cannot inspect, pause, stop or restart the container until the archive has been read, so it must not wait for the client.
+	var content io.Reader = r
+	if spool, failed := newSpool(x.cfg.SpoolDir); failed == nil { // a node with a full disk can still send files
+		defer spool.file.Close()
+		content, err = spool.readAhead(r)
+	}
+	if err == nil {
+		_, err = io.Copy(x.conn.Writer(api.ExecStdout), content)
+	}
+	if err != nil {
 		return errs.New(errs.DockerError, "failed to read %s: %w", source, err)
 	}
 	return nil

@@ -144,3 +144,25 @@ func TestAnInterruptedUploadIsExtractedCompletelyOrNotAtAll(t *testing.T) {
 		})
 	}
 }
+
+// readingEngine returns an archive for every path.
+type readingEngine struct {
+	engine.Exec
+	archive io.Reader
+}
+
+func (e readingEngine) ReadPath(context.Context, *fsm.Deployment, string) (io.ReadCloser, error) {
+	return io.NopCloser(e.archive), nil
+}
+
+func TestASlowDownloadDoesNotBlockTheEngine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		archive := bytes.NewReader(make([]byte, 4<<20))
+		conn, ended := openSession(t, readingEngine{archive: archive}, exec.Download, api.ExecMessage{Type: api.ExecStart, Path: "/data"})
+		if synctest.Wait(); archive.Len() > 0 {
+			t.Errorf("%d bytes wait for the client", archive.Len())
+		}
+		conn.Close()
+		<-ended
+	})
+}

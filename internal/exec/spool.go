@@ -1,6 +1,7 @@
 package exec
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"os"
@@ -8,7 +9,7 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// spool stores an upload in a file without a name, which disappears when it is closed or the process exits.
+// spool stores an upload or a download in a file without a name, which disappears when it is closed or the process exits.
 type spool struct {
 	dir  string
 	file *os.File
@@ -36,6 +37,19 @@ func (s *spool) Write(b []byte) (int, error) {
 		return n, disk.Error(err, "store the upload")
 	}
 	return n, nil
+}
+
+// readAhead stores as much of r as there is space for, and returns a reader of all of r's content.
+func (s *spool) readAhead(r io.Reader) (io.Reader, error) {
+	for buf := make([]byte, 256<<10); ; {
+		n, err := r.Read(buf)
+		if err != nil && err != io.EOF {
+			return nil, err
+		}
+		if stored, full := s.Write(buf[:n]); full != nil || err == io.EOF {
+			return io.MultiReader(s.reader(), bytes.NewReader(buf[stored:n]), r), nil
+		}
+	}
 }
 
 // reader returns what has been written.

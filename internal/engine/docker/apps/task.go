@@ -131,7 +131,7 @@ func (rn *Runner) WaitTask(ctx context.Context, project, deployment string, outp
 			if failure == "" {
 				// A completed task does not run again, so its files must survive a power failure.
 				if slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.RW && m.Type != mount.TypeTmpfs }) {
-					rn.Flush(ctx)
+					rn.FlushData(ctx)
 				}
 				return err
 			}

@@ -70,12 +70,13 @@ type Limits struct {
 	SaveBytes    int64         // size limit of that copy
 	PackLease    time.Duration // how long containers stay paused while PackVolumes makes no progress
 	Flush        time.Duration // how long to wait until the engine's files are on disk
+	FlushData    time.Duration // like Flush, for the files of a task or of kontiki cp
 	Idle         time.Duration // a transfer without progress for this long is aborted
 }
 
 var defaultLimits = Limits{Ping: 2 * time.Second, start: 10 * time.Second, Call: 20 * time.Second, Stats: 5 * time.Second, Image: 2 * time.Minute, Registry: time.Minute, Ready: 20 * time.Second,
 	Steady: 5 * time.Second, Open: 100 * time.Millisecond, Grace: 10 * time.Second, Again: 500 * time.Millisecond, Route: 1500 * time.Millisecond,
-	Output: 5 * time.Second, Save: time.Minute, SaveBytes: 2 << 30, PackLease: 30 * time.Second, ForcedOutput: 500 * time.Millisecond, Flush: 5 * time.Second, Idle: 2 * time.Minute}
+	Output: 5 * time.Second, Save: time.Minute, SaveBytes: 2 << 30, PackLease: 30 * time.Second, ForcedOutput: 500 * time.Millisecond, Flush: 5 * time.Second, FlushData: 30 * time.Second, Idle: 2 * time.Minute}
 
 // IsLocal reports whether an engine's address, and thus its containers' ports, is on this machine.
 func IsLocal(host string) bool {

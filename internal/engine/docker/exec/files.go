@@ -52,11 +52,19 @@ func (gw *Gateway) StatPath(ctx context.Context, d *fsm.Deployment, name string)
 
 func (gw *Gateway) statPath(ctx context.Context, c container.InspectResponse, name string) (info engine.PathInfo, err error) {
 	var stat container.PathStat
+	var resolved string
 	err = gw.Call(ctx, "look up "+name, func(ctx context.Context) (err error) {
 		// If the path is a symbolic link, use its target, which the engine has resolved inside the container.
 		if stat, err = gw.API.ContainerStatPath(ctx, c.ID, name); stat.LinkTarget != "" {
 			name = stat.LinkTarget
 			stat, err = gw.API.ContainerStatPath(ctx, c.ID, name)
+		}
+		resolved = name
+		for dir := path.Dir(name); len(c.HostConfig.Tmpfs) > 0 && len(dir) > 1; dir = path.Dir(dir) { // /var/run is often a link to /run
+			if parent, _ := gw.API.ContainerStatPath(ctx, c.ID, dir); parent.LinkTarget != "" { // the directory may not exist
+				resolved = path.Join(parent.LinkTarget, name[len(dir):])
+				break
+			}
 		}
 		return err
 	})
@@ -66,7 +74,7 @@ func (gw *Gateway) statPath(ctx context.Context, c container.InspectResponse, na
 	// Reject paths on in-memory file systems. The engine would silently copy to or from the directory underneath the
 	// mount instead.
 	for _, dir := range append(slices.Collect(maps.Keys(c.HostConfig.Tmpfs)), "/dev", "/proc", "/sys") {
-		if strings.HasPrefix(name+"/", path.Clean(dir)+"/") {
+		if prefix := path.Clean(dir) + "/"; strings.HasPrefix(name+"/", prefix) || strings.HasPrefix(resolved+"/", prefix) {
 			return info, errs.New(errs.Invalid, "cannot copy files in %s, because it is an in-memory file system", dir).WithHint("pipe the files through kontiki exec -i instead")
 		}
 	}
@@ -124,13 +132,18 @@ func (gw *Gateway) ExtractArchive(ctx context.Context, d *fsm.Deployment, dir st
 	if err := fault.Point("docker.extract.before"); err != nil {
 		return err
 	}
+	release, err := gw.volumes.DelayPause(ctx, c.ID) // the engine also extracts into a container that is paused for a snapshot
+	if err != nil {
+		return err
+	}
 	err = gw.API.CopyToContainer(ctx, c.ID, dir, archive, container.CopyToContainerOptions{})
+	release()
 	if cerrdefs.IsNotFound(err) {
 		return errs.New(errs.NotFound, "the directory %s does not exist in the container", dir)
 	}
 	if err != nil {
 		return daemon.WrapError("write to "+dir, err)
 	}
-	gw.Flush(ctx)
+	gw.FlushData(ctx)
 	return fault.Point("docker.extract.after")
 }

@@ -164,6 +164,7 @@ func (vm *Manager) dropVolume(ctx context.Context, project, name string) error {
 	case err != nil && !cerrdefs.IsNotFound(err):
 		return err
 	}
+	vm.ForgetVolume(name)
 	vm.Config.Logger.Info("volume removed", "project", project, "volume", name)
 	return fault.Point("docker.discard.after")
 }
