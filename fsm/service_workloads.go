@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"maps"
 	"slices"
 
 	"kontiki/internal/base/feature"
@@ -94,19 +95,22 @@ func (s *State) ParentsIn(status Status) func(yield func(*Deployment) bool) {
 }
 
 // MaskedEnv returns the sets of variables whose values may appear in a workload's output, starting with its own. A service's values can
-// contain its parent's, as in JAVA_OPTS: -Dpassword=${PASSWORD}, and a proxy without variables may log those of other services.
+// contain its parent's, as in JAVA_OPTS: -Dpassword=${PASSWORD}, and a proxy without variables may log those of other services. An
+// unchanged service keeps running in later deployments, so their variables count too.
 func (s *State) MaskedEnv(w *Deployment) []map[string]Sealed {
-	parent := s.Deployment(w.Parent)
-	if parent == nil && w.IsChild() { // an unchanged service can outlive the record of its parent
-		parent = s.Owner(w)
+	sets := []map[string]Sealed{w.Spec.Env}
+	if w.IsChild() {
+		for d := range s.DeploymentsOf(w.Project, 0) {
+			same := func(env map[string]Sealed) bool { return maps.EqualFunc(env, d.Spec.Env, Sealed.equal) }
+			if len(d.Spec.Env) > 0 && (d.ID == w.Parent || d.Includes(w) && d.Status != StatusFailed && d.Status != StatusCancelled) && !slices.ContainsFunc(sets, same) {
+				sets = append(sets, d.Spec.Env)
+			}
+		}
 	}
-	switch {
-	case parent != nil && len(parent.Spec.Env) > 0:
-		return []map[string]Sealed{w.Spec.Env, parent.Spec.Env}
-	case len(w.Spec.Env) > 0:
-		return []map[string]Sealed{w.Spec.Env}
+	if len(sets) == 1 && len(w.Spec.Env) == 0 {
+		return nil
 	}
-	return nil
+	return sets
 }
 
 // Owner returns the deployment that workload w currently belongs to. In order of preference, that is the active parent

@@ -27,7 +27,8 @@ func TestErrorsShowNoValuesOfVariables(t *testing.T) {
 }
 
 func TestSecretsInCommandsBecomeVariables(t *testing.T) {
-	values := map[string]string{"DB": "postgres://app:canary@db", "PASSWORD": "canary", "MODE": "fast", "INVALID": "postgres://app:canary#1/2@db", "JDBC": "jdbc:postgresql://db/app?password=canary", "ODD_KEY": "canary $x;", "AUTH_FLAGS": "--password canary"}
+	values := map[string]string{"DB": "postgres://app:canary@db", "PASSWORD": "canary", "MODE": "fast", "INVALID": "postgres://app:canary#1/2@db", "JDBC": "jdbc:postgresql://db/app?password=canary", "ODD_KEY": "canary $x;",
+		"CRON": "https://shop.example/cron?token=canary", "NOTIFY": "https://chat.example/T01/canary7Fk2Qm9Zx4Lp8Wd", "AUTH_FLAGS": "--password canary"}
 	for _, c := range []struct {
 		content     string
 		old, warned bool
@@ -38,6 +39,7 @@ func TestSecretsInCommandsBecomeVariables(t *testing.T) {
 		{content: "release: run ${ODD_KEY}"},
 		{content: "release: run ${INVALID}"},
 		{content: "release: run ${JDBC}"},
+		{content: "release: curl ${CRON} ${NOTIFY}"},
 		{content: "entrypoint: run ${PASSWORD}"},
 		{content: "health: {type: command, command: 'redis-cli -a ${PASSWORD} ping'}"},
 		{content: "jobs: {clean: {triggers: {schedule: ['@daily']}, command: 'psql ${DB}'}}"},

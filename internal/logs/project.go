@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -233,8 +234,12 @@ func (l *Logs) maskFor(ctx context.Context, d *fsm.Deployment) (func(string) str
 	if len(sealed) == 0 {
 		return func(line string) string { return line }, nil
 	}
-	if mask, ok := l.masks.Load(d.ID); ok {
-		return mask.(func(string) string), nil
+	type cached struct {
+		sealed []map[string]fsm.Sealed
+		mask   func(string) string
+	}
+	if c, ok := l.masks.Load(d.ID); ok && reflect.DeepEqual(c.(cached).sealed, sealed) {
+		return c.(cached).mask, nil
 	}
 	var values []string
 	for _, variables := range sealed {
@@ -245,6 +250,6 @@ func (l *Logs) maskFor(ctx context.Context, d *fsm.Deployment) (func(string) str
 		values = append(values, secret.SensitiveValues(d.Project, env)...)
 	}
 	mask := l.cfg.Mask(values)
-	l.masks.Store(d.ID, mask)
+	l.masks.Store(d.ID, cached{sealed, mask})
 	return mask, nil
 }

@@ -58,4 +58,14 @@ func TestAServicesOutputMasksTheVariablesWithinItsOwn(t *testing.T) {
 			t.Errorf("the masked values of %s are %q: %v", service, masked, err)
 		}
 	}
+	passwords := []string{"tr0ub4dor-and-3"}
+	for _, next := range []string{"correct-horse-2", "battery-staple-3"} { // the proxy keeps running
+		passwords, spec.Env = append(passwords, next), map[string]fsm.Sealed{"PASSWORD": {Key: "k", Box: []byte(next)}}
+		log.DeployServices(t, "shop", "n1", spec, fsmtest.Service("web", next), fsmtest.Service("proxy", "1"))
+		masked = nil
+		_, err := l.maskFor(t.Context(), log.State().Deployment(fsm.ChildID(id, "proxy")))
+		if err != nil || !slices.Equal(slices.Sorted(slices.Values(masked)), slices.Sorted(slices.Values(passwords))) {
+			t.Errorf("the masked values are %q, want %q: %v", masked, passwords, err)
+		}
+	}
 }

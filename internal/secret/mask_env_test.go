@@ -49,6 +49,7 @@ func TestThePasswordInAConnectionStringIsMasked(t *testing.T) {
 		"postgres://app:Summer24@db/app":                                 "Summer24",
 		"postgres://app:correct-horse-battery-staple@db/app":             "correct-horse-battery-staple",
 		"jdbc:postgresql://db/app?password=x7f3k9&ssl=true":              "x7f3k9",
+		"https://shop.example/cron?task=mail&access_token=x7f3k9":        "x7f3k9",
 		"app:x7f@3k9@tcp(db)/app":                                        "x7f@3k9",
 		"-Xmx1g -Ddb.url=postgres://app:x7f3k9@db/app":                   "x7f3k9",
 		"postgres://app:P@ss,w0rd@db/app":                                "P@ss,w0rd",

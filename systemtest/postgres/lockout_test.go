@@ -19,6 +19,8 @@ func TestChangesToTheReplicationRoleAreUndone(t *testing.T) {
 	}
 	c := startCluster(t, unpack(t))
 	p, a, _ := c.roles()
+	p.sqlIn("postgres", "alter role postgres set session_preload_libraries = auto_explain", "alter role postgres set auto_explain.log_min_duration = 0")
+	p.lockOut("select") // the supervisor's next session has those settings
 	changes := []string{"alter role ROLE password 'other'", "alter role ROLE nologin", "alter role ROLE valid until '2000-01-01'", "alter role ROLE connection limit 0",
 		"drop owned by ROLE; drop role ROLE"}
 	for i, change := range changes {
@@ -34,6 +36,9 @@ func TestChangesToTheReplicationRoleAreUndone(t *testing.T) {
 	time.Sleep(2 * time.Second)
 	if n := strings.Count(p.log(), "restored the role"); before == "" || p.sql(version) != before || n != len(changes) {
 		t.Errorf("the role was restored %d times after %d changes, or is still limited or changing", n, len(changes))
+	}
+	if log := p.log(); !strings.Contains(log, "Query Text") || strings.Contains(log, "password E'") {
+		t.Error("auto_explain is not active, or has logged the role's password")
 	}
 	if c.finish(); c.group().Named > 3 {
 		t.Errorf("a member was replaced: %s", c.describe())

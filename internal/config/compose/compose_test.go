@@ -402,6 +402,13 @@ func TestDeclaredRoutesWarnOfAnUnroutedWebService(t *testing.T) {
 	}
 }
 
+func TestAPossibleSecretInAVisibleSettingCausesAWarning(t *testing.T) {
+	for name, want := range map[string]bool{"SMBPASS": true, "SMB_PW": true, "CIFS_CREDENTIALS": true, "AUTHENTIK_HOST": false, "PASSWORDLESS_TAG": false} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {image: app, hostname: '${" + name + "}'}}", ".env": name + "=value"}, Options{})
+		equal(t, name, strings.Contains(strings.Join(app.Warnings, "\n"), "${"+name+"} is stored unencrypted"), want)
+	}
+}
+
 func TestPassthroughRoutes(t *testing.T) {
 	const route = "{host: TLS.example.org, port: 444, passthrough: true}"
 	file := func(routes string) files {

@@ -32,12 +32,18 @@ var (
 	variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*`)
 	// secretName matches variable names that indicate a secret. pathName matches exceptions, such as KEY_FILE.
 	secretName  = regexp.MustCompile(`(?i)(^|_)(PASSWORD|PASSWD|PASS|SECRET|TOKEN|KEY|APIKEY)(_|$)|.PWD$`)
+	secretPart  = regexp.MustCompile(`(?i)PASSW|SECRET|TOKEN|CREDENTIAL|PASS$|_PW$`)
 	messageWord = regexp.MustCompile(`(?i)^(err(or)?|required|missing|unset|empty)$`)
 	pathName    = regexp.MustCompile(`(?i)_(PATH|FILE|DIR|PORT|TAG|VERSION|IMAGE)$`)
 )
 
 func isSecretName(name string) bool {
 	return secretName.MatchString(name) && !pathName.MatchString(name)
+}
+
+// mayBeSecretName also matches names such as SMBPASS, which earlier versions accept in any setting.
+func mayBeSecretName(name string) bool {
+	return secretPart.MatchString(name) && !pathName.MatchString(name)
 }
 
 // isDefault reports whether the text in a template's ${NAME:?text} can be used as the variable's value. A phrase is an error

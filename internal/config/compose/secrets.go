@@ -134,6 +134,8 @@ func (s *service) hideSecrets() {
 func (l *loader) refuseSecrets(at origin) {
 	if i := slices.IndexFunc(at.variables, isSecretName); i >= 0 {
 		l.fail(at, `pass the value under "environment" or "secrets" instead, or rename the variable if it is not a secret`, "the variable %s looks like a secret, and would be stored unencrypted if used in this setting", at.variables[i])
+	} else if i := slices.IndexFunc(at.variables, mayBeSecretName); i >= 0 {
+		l.warn(at, "the value of ${%s} is stored unencrypted, where viewers can read it", at.variables[i])
 	}
 }
 

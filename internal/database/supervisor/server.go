@@ -143,7 +143,7 @@ func (s *supervisor) checkpoint(ctx context.Context, limit time.Duration) {
 const sessionOptions = "-c role=none -c session_replication_role=replica -c search_path=pg_catalog -c jit=off -c synchronous_commit=local -c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed " +
 	"-c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 -c client_min_messages=warning -c password_encryption=scram-sha-256 " +
 	"-c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1 -c log_min_duration_sample=-1 " +
-	"-c log_transaction_sample_rate=0 -c pg_stat_statements.track_utility=off"
+	"-c log_transaction_sample_rate=0 -c pg_stat_statements.track_utility=off -c auto_explain.log_min_duration=-1"
 
 func quoteOption(value string) string {
 	return "'" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(value) + "'"
