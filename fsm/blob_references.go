@@ -1,5 +1,7 @@
 package fsm
 
+import "slices"
+
 // retireBlobs marks the blobs of a pruned deployment as retired. The later removal of those blobs then counts as routine garbage
 // collection, and not as a sign that the state has lost data.
 func (t *tx) retireBlobs(d *Deployment) {
@@ -21,6 +23,14 @@ func (d *Deployment) digests() []string {
 		all = append(all, c.Files)
 	}
 	return all
+}
+
+// ContentBlobs returns the digests of the blobs that a node needs to run a built deployment, which do not include its source.
+func (d *Deployment) ContentBlobs() []string {
+	if d.Artifact == nil {
+		return nil
+	}
+	return slices.DeleteFunc(d.digests()[1:], func(digest string) bool { return digest == "" })
 }
 
 // Remembered returns the set of known blob digests: those that a deployment of any status references, and those that a

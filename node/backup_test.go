@@ -209,4 +209,12 @@ func TestABackupWithoutABlobIsRefusedUnlessAllowed(t *testing.T) {
 	if m, err := VerifyBackup(&file, with); err != nil || !m.Incomplete() {
 		t.Errorf("verify returns %+v: %v", m, err)
 	}
+	for b := range n.fsm.State().Blobs() {
+		if r, err := n.cluster.Propose(t.Context(), fsm.NewCommand(fsm.BlobHeld{Node: "n1", Digest: b.Digest, Gone: true}, "root")); err != nil || r.Err != nil {
+			t.Fatal(r.Err, err)
+		}
+	}
+	if _, _, err := n.backupCreator.Backup(t.Context(), api.Backup{Recipients: in.Recipients}); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("once the state has forgotten the blobs: %v", err)
+	}
 }

@@ -18,7 +18,7 @@ func (o View) blobAlerts() []api.Alert {
 	}
 	few, none := map[string]bool{}, map[string]bool{}
 	for d := range o.State.DeploymentsIn(fsm.StatusActive) {
-		for _, digest := range contents(d) {
+		for _, digest := range d.ContentBlobs() {
 			have := 0
 			if b := o.State.Blob(digest); b != nil {
 				for _, n := range b.Nodes {
@@ -37,21 +37,6 @@ func (o View) blobAlerts() []api.Alert {
 	}
 	return append(blobAlerts(none, api.SeverityCritical, "blob_lost", "are not on any available node", "start the nodes that are down, or redeploy the affected projects"),
 		blobAlerts(few, api.SeverityWarning, "blob_under_replicated", "are stored on too few nodes", "the missing files are copied to more nodes automatically. Follow the progress: kontiki repairs")...)
-}
-
-func contents(d *fsm.Deployment) (digests []string) {
-	if d.Artifact == nil {
-		return nil
-	}
-	for _, digest := range []string{d.Artifact.Content, d.Artifact.Manifest} {
-		if digest != "" {
-			digests = append(digests, digest)
-		}
-	}
-	if c := d.Spec.Container.Compose; c != nil && c.Files != "" {
-		digests = append(digests, c.Files)
-	}
-	return digests
 }
 
 func blobAlerts(digests map[string]bool, severity, kind, what, hint string) []api.Alert {

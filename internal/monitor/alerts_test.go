@@ -189,7 +189,7 @@ func TestLostMountedFilesAreReported(t *testing.T) {
 	d := new(fsm.Deployment)
 	d.Artifact = &fsm.Artifact{Content: "image"}
 	d.Spec.Container.Compose = &fsm.Compose{Files: "files"}
-	if got := contents(d); !cmp.Equal(got, []string{"image", "files"}) {
+	if got := d.ContentBlobs(); !cmp.Equal(got, []string{"image", "files"}) {
 		t.Errorf("the alert covers %v", got)
 	}
 }

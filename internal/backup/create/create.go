@@ -248,6 +248,13 @@ func addBlobs(ctx context.Context, blobs Blobs, s *fsm.State, c *backup.Content,
 			c.Missing, err = append(c.Missing, stored.Digest), nil
 		}
 	}
+	for d := range s.DeploymentsIn(fsm.StatusActive) { // the state forgets a blob when its last node is removed
+		for _, digest := range d.ContentBlobs() {
+			if s.Blob(digest) == nil && !slices.Contains(c.Missing, digest) {
+				c.Missing = append(c.Missing, digest)
+			}
+		}
+	}
 	c.Blob = func(blob backup.Blob) (io.ReadCloser, error) { return hold.Get(blob.Digest) }
 	err = cmp.Or(ctx.Err(), err) // after cancellation, a blob may be reported as missing although it exists
 	if err == nil {

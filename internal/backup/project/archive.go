@@ -47,7 +47,7 @@ type contents struct {
 	Catalog string `json:"catalog,omitempty"`
 	// InS3 is set if the project had snapshots in S3 when the backup was created.
 	InS3 bool `json:"in_s3,omitempty"`
-	// Newest and NewestRoot are the number and the root of the newest of those.
+	// Newest and NewestRoot are the number and the root of the newest of those. Version 0.3.0 sends only InS3.
 	Newest     uint64 `json:"newest_snapshot,omitempty"`
 	NewestRoot string `json:"newest_root,omitempty"`
 }
