@@ -182,6 +182,7 @@ func TestDeployFormRejectsInvalidInput(t *testing.T) {
 		{"nothing", c.tokenFor(t, fsm.Admin), http.StatusBadRequest, "No folder or archive is selected", []formField{{"archive", "", ""}, {"file", "", ""}}},
 		{"a path outside the folder", c.tokenFor(t, fsm.Admin), http.StatusBadRequest, "points outside", []formField{{"file", "a/../../x", "x"}}},
 		{"no archive", c.tokenFor(t, fsm.Admin), http.StatusUnprocessableEntity, "archive", []formField{{"archive", "site.zip", "plain text"}}},
+		{"a missing file", c.tokenFor(t, fsm.Admin), http.StatusBadRequest, "interrupted", []formField{{name: "files", value: `[{"path":"a"},{"path":"b"}]`}, {"file", "a", "x"}}},
 		{"invalid file names", c.tokenFor(t, fsm.Admin), http.StatusBadRequest, "Cannot parse", []formField{{name: "files", value: "{"}, {"file", "a", "x"}}},
 	} {
 		res, body := c.post(t, tt.token, "/deploy", append([]formField{{name: "project", value: "site"}, {name: "from", value: "folder"}}, tt.fields...)...)

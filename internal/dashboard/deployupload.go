@@ -114,7 +114,7 @@ func readFields(parts *multipart.Reader) (fields url.Values, files []uploadedFil
 func nextFile(parts *multipart.Reader) (*multipart.Part, error) {
 	for {
 		p, err := parts.NextRawPart()
-		if errors.Is(err, io.EOF) {
+		if err == io.EOF { // a wrapped EOF means that the form lacks its last boundary
 			return nil, nil
 		}
 		if err != nil {
@@ -173,7 +173,10 @@ func (f *folderParts) writeTo(w io.Writer) error {
 		return err
 	}
 	packer := source.NewPacker(w, f.folder)
-	for i := 0; f.next != nil; i++ {
+	for i := 0; f.next != nil || i < len(f.names); i++ {
+		if f.next == nil {
+			return formError(io.ErrUnexpectedEOF)
+		}
 		name, changed, err := f.name(i)
 		if err == nil && name != "" {
 			err = packer.Add(name, changed, f.next)

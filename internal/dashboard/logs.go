@@ -268,6 +268,8 @@ func (s *server) download(w http.ResponseWriter, r *http.Request, v *request) {
 		_, _ = fmt.Fprintf(w, "# Log lines from node %s may be missing: %s\n", node, strings.Join(strings.Fields(silent[node]), " "))
 	}
 	if err != nil {
+		_, _ = fmt.Fprintln(w, "# The download failed, so later lines are missing.") // an HTTP/1.0 proxy hides the abort
+		_ = conn.Flush()
 		panic(http.ErrAbortHandler) // abort, so that the browser reports an incomplete download
 	}
 }
