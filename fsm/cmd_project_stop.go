@@ -96,9 +96,12 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 	}
 	p := t.afterStop(old)
 	// The restore must not start these services again, or count them as left stopped.
-	if t.has(feature.Recovery) && (p.Restore.Active() && p.Restore.Move == nil || s.restoreLeftStopped(old)) {
-		r := *p.Restore
-		r.Services = slices.DeleteFunc(slices.Clone(r.Services), func(name string) bool { return len(names) == 0 || slices.Contains(names, name) })
+	if t.has(feature.Recovery) && p.Restore != nil {
+		r, named := *p.Restore, func(name string) bool { return len(names) == 0 || slices.Contains(names, name) }
+		if r.Active() && r.Move == nil || s.restoreLeftStopped(old) {
+			r.Services = slices.DeleteFunc(slices.Clone(r.Services), named)
+		}
+		r.LeftStopped = slices.DeleteFunc(slices.Clone(r.LeftStopped), named)
 		p.Restore = &r
 	}
 	put(t, tableProjects, &p, &p.Indexes)

@@ -250,15 +250,19 @@ func (s *State) restoreLeftStopped(p *Project) bool {
 	return start != nil && start.Status.InVain()
 }
 
-// StoppedByRestore returns the live workloads that stay stopped, because the deployment that follows the last restore has failed or was canceled.
+// StoppedByRestore returns the live workloads that stay stopped, because the deployment that follows a restore has failed or was canceled.
 // A later deployment leaves them stopped too, unless the whole project is.
 func (s *State) StoppedByRestore(p *Project) []*Deployment {
-	if !s.restoreLeftStopped(p) {
+	failed := s.restoreLeftStopped(p)
+	if !failed && !p.Restore.inheritsStopped() {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(s.ActiveWorkloads(p)), func(w *Deployment) bool {
-		disabled := s.ActiveOf(p).ServiceConfig(w.Service).ZeroReplicas && !s.Deployment(p.Restore.ID).ServiceConfig(w.Service).ZeroReplicas
-		return !w.Stopped || !slices.Contains(p.Restore.Services, w.Service) || disabled
+		disabled := s.ActiveOf(p).ServiceConfig(w.Service).ZeroReplicas
+		if failed && slices.Contains(p.Restore.Services, w.Service) {
+			return !w.Stopped || disabled && !s.Deployment(p.Restore.ID).ServiceConfig(w.Service).ZeroReplicas
+		}
+		return !w.Stopped || disabled || !slices.Contains(p.Restore.LeftStopped, w.Service)
 	})
 }
 

@@ -434,7 +434,7 @@ func applySnapshotDelete(t *tx, _ Command, b SnapshotDelete) (any, error) {
 		return nil, errs.New(errs.Conflict, "snapshot %d of project %q has been replaced since it was shown", v.Number, v.Project).
 			WithField("create_index").WithHint("list the snapshots with: kontiki volume snapshots %s", v.Project)
 	}
-	if t.state().Project(b.Project).Restore.uses(b.Number) || t.state().restoredElsewhere(v) || t.state().recoversFrom(v) {
+	if t.state().Project(b.Project).Restore.uses(b.Number) || t.state().isSource(v) {
 		return nil, errs.New(errs.Conflict, "snapshot %d is in use by a restore", b.Number).WithHint("wait for the restore to finish")
 	}
 	if p := t.state().Project(b.Project); p.Failover.uses(b.Number) {

@@ -31,6 +31,14 @@ func (t *tx) pruneDeployments(project string) {
 	looked, most := 0, pruneScanLimit+s.Settings().Keep
 	kept := s.lastToMount(p)
 	maps.Copy(kept, s.lastToWrite(p))
+	if t.has(feature.Recovery) {
+		if s.restoreLeftStopped(p) {
+			kept[p.Restore.ID] = true
+		}
+		if d := s.lastToDeclareDomains(project, 0); d != nil && len(d.Spec.Domains) > 0 {
+			kept[d.ID], kept[d.RollbackOf] = true, true // a promotion is recognized by its preview
+		}
+	}
 	for d := range s.oldestOf(project) {
 		if kept[d.ID] {
 			continue

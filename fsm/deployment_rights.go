@@ -3,8 +3,6 @@ package fsm
 import (
 	"strings"
 
-	"github.com/oklog/ulid/v2"
-
 	"kontiki/internal/base/feature"
 )
 
@@ -38,8 +36,7 @@ func (s *State) ClusterWide(d *Deployment) bool {
 // deleted project of the same name.
 func (s *State) PredatesProject(project, deployment string) bool {
 	p := s.Project(project)
-	id, err := ulid.ParseStrict(deployment)
 	// The ID of the deployment that creates a project is slightly older than the project, so a deployment that is still in
 	// the state is excluded.
-	return p != nil && err == nil && Time(id.Time()) < p.CreatedAt && s.Deployment(deployment) == nil
+	return p != nil && ValidID(deployment) && IDTime(deployment) < p.CreatedAt && s.Deployment(deployment) == nil
 }

@@ -161,14 +161,21 @@ func (s *State) DomainsAfter(p *Project, d *Deployment) []string {
 		return p.Domains
 	}
 	var listed []string
-	for last := range s.DeploymentsOf(p.Name, d.Number) {
-		if (last.Status == StatusActive || last.Status == StatusSuperseded) && s.declaresDomains(last) {
-			listed = last.Spec.Domains
-			break
-		}
+	if last := s.lastToDeclareDomains(p.Name, d.Number); last != nil {
+		listed = last.Spec.Domains
 	}
 	kept := slices.DeleteFunc(slices.Clone(p.Domains), func(domain string) bool { return slices.Contains(listed, domain) })
 	return slices.Compact(slices.Sorted(slices.Values(append(kept, d.Spec.Domains...))))
+}
+
+// lastToDeclareDomains returns the newest deployment that has set the project's domains, or nil. A before other than 0 limits its number.
+func (s *State) lastToDeclareDomains(project string, before uint64) *Deployment {
+	for d := range s.DeploymentsOf(project, before) {
+		if (d.Status == StatusActive || d.Status == StatusSuperseded) && s.declaresDomains(d) {
+			return d
+		}
+	}
+	return nil
 }
 
 // declaresDomains reports whether d changes the project's domains when it goes live.

@@ -61,6 +61,36 @@ func TestDeploymentsChangeOnlyTheDomainsTheyName(t *testing.T) {
 	expect("a promotion", "c.org", "manual.org")
 }
 
+func TestPruningKeepsWhatTheNextDeploymentIsComparedWith(t *testing.T) {
+	m := redeployMachine(t, Level9)
+	first := creation(1, "blog")
+	first.Spec.Domains = []string{"a.org", "removed.org"}
+	m.ok(first)
+	report := m.building(nth(1))
+	report.Metadata = map[string]string{MetadataWatch: "same"}
+	m.ok(report)
+	m.until(nth(1), PhaseActive)
+	for n := 2; n <= 3; n++ {
+		m.redeploy(n, DeploymentRollback{Variables: true})
+		m.ok(DeploymentCollect{ID: nth(n - 1), Reason: "test"})
+	}
+	for node := range m.state().Nodes() {
+		for r := range m.state().PendingRepairs(node.ID) {
+			m.ok(RepairReport{ID: r.ID, Node: node.ID, Attempt: 1})
+		}
+	}
+	for n := range KeepDeployments + 5 {
+		m.ok(withDomains(10 + n))
+		m.ok(DeploymentCancel{ID: nth(10 + n)})
+	}
+	if s := m.state(); s.Deployment(nth(2)) != nil || s.watchDigest(s.Deployment(nth(3))) != "same" {
+		t.Error("the second deployment was not pruned, or the digest of the watched files is lost")
+	}
+	if m.serve(withDomains(4, "a.org"), "n1"); !slices.Equal(m.state().Project("blog").Domains, []string{"a.org"}) {
+		t.Errorf("the domains are %v", m.state().Project("blog").Domains)
+	}
+}
+
 // Nodes of the previous version apply the same log.
 func TestRollbackReplacesDomainsBelowLevel8(t *testing.T) {
 	m := redeployMachine(t, Level7)

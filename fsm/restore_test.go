@@ -240,24 +240,29 @@ func TestImport(t *testing.T) {
 	}
 }
 
+// deployPreview deploys a preview of the database on n2.
+func (l snapshotLog) deployPreview() {
+	db := fsmtest.Service("postgres", "a")
+	db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	id := fsm.NewID()
+	l.Must(l.t, fsm.DeploymentCreate{ID: id, Project: "db", Source: l.State().ActiveOf(l.project()).Source, Spec: fsm.DefaultSpec(), Nodes: []string{"n2"}, Preview: true},
+		fsm.DeploymentStart{ID: id, Builder: "n2", Targets: []string{"n2"}})
+	for l.State().Deployment(id).Status == fsm.StatusRunning {
+		for _, w := range l.State().Workloads(l.State().Deployment(id)) {
+			if reports := fsmtest.ServiceReports(w, []fsm.Service{db}); len(reports) > 0 {
+				l.Must(l.t, reports[0])
+				break
+			}
+		}
+	}
+}
+
 func TestRestoreIntoAPreviewLeavesTheProjectRunning(t *testing.T) {
 	l := withSnapshot(t, true)
 	start := restoreOf(1)
 	start.Preview = 2
 	l.refuse(errs.NotFound, start)
-	db := fsmtest.Service("postgres", "a")
-	db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
-	id := fsm.NewID()
-	l.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Source: l.State().ActiveOf(l.project()).Source, Spec: fsm.DefaultSpec(), Nodes: []string{"n2"}, Preview: true},
-		fsm.DeploymentStart{ID: id, Builder: "n2", Targets: []string{"n2"}})
-	for l.State().Deployment(id).Status == fsm.StatusRunning {
-		for _, w := range l.State().Workloads(l.State().Deployment(id)) {
-			if reports := fsmtest.ServiceReports(w, []fsm.Service{db}); len(reports) > 0 {
-				l.Must(t, reports[0])
-				break
-			}
-		}
-	}
+	l.deployPreview()
 	l.Must(t, start)
 	l.report("", fsm.RestoreStopping)
 	p := l.project()
@@ -325,6 +330,33 @@ func TestUndoingARestoreStartsTheServicesThatItLeftStopped(t *testing.T) {
 		}
 		if l.Must(t, fsm.ProjectStop{Project: "db"}); len(l.State().StoppedByRestore(l.project())) > 0 {
 			t.Errorf("with compose = %t, a service that the user has stopped counts as left stopped", compose)
+		}
+	}
+}
+
+func TestAnotherRestoreRemembersTheServicesThatWereLeftStopped(t *testing.T) {
+	for name, end := range map[string]func(snapshotLog){
+		"stop": func(l snapshotLog) { l.Must(t, fsm.ProjectStop{Project: "db"}) },
+		"undo": func(l snapshotLog) {
+			if l.Must(t, restoreOf(1)); !l.runRestore("db").Started {
+				t.Error("undoing the restore starts nothing")
+			}
+		},
+	} {
+		l := withSnapshot(t, true)
+		l.deployPreview()
+		l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, restoreOf(1))
+		l.Must(t, fsm.DeploymentCancel{ID: l.runRestore("db").ID})
+		for range 2 {
+			start := restoreOf(1)
+			start.Preview = 2
+			l.Must(t, start)
+			if l.runRestore("db"); len(l.State().StoppedByRestore(l.project())) != 1 {
+				t.Fatal("after a restore into a preview, the database no longer counts as left stopped")
+			}
+		}
+		if end(l); len(l.State().StoppedByRestore(l.project())) > 0 {
+			t.Errorf("after a %s, the database still counts as left stopped", name)
 		}
 	}
 }

@@ -131,7 +131,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 				stored[name], replicated[name] = stored[name] || counts, replicated[name] || marked.Replicated()
 			}
 		}
-		if !keep && !t.state().recoversFrom(v) && !t.state().restoredElsewhere(v) {
+		if !keep && !t.state().isSource(v) {
 			erase(t, tableVolumeSnapshots, v)
 		}
 	}

@@ -177,6 +177,9 @@ func (t *tx) inheritPrivateImage(d *Deployment) {
 func (t *tx) inheritBuildRecords(d *Deployment) {
 	if s := t.state(); d.RollbackOf != "" && t.has(feature.ReplacedData) {
 		d.PhaseMetadata = s.withBuildRecords(d, d.PhaseMetadata)
+		if digest := s.watchDigest(d); digest != "" {
+			d.PhaseMetadata = merge(d.PhaseMetadata, map[string]string{MetadataWatch: digest})
+		}
 	}
 }
 

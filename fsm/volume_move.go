@@ -214,7 +214,7 @@ func (t *tx) abandonRepairs(node, reason string, match func(*Repair) bool) (foun
 // eraseMoveSnapshots deletes the snapshots that a move has created, except those to keep and those that have data which was lost since.
 func (t *tx) eraseMoveSnapshots(project string, r Restore, keep func(*VolumeSnapshot) bool) {
 	for _, v := range t.state().VolumeSnapshots(project) {
-		if v.Trigger == SnapshotMove && v.Number >= r.Move.First && !keep(v) && len(v.Shrunk) == 0 && !t.state().restoredElsewhere(v) {
+		if v.Trigger == SnapshotMove && v.Number >= r.Move.First && !keep(v) && len(v.Shrunk) == 0 && !t.state().isSource(v) {
 			erase(t, tableVolumeSnapshots, v)
 		}
 	}

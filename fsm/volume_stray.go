@@ -5,8 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/oklog/ulid/v2"
-
 	"kontiki/errs"
 )
 
@@ -37,8 +35,8 @@ func (b VolumeStray) reason() string {
 	if !b.Untracked {
 		return "created by a container that was no longer needed"
 	}
-	if id, err := ulid.ParseStrict(b.Creator); err == nil {
-		return staleUntracked + ", created at " + Time(id.Time()).Std().UTC().Format(time.DateTime) + " UTC"
+	if created := IDTime(b.Creator); created != 0 {
+		return staleUntracked + ", created at " + created.Std().UTC().Format(time.DateTime) + " UTC"
 	}
 	return staleUntracked
 }

@@ -31,10 +31,17 @@ func (s *State) Unaffected(d *Deployment, digest string) bool {
 	if live == nil {
 		live = s.ActiveOf(s.Project(ParentProject(d.Project)))
 	}
-	for live != nil && live.RollbackOf != "" { // a rollback or a restart builds nothing, so it has no digest
-		live = s.Deployment(live.RollbackOf)
+	return s.watchDigest(live) == digest
+}
+
+// watchDigest returns the digest of the watched files that d was built from, or "". d may be nil.
+func (s *State) watchDigest(d *Deployment) string {
+	for ; d != nil; d = s.Deployment(d.RollbackOf) { // a rollback or a restart builds nothing
+		if digest := d.PhaseMetadata[MetadataWatch]; digest != "" {
+			return digest
+		}
 	}
-	return live != nil && live.PhaseMetadata[MetadataWatch] == digest
+	return ""
 }
 
 // replacesRequest reports whether a deployment that a user requested after live was cancelled while it was queued, which

@@ -73,7 +73,7 @@ func (o View) nodeAlerts(p *api.Peer, rules fsm.AlertRules) []api.Alert {
 			severity, since = api.SeverityWarning, fmt.Sprintf(" slowly (%s so far)", long.Std().Round(time.Minute))
 		}
 		add(severity, "node_draining", "list the replicas that have not moved yet with kontiki node drain "+p.ID+", or cancel the drain with kontiki node undrain "+p.ID,
-			"is draining%s: it still serves %d deployments", since, p.Serves)
+			"is draining%s: deployments that it still serves: %d", since, p.Serves)
 	case fsm.NodeDrained:
 		add(api.SeverityInfo, "node_drained", "resume scheduling: kontiki node undrain "+p.ID, "is drained: it has no deployments")
 	}

@@ -32,9 +32,12 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 				Hint:    fmt.Sprintf("a large volume can take that long. Otherwise, check the disks and the Docker engine of node %s", r.Worker())})
 		}
 		if stopped := o.State.StoppedByRestore(p); len(stopped) > 0 {
-			start := o.State.Deployment(p.Restore.ID)
+			start := "the deployment that was to start it"
+			if d := o.State.Deployment(p.Restore.ID); d != nil && !slices.Contains(p.Restore.LeftStopped, stopped[0].Service) {
+				start = fmt.Sprintf("deployment #%d", d.Number)
+			}
 			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: "start the services: kontiki start " + p.Name,
-				Message: fmt.Sprintf("project %s: %s is still stopped after a restore or move, because deployment #%d did not go live", p.Name, stopped[0].DisplayName(), start.Number)})
+				Message: fmt.Sprintf("project %s: %s is still stopped after a restore or move, because %s did not go live", p.Name, stopped[0].DisplayName(), start)})
 		}
 		if p.SnapshotUploadError != "" && o.State.Settings().SnapshotsTo != "" {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_upload_failing", Object: p.Name, Project: p.Name, Hint: hint,
