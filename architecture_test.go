@@ -121,7 +121,7 @@ var arrows = map[string][]string{
 	"internal/engine/teardown":            {"internal/base/disk", "internal/engine", "inventory"},
 	"internal/engine/transfer":            {"errs", "fsm", "internal/engine", "internal/peer"},
 	"internal/errorrate":                  {"api", "errs", "fsm", "internal/base/loop"},
-	"internal/exec":                       {"api", "errs", "fsm", "internal/base/disk", "internal/base/lock", "internal/database/dump", "internal/engine", "internal/exec/archive", "internal/exec/stream", "internal/peer"},
+	"internal/exec":                       {"api", "errs", "fsm", "internal/base/disk", "internal/base/iofunc", "internal/base/lock", "internal/database/dump", "internal/engine", "internal/exec/archive", "internal/exec/stream", "internal/peer"},
 	"internal/exec/archive":               {"errs", "internal/base/unixmode"},
 	"internal/exec/sidecar":               {"internal/base/backoff"},
 	"internal/exec/stream":                {"api", "errs"},

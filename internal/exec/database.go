@@ -14,6 +14,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/database/dump"
 )
 
@@ -66,9 +67,34 @@ func (x *session) database(ctx context.Context, start api.ExecMessage) (int, err
 		if err := x.started(); err != nil {
 			return 0, err
 		}
-		return 0, server.Dump(ctx, x.conn.Writer(api.ExecStdout))
+		return 0, x.sendDump(ctx, server)
 	}
 	return 0, x.importDump(ctx, server, start.Database)
+}
+
+// dumpStall limits how long a dump waits for its client. A migration waits for the dump's locks, and the application's queries for the migration.
+const dumpStall = 10 * time.Minute
+
+func (x *session) sendDump(ctx context.Context, server dump.Server) error {
+	r, w := io.Pipe() // a write to the connection cannot be interrupted
+	sent := make(chan error, 1)
+	x.wg.Go(func() {
+		_, err := io.Copy(x.conn.Writer(api.ExecStdout), r)
+		_ = r.CloseWithError(err) // never fails
+		sent <- err
+	})
+	stalled := func() {
+		_ = r.CloseWithError(errs.New(errs.Timeout, "the dump was canceled, because its output was not read for %d minutes", dumpStall/time.Minute).
+			WithHint("write it to a file with -o"))
+	}
+	err := server.Dump(ctx, iofunc.Writer(func(b []byte) (int, error) {
+		defer time.AfterFunc(dumpStall, stalled).Stop()
+		return w.Write(b)
+	}))
+	if _ = w.Close(); err != nil {
+		return err
+	}
+	return <-sent
 }
 
 func (x *session) importDump(ctx context.Context, server dump.Server, o api.DatabaseOptions) error {

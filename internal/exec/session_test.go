@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/exec"
@@ -161,6 +162,51 @@ func TestASlowDownloadDoesNotBlockTheEngine(t *testing.T) {
 		conn, ended := openSession(t, readingEngine{archive: archive}, exec.Download, api.ExecMessage{Type: api.ExecStart, Path: "/data"})
 		if synctest.Wait(); archive.Len() > 0 {
 			t.Errorf("%d bytes wait for the client", archive.Len())
+		}
+		conn.Close()
+		<-ended
+	})
+}
+
+// dumpingEngine runs commands that write output until that fails.
+type dumpingEngine struct {
+	engine.Exec
+	engine.Process
+	closed chan struct{}
+}
+
+func (e dumpingEngine) StartExec(context.Context, *fsm.Deployment, api.ExecCommand) (engine.Process, error) {
+	return e, nil
+}
+
+func (e dumpingEngine) Close() error { close(e.closed); return nil }
+
+func (dumpingEngine) Wait(_ context.Context, stdout, _ io.Writer) (_ int, err error) {
+	for err == nil {
+		_, err = stdout.Write(make([]byte, 4096))
+	}
+	return 0, err
+}
+
+func TestADumpThatIsNotReadReleasesItsLocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, began := dumpingEngine{closed: make(chan struct{})}, time.Now()
+		conn, ended := openSession(t, e, exec.DatabaseDump, api.ExecMessage{Type: api.ExecStart})
+		go conn.KeepAlive()
+		if <-e.closed; time.Since(began) != 10*time.Minute {
+			t.Errorf("the dump ended after %s", time.Since(began))
+		}
+		for {
+			f, err := conn.Read()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if m := f.Message; m != nil && m.Type == api.ExecExit {
+				if m.Error == nil || m.Error.Code != errs.Timeout {
+					t.Errorf("the result is %+v", m)
+				}
+				break
+			}
 		}
 		conn.Close()
 		<-ended
