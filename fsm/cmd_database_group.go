@@ -75,9 +75,10 @@ type DatabaseSuspend struct {
 	Group   GroupRef `cbor:"group"`
 	Member  string   `cbor:"member"`
 	Discard bool     `cbor:"discard,omitempty"`
-	// Ahead is set if the member has WAL that the primary had written and lost; see DatabaseGroup.Overtaken.
-	Ahead  bool   `cbor:"ahead,omitempty"`
-	Reason string `cbor:"reason"`
+	// Ahead is set if the member has WAL that the primary had written and lost; see DatabaseGroup.Overtaken. That WAL ends at Position.
+	Ahead    bool        `cbor:"ahead,omitempty"`
+	Position WALPosition `cbor:"position,omitzero"`
+	Reason   string      `cbor:"reason"`
 }
 
 // DatabaseJoin adds a member with an empty volume, in place of Replaces if that is set. Generation is the volume's.
@@ -372,8 +373,9 @@ func (b DatabaseSuspend) change(_ *State, g *DatabaseGroup) error {
 		m.State = MemberDiscarded
 		g.Rebuilds++
 	}
-	if b.Ahead {
-		g.Overtaken, g.LastFailover.Lossless = GroupOvertaken{Primary: g.PrimaryNode(), Standby: m.Node}, false
+	// If both standbys are ahead, only the one with more WAL is certain to have every acknowledged commit.
+	if other := g.Overtaken.Position; b.Ahead && (b.Position.Timeline != other.Timeline || b.Position.LSN >= other.LSN) {
+		g.Overtaken, g.LastFailover.Lossless = GroupOvertaken{Primary: g.PrimaryNode(), Standby: m.Node, Position: b.Position}, false
 	}
 	return nil
 }

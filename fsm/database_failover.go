@@ -14,9 +14,10 @@ type GroupFailover struct {
 
 // GroupOvertaken records that a primary lacked WAL that it had sent to a standby, as it does if its disk was restored from an image.
 type GroupOvertaken struct {
-	Primary string `json:"primary"` // the nodes of the two members
-	Standby string `json:"standby"`
-	At      Time   `json:"at"`
+	Primary  string      `json:"primary"` // the nodes of the two members
+	Standby  string      `json:"standby"`
+	At       Time        `json:"at"`
+	Position WALPosition `json:"position,omitzero"` // the end of the standby's WAL
 }
 
 // recordFailover updates the LastFailover of a group that is about to change from old to g. The epochs of switchovers, new members and

@@ -128,6 +128,19 @@ func TestAStandbyAheadOfItsPrimaryIsReported(t *testing.T) {
 	wantReplicationAlert(t, View{State: c.State(), Now: later + shrinkAlertFor}, "", "")
 }
 
+func TestOfTwoStandbysAheadOfTheirPrimaryTheNewerIsReported(t *testing.T) {
+	for second, want := range map[fsm.WALPosition]string{{Timeline: 1, LSN: 400}: "n2", {Timeline: 1, LSN: 600}: "n3"} {
+		c := protected(t)
+		c.Fence()
+		c.Promote("n1")
+		c.Must(t, fsm.DatabaseSuspend{Group: c.Group().Ref(), Member: "m2", Discard: true, Ahead: true, Position: fsm.WALPosition{Timeline: 1, LSN: 500}})
+		c.Must(t, fsm.DatabaseSuspend{Group: c.Group().Ref(), Member: "m3", Discard: true, Ahead: true, Position: second})
+		if got := c.Group().Overtaken.Standby; got != want {
+			t.Errorf("the standby on %s is reported, want %s", got, want)
+		}
+	}
+}
+
 func TestALogTimeThatIsAheadHidesNoFailover(t *testing.T) {
 	c := protected(t)
 	c.Fence()

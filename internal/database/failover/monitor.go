@@ -344,7 +344,9 @@ func (v view) updateStandbys() fsm.Body {
 		case p.State == fsm.MemberEligible && r.Diverged:
 			// A standby is ahead of the last primary only if that has lost data. Keep the standby's volume then.
 			suspend.Discard = v.Alone.Timeline != 0 && r.Position.Compare(v.Alone) > 0
-			suspend.Ahead = suspend.Discard && r.Position.Timeline == v.Alone.Timeline
+			if suspend.Ahead = suspend.Discard && r.Position.Timeline == v.Alone.Timeline; suspend.Ahead {
+				suspend.Position = r.Position
+			}
 			suspend.Reason = fmt.Sprintf("diverged from the primary, at or before %s", r.Position)
 			return suspend
 		case p.State != fsm.MemberEligible && v.Synchronous && primary.Barrier != 0 && r.Ready && !r.Diverged && r.Position.Timeline == v.Epoch && r.Position.LSN >= primary.Barrier:
