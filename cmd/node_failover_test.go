@@ -104,6 +104,24 @@ func TestNodeFailoverFailsIfItLeavesOutArchivedCommits(t *testing.T) {
 	}
 }
 
+func TestNodeFailoverDoesNotReportAnotherFailoverAsItsOwn(t *testing.T) {
+	responses := map[string]any{
+		"/api/cluster/peers/n2/failover": api.FailoverPlans{Items: []fsm.FailoverPlan{{Project: "shop", From: "n2", To: "n1", Snapshot: &fsm.VolumeSnapshot{Number: 1}}}},
+		"/api/projects/shop/failover":    fsm.Failover{ID: "first", From: "n2"},
+		"/api/projects/shop":             fsm.Project{Failover: &fsm.Failover{ID: "second", From: "n3", Phase: fsm.FailoverComplete}},
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := json.NewEncoder(w).Encode(responses[r.URL.Path]); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer server.Close()
+	code, out, notes := cmdline{args: []string{"node", "failover", "n2", "--yes"}, env: map[string]string{"KONTIKI_SERVER": server.URL, "KONTIKI_TOKEN": "x"}}.run(t)
+	if code == cli.ExitOK || strings.Contains(out+notes, "failed over") || !strings.Contains(notes, "is unknown") {
+		t.Errorf("exit code %d:\n%s%s", code, out, notes)
+	}
+}
+
 func TestNodeFailoverUsesASnapshotThatArrivesDuringItsWait(t *testing.T) {
 	var plans, requested atomic.Uint64
 	done := fsm.Failover{From: "n2", To: "n1", Snapshot: 2, Phase: fsm.FailoverComplete}

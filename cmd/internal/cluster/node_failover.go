@@ -124,19 +124,25 @@ func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm
 		}
 	}
 	var started []fsm.FailoverPlan
+	ids := map[string]string{} // by project
 	for _, p := range plans {
 		in := api.StartFailover{From: p.From, To: p.To, Snapshot: p.Snapshot.Number, Confirm: p.From}
 		if exact {
 			in.PlanDigest = p.Digest
 		}
-		if _, err := c.StartFailover(ctx, p.Project, in); err != nil && !failedOverAutomatically(ctx, c, p) {
-			failed = append(failed, fmt.Errorf("failover of project %s failed: %w", p.Project, err))
-			continue
+		failover, err := c.StartFailover(ctx, p.Project, in)
+		if err != nil {
+			automatic := automaticFailover(ctx, c, p)
+			if automatic == nil {
+				failed = append(failed, fmt.Errorf("failover of project %s failed: %w", p.Project, err))
+				continue
+			}
+			failover = *automatic
 		}
-		started = append(started, p)
+		started, ids[p.Project] = append(started, p), failover.ID
 	}
 	for _, p := range started {
-		result, err := f.await(ctx, c, p)
+		result, err := f.await(ctx, c, p, ids[p.Project])
 		if err != nil {
 			if failed = append(failed, err); result.Phase != fsm.FailoverComplete {
 				continue
@@ -193,11 +199,13 @@ func incompleteReplay(ctx context.Context, c *client.Client, plan fsm.FailoverPl
 		WithHint("%s", api.RecoverCommitsHint(plan.Project, service, until))
 }
 
-// failedOverAutomatically reports whether the leader has started the planned failover in the meantime.
-func failedOverAutomatically(ctx context.Context, c *client.Client, plan fsm.FailoverPlan) bool {
+// automaticFailover returns the planned failover if the leader has started it in the meantime, or nil.
+func automaticFailover(ctx context.Context, c *client.Client, plan fsm.FailoverPlan) *fsm.Failover {
 	p, err := c.Project(ctx, plan.Project)
-	f := p.Failover
-	return err == nil && f != nil && f.Automatic && f.From == plan.From && f.Snapshot == plan.Snapshot.Number && (f.Active() || f.Phase == fsm.FailoverComplete)
+	if f := p.Failover; err == nil && f != nil && f.Automatic && f.From == plan.From && f.Snapshot == plan.Snapshot.Number && (f.Active() || f.Phase == fsm.FailoverComplete) {
+		return f
+	}
+	return nil
 }
 
 // failoverStartAttempts is how often a service may fail to start before the command blames the services that stay down.
@@ -214,15 +222,18 @@ func leavesServicesDown(ctx context.Context, c *client.Client, plan fsm.Failover
 
 // await waits until a project's volumes have been reassigned and its services run on the new node. If others stay down, a service
 // that keeps failing to start is not awaited, because it may depend on them.
-func (f *failoverCmd) await(ctx context.Context, c *client.Client, plan fsm.FailoverPlan) (fsm.Failover, error) {
+func (f *failoverCmd) await(ctx context.Context, c *client.Client, plan fsm.FailoverPlan, id string) (fsm.Failover, error) {
 	f.app.Notice("Restoring snapshot %d of project %s", plan.Snapshot.Number, plan.Project)
 	for {
 		p, err := c.Project(ctx, plan.Project)
 		if err != nil {
 			return fsm.Failover{}, err
 		}
-		result := *cmp.Or(p.Failover, &fsm.Failover{Error: "the project was deleted"})
+		result := *cmp.Or(p.Failover, &fsm.Failover{ID: id, Error: "the project was deleted"})
 		switch {
+		case result.ID != id:
+			return fsm.Failover{}, errs.New(errs.Conflict, "the result of the failover of project %s is unknown, because another one has started since", plan.Project).
+				WithHint("check where its volumes are: kontiki volume list %s", plan.Project)
 		case result.Active():
 		case result.Phase != fsm.FailoverComplete:
 			return result, errs.New(errs.Conflict, "project %s did not fail over: %s", plan.Project, result.Error).WithHint("nothing was changed; for details, run kontiki status %s", plan.Project)
