@@ -98,10 +98,10 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 	// The restore must not start these services again, or count them as left stopped.
 	if t.has(feature.Recovery) && p.Restore != nil {
 		r, named := *p.Restore, func(name string) bool { return len(names) == 0 || slices.Contains(names, name) }
-		if r.Active() && r.Move == nil || s.restoreLeftStopped(old) {
+		if start := s.Deployment(r.ID); r.Active() && r.Move == nil || start != nil && start.Status.InVain() || r.Error == nodeRemoved && !r.Started {
 			r.Services = slices.DeleteFunc(slices.Clone(r.Services), named)
 		}
-		r.LeftStopped = slices.DeleteFunc(slices.Clone(r.LeftStopped), named)
+		r.LeftStopped = withoutServices(r.LeftStopped, named)
 		p.Restore = &r
 	}
 	put(t, tableProjects, &p, &p.Indexes)

@@ -241,31 +241,6 @@ func (s *State) planRestore(project string, r *Restore, v *VolumeSnapshot, to st
 	return nil
 }
 
-// restoreLeftStopped reports whether the services that the last restore or move stopped have failed to start or were canceled.
-func (s *State) restoreLeftStopped(p *Project) bool {
-	if p.Restore == nil {
-		return false
-	}
-	start := s.Deployment(p.Restore.ID)
-	return start != nil && start.Status.InVain()
-}
-
-// StoppedByRestore returns the live workloads that stay stopped, because the deployment that follows a restore has failed or was canceled.
-// A later deployment leaves them stopped too, unless the whole project is.
-func (s *State) StoppedByRestore(p *Project) []*Deployment {
-	failed := s.restoreLeftStopped(p)
-	if !failed && !p.Restore.inheritsStopped() {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(s.ActiveWorkloads(p)), func(w *Deployment) bool {
-		disabled := s.ActiveOf(p).ServiceConfig(w.Service).ZeroReplicas
-		if failed && slices.Contains(p.Restore.Services, w.Service) {
-			return !w.Stopped || disabled && !s.Deployment(p.Restore.ID).ServiceConfig(w.Service).ZeroReplicas
-		}
-		return !w.Stopped || disabled || !slices.Contains(p.Restore.LeftStopped, w.Service)
-	})
-}
-
 func applyRestoreCancel(t *tx, cmd Command, b RestoreCancel) (any, error) {
 	p := t.state().Project(b.Project)
 	switch {

@@ -32,8 +32,8 @@ func (t *tx) pruneDeployments(project string) {
 	kept := s.lastToMount(p)
 	maps.Copy(kept, s.lastToWrite(p))
 	if t.has(feature.Recovery) {
-		if s.restoreLeftStopped(p) {
-			kept[p.Restore.ID] = true
+		for _, id := range s.awaitedStarts(p) {
+			kept[id] = true
 		}
 		if d := s.lastToDeclareDomains(project, 0); d != nil && len(d.Spec.Domains) > 0 {
 			kept[d.ID], kept[d.RollbackOf] = true, true // a promotion is recognized by its preview

@@ -60,8 +60,8 @@ type Restore struct {
 	Substitute bool `json:"substitute,omitempty" level:"9,optional"`
 	// WrittenBy is VolumeImport.WrittenBy.
 	WrittenBy VolumeWriter `json:"-" cbor:"written_by,omitzero" level:"9,optional"`
-	// LeftStopped lists the services that earlier restores had left stopped when this one began, and that it does not start.
-	LeftStopped []string `json:"-" cbor:"left_stopped,omitempty" level:"9,optional"`
+	// LeftStopped has the services that earlier restores had stopped, and that this one does not start; see awaitedStarts.
+	LeftStopped map[string]string `json:"-" cbor:"left_stopped,omitempty" level:"9,optional"`
 	// Move is set if this is a move, which has its own phases and commands.
 	Move *Move `json:"move,omitempty"`
 }
@@ -70,8 +70,6 @@ type Restore struct {
 func (r *Restore) Active() bool {
 	return r != nil && r.Phase != RestoreComplete && r.Phase != RestoreFailed && r.Phase != RestoreCanceled
 }
-
-func (r *Restore) inheritsStopped() bool { return r != nil && len(r.LeftStopped) > 0 }
 
 // Cancelable reports whether the restore, which must be in progress, has not begun to replace the current data.
 func (r *Restore) Cancelable() bool { return !r.Incomplete || r.Owner != "" }
@@ -204,14 +202,8 @@ func (p *Project) checkNoRestore() error {
 
 func (t *tx) putRestore(project string, r Restore) {
 	p := *t.state().Project(project)
-	if p.Restore != nil && p.Restore.ID == r.ID {
-		r.LeftStopped = p.Restore.LeftStopped
-	} else if r.LeftStopped = nil; t.has(feature.Recovery) {
-		for _, w := range t.state().StoppedByRestore(&p) {
-			if !slices.Contains(r.Services, w.Service) {
-				r.LeftStopped = with(r.LeftStopped, w.Service)
-			}
-		}
+	if t.has(feature.Recovery) {
+		r.LeftStopped = t.state().carryStopped(&p, r)
 	}
 	p.Restore = &r
 	put(t, tableProjects, &p, &p.Indexes)

@@ -361,6 +361,32 @@ func TestAnotherRestoreRemembersTheServicesThatWereLeftStopped(t *testing.T) {
 	}
 }
 
+func TestARecoveryRemembersTheServicesThatAreStillStarting(t *testing.T) {
+	l := restoreWithUnusedVolume(t, "n3")
+	l.startRecovery("data")
+	l.finishRecovery()
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	l.Must(t, restoreOf(l.finish(0, "").Number))
+	start := l.runRestore("db").ID
+	if l.startRecovery("cache"); l.State().StoppedByRestore(l.project()) != nil {
+		t.Error("a service counts as left stopped while it starts")
+	}
+	l.Must(t, fsm.DeploymentCancel{ID: start})
+	if stopped := l.State().StoppedByRestore(l.project()); len(stopped) != 1 || l.State().FailedStart(stopped[0]).ID != start {
+		t.Errorf("%d services count as left stopped", len(stopped))
+	}
+}
+
+func TestARestoreOnARemovedNodeLeavesItsServicesStopped(t *testing.T) {
+	for _, compose := range []bool{false, true} {
+		l := restoring(t, compose)
+		l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"})
+		if stopped := l.State().StoppedByRestore(l.project()); len(stopped) != 1 {
+			t.Errorf("with compose = %t, %d services count as left stopped after %+v", compose, len(stopped), l.project().Restore)
+		}
+	}
+}
+
 // restoring returns a log at the newest level whose restore has stopped the services.
 func restoring(t *testing.T, compose bool) snapshotLog {
 	l := withSnapshot(t, compose)

@@ -32,12 +32,12 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 				Hint:    fmt.Sprintf("a large volume can take that long. Otherwise, check the disks and the Docker engine of node %s", r.Worker())})
 		}
 		if stopped := o.State.StoppedByRestore(p); len(stopped) > 0 {
-			start := "the deployment that was to start it"
-			if d := o.State.Deployment(p.Restore.ID); d != nil && !slices.Contains(p.Restore.LeftStopped, stopped[0].Service) {
-				start = fmt.Sprintf("deployment #%d", d.Number)
+			var reason string
+			if d := o.State.FailedStart(stopped[0]); d != nil {
+				reason = fmt.Sprintf(", because deployment #%d did not go live", d.Number)
 			}
 			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: "start the services: kontiki start " + p.Name,
-				Message: fmt.Sprintf("project %s: %s is still stopped after a restore or move, because %s did not go live", p.Name, stopped[0].DisplayName(), start)})
+				Message: fmt.Sprintf("project %s: %s is still stopped after a restore or move%s", p.Name, stopped[0].DisplayName(), reason)})
 		}
 		if p.SnapshotUploadError != "" && o.State.Settings().SnapshotsTo != "" {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_upload_failing", Object: p.Name, Project: p.Name, Hint: hint,
