@@ -33,6 +33,16 @@ func (d *Deployment) ContentBlobs() []string {
 	return slices.DeleteFunc(d.digests()[1:], func(digest string) bool { return digest == "" })
 }
 
+// LostContent returns those of d's ContentBlobs that no node has, except an image that a registry provides. d may be nil.
+func (s *State) LostContent(d *Deployment) []string {
+	if d == nil {
+		return nil
+	}
+	return slices.DeleteFunc(d.ContentBlobs(), func(digest string) bool {
+		return s.Blob(digest) != nil || digest == d.Artifact.Content && d.Artifact.Image != nil && d.Artifact.Image.Reference != ""
+	})
+}
+
 // Remembered returns the set of known blob digests: those that a deployment of any status references, and those that a
 // pruned deployment referenced.
 func (s *State) Remembered() map[string]bool {

@@ -383,6 +383,9 @@ func (a application) input(ctx context.Context, state *fsm.State, s compose.Serv
 	if again := live != nil && live.Health.Finished() && a.d.Rebuilds == ""; again || s.Spec.Build.NoCache { // docker compose up also runs it again
 		return prefix + a.d.ID, nil
 	}
+	if slices.ContainsFunc(state.LostContent(live), func(digest string) bool { return digest == live.Artifact.Content }) { // the image must be built and saved again
+		return prefix + a.d.ID, nil
+	}
 	candidates := slices.Collect(state.WorkloadsOf(a.d.Project))
 	if live != nil {
 		candidates = slices.Insert(candidates, 0, live)

@@ -249,8 +249,8 @@ func addBlobs(ctx context.Context, blobs Blobs, s *fsm.State, c *backup.Content,
 		}
 	}
 	for d := range s.DeploymentsIn(fsm.StatusActive) { // the state forgets a blob when its last node is removed
-		for _, digest := range d.ContentBlobs() {
-			if s.Blob(digest) == nil && !slices.Contains(c.Missing, digest) {
+		for _, digest := range s.LostContent(d) {
+			if !slices.Contains(c.Missing, digest) {
 				c.Missing = append(c.Missing, digest)
 			}
 		}
