@@ -10,6 +10,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/exec/archive"
 )
 
@@ -26,7 +27,8 @@ func (x *session) download(ctx context.Context, source string) error {
 	var content io.Reader = r
 	if spool, failed := newSpool(x.cfg.SpoolDir); failed == nil { // a node with a full disk can still send files
 		defer spool.file.Close()
-		content, err = spool.readAhead(r)
+		free, _, _ := disk.Space(spool.dir) // 0 after an error
+		content, err = spool.readAhead(r, free/10)
 	}
 	if err == nil {
 		_, err = io.Copy(x.conn.Writer(api.ExecStdout), content)

@@ -39,14 +39,14 @@ func (s *spool) Write(b []byte) (int, error) {
 	return n, nil
 }
 
-// readAhead stores as much of r as there is space for, and returns a reader of all of r's content.
-func (s *spool) readAhead(r io.Reader) (io.Reader, error) {
+// readAhead stores as much of r as fits into limit bytes and onto the disk, and returns a reader of all of r's content.
+func (s *spool) readAhead(r io.Reader, limit int64) (io.Reader, error) {
 	for buf := make([]byte, 256<<10); ; {
 		n, err := r.Read(buf)
 		if err != nil && err != io.EOF {
 			return nil, err
 		}
-		if stored, full := s.Write(buf[:n]); full != nil || err == io.EOF {
+		if stored, full := s.Write(buf[:n]); full != nil || err == io.EOF || s.size >= limit {
 			return io.MultiReader(s.reader(), bytes.NewReader(buf[stored:n]), r), nil
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 func TestADownloadIsCompleteAlthoughItsSpoolFails(t *testing.T) {
 	want := strings.Repeat("0123456789", 10)
+	const limit = 60
 	for failAt := range len(want) {
 		s, err := newSpool(t.TempDir())
 		if err != nil {
@@ -25,9 +26,9 @@ func TestADownloadIsCompleteAlthoughItsSpoolFails(t *testing.T) {
 				s.dir += "/missing" // its free space cannot be checked
 			}
 			return len(b), nil
-		})))
-		if err != nil || source.Len() != failAt {
-			t.Fatalf("%d bytes are unread, want %d: %v", source.Len(), failAt, err)
+		})), limit)
+		if unread := max(failAt, len(want)-limit); err != nil || source.Len() != unread {
+			t.Fatalf("%d bytes are unread, want %d: %v", source.Len(), unread, err)
 		}
 		if got, err := io.ReadAll(r); err != nil || !bytes.Equal(got, []byte(want)) {
 			t.Errorf("got %q, %v", got, err)
@@ -41,7 +42,7 @@ func TestATruncatedDownloadFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.file.Close()
-	if _, err := s.readAhead(io.MultiReader(strings.NewReader("part"), iotest.ErrReader(io.ErrUnexpectedEOF))); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if _, err := s.readAhead(io.MultiReader(strings.NewReader("part"), iotest.ErrReader(io.ErrUnexpectedEOF)), 100); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("got %v", err)
 	}
 }
