@@ -27,11 +27,11 @@ func (o View) failoverAlerts() (out []api.Alert) {
 				Message: fmt.Sprintf("project %s cannot fail over automatically: each of its replicas has its own volumes", p.Name), Hint: "run one replica, or set failover: off"})
 			continue
 		}
+		raised := map[string]bool{} // one node's warning must not hide another's blocked failover
 		for n := range o.State.Nodes() {
-			if a, found := o.failoverProblem(p, n); found {
-				a.Object, a.Project = p.Name, p.Name
+			if a, found := o.failoverProblem(p, n); found && !raised[a.Kind] {
+				a.Object, a.Project, raised[a.Kind] = p.Name, p.Name, true
 				out = append(out, a)
-				break
 			}
 		}
 	}
@@ -52,7 +52,7 @@ func (o View) failoverProblem(p *fsm.Project, n *fsm.Node) (api.Alert, bool) {
 	expired := plan.Lease > 0 && plan.Wait(o.now()) == 0
 	if expired || plan.Lease == 0 && n.State == fsm.NodeLost {
 		why := plan.CheckAutomatic(lease.RenewedAt)
-		if why == nil && last != nil && last.Phase == fsm.FailoverFailed && last.FinishedAt > lease.RenewedAt {
+		if why == nil && last != nil && last.From == n.ID && last.Phase == fsm.FailoverFailed && last.FinishedAt > lease.RenewedAt {
 			why = errs.New(errs.Conflict, "the failover to node %s failed: %s", last.To, last.Error).WithHint("if the node is powered off, run: kontiki node failover %s %s", n.ID, p.Name)
 		}
 		if why == nil {

@@ -115,3 +115,30 @@ func TestFailoverIsUnavailableWithSeveralReplicas(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+func TestAWarningDoesNotHideTheBlockedFailoverOfAnotherNode(t *testing.T) {
+	log := fsmtest.NewReplicated(t, 3)
+	spec := fsm.DefaultSpec()
+	spec.Snapshots.Every, spec.Failover.MaxLoss = 60_000, 120_000
+	var services []fsm.Service
+	for _, name := range []string{"n1", "n2"} {
+		s := fsmtest.Service(name, "1")
+		s.Spec.Container.Volumes = []fsm.Volume{{Name: name, Path: "/data"}}
+		services = append(services, s)
+	}
+	id := fsm.NewID()
+	log.Must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Create: true, Spec: spec, Source: fsm.Source{Type: fsm.SourceUpload, Digest: aDigest, Size: 5, Format: "tar"}})
+	log.RunOn(t, id, "n1", func(w *fsm.Deployment) []string { return []string{w.Service} }, func(w *fsm.Deployment, r *fsm.StepReport) {
+		if reports := fsmtest.ServiceReports(w, services); len(reports) > 0 {
+			*r = reports[0]
+		}
+	})
+	log.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+	var kinds []string
+	for _, a := range (View{State: log.State(), Now: log.State().LogTime + 600_000}).failoverAlerts() {
+		kinds = append(kinds, a.Kind)
+	}
+	if got := strings.Join(kinds, " "); got != "failover_unavailable failover_blocked" {
+		t.Errorf("the alerts are %q", got)
+	}
+}
