@@ -74,6 +74,11 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 		}
 		entries, names = append(entries, e), with(names, e.Name)
 	}
+	mixed := slices.ContainsFunc(entries, func(e *TrashEntry) bool { return e.ProjectIndex != entries[0].ProjectIndex }) // a key rotation makes equal values differ
+	if names := differingVariables(b.variables(s), entries); mixed && len(names) > 0 {
+		return nil, nil, errs.New(errs.Conflict, "the entries are from different deletions, and may have different values for %s", strings.Join(names, ", ")).
+			WithField("ids").WithHint("first restore the entry whose values you need, such as the database's, and then the others with --keep-variables")
+	}
 	p := s.Project(b.Project)
 	if p == nil {
 		return entries, nil, nil
@@ -123,10 +128,15 @@ func (e *TrashEntry) MissingError() error {
 
 // conflictingVariables returns the sorted names of the entries' variables that have been set again since the deletion.
 func (b TrashRestore) conflictingVariables(p *Project, entries []*TrashEntry) []string {
-	return slices.DeleteFunc(sortedKeys(p.Env), func(name string) bool {
-		return b.Same[name].equal(p.Env[name]) || !slices.ContainsFunc(entries, func(e *TrashEntry) bool {
+	return slices.DeleteFunc(differingVariables(p.Env, entries), func(name string) bool { return b.Same[name].equal(p.Env[name]) })
+}
+
+// differingVariables returns the sorted names of the variables in env for which an entry has another value.
+func differingVariables(env map[string]Sealed, entries []*TrashEntry) []string {
+	return slices.DeleteFunc(sortedKeys(env), func(name string) bool {
+		return !slices.ContainsFunc(entries, func(e *TrashEntry) bool {
 			deleted, found := e.Env[name]
-			return found && !deleted.equal(p.Env[name])
+			return found && !deleted.equal(env[name])
 		})
 	})
 }

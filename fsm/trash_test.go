@@ -333,6 +333,25 @@ func TestEntriesWithTheSameVariablesAreRestoredOneByOne(t *testing.T) {
 	}
 }
 
+func TestEntriesWithDifferentVariablesAreNotRestoredTogether(t *testing.T) {
+	m := forTrash(t)
+	for n, name := range []string{"data", "files"} {
+		b := exclusive(n + 1)
+		b.Spec.Container.Volumes = []Volume{{Name: name, Path: "/data"}}
+		m.serve(b, "n1")
+		m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"PASSWORD": box(name)}})
+		m.ok(ProjectDelete{Name: "blog"})
+		m.finishAllRepairs()
+	}
+	ids := m.wantTrash("data@n1/0 files@n1/0")
+	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: ids})
+	m.ok(TrashRestore{Project: "blog", IDs: ids[:1]})
+	m.ok(TrashRestore{Project: "blog", IDs: ids[1:], KeepVariables: true})
+	if got := m.state().Project("blog").Env["PASSWORD"]; !got.equal(box("data")) {
+		t.Errorf("the password is %+v", got)
+	}
+}
+
 func TestUnreachableDataDoesNotReplaceAVolume(t *testing.T) {
 	m := forTrash(t)
 	m.serve(exclusive(1), "n1")
