@@ -98,7 +98,7 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 	// The restore must not start these services again, or count them as left stopped.
 	if t.has(feature.Recovery) && p.Restore != nil {
 		r, named := *p.Restore, func(name string) bool { return len(names) == 0 || slices.Contains(names, name) }
-		if start := s.Deployment(r.ID); r.Active() && r.Move == nil || start != nil && start.Status.InVain() || r.Error == nodeRemoved && !r.Started {
+		if start := s.Deployment(r.ID); r.Active() && r.Move == nil || start != nil && start.Status.InVain() {
 			r.Services = slices.DeleteFunc(slices.Clone(r.Services), named)
 		}
 		r.LeftStopped = withoutServices(r.LeftStopped, named)

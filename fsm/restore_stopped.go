@@ -14,7 +14,7 @@ func (s *State) awaitedStarts(p *Project) map[string]string {
 	}
 	ids := map[string]string{}
 	maps.Copy(ids, r.LeftStopped)
-	if start := s.Deployment(r.ID); start != nil || r.Error == nodeRemoved && !r.Started && r.Preview == 0 {
+	if s.Deployment(r.ID) != nil {
 		for _, name := range r.Services {
 			ids[name] = r.ID
 		}
@@ -50,10 +50,16 @@ func (s *State) FailedStart(w *Deployment) *Deployment {
 
 // carryStopped returns the LeftStopped of a restore that is about to be stored.
 func (s *State) carryStopped(p *Project, r Restore) map[string]string {
-	if p.Restore != nil && p.Restore.ID == r.ID {
-		return p.Restore.LeftStopped
+	if p.Restore == nil || p.Restore.ID != r.ID {
+		return withoutServices(s.awaitedStarts(p), func(name string) bool { return slices.Contains(r.Services, name) })
 	}
-	return withoutServices(s.awaitedStarts(p), func(name string) bool { return slices.Contains(r.Services, name) })
+	ids := p.Restore.LeftStopped
+	if r.Error == nodeRemoved && r.Preview == 0 {
+		for _, name := range r.Services {
+			ids = merge(ids, map[string]string{name: r.ID})
+		}
+	}
+	return ids
 }
 
 func withoutServices(ids map[string]string, named func(string) bool) map[string]string {

@@ -32,12 +32,12 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 				Hint:    fmt.Sprintf("a large volume can take that long. Otherwise, check the disks and the Docker engine of node %s", r.Worker())})
 		}
 		if stopped := o.State.StoppedByRestore(p); len(stopped) > 0 {
-			var reason string
+			reason, hint := "its node was removed", "restore the volumes that kontiki volume list "+p.Name+" shows as missing, and then "
 			if d := o.State.FailedStart(stopped[0]); d != nil {
-				reason = fmt.Sprintf(", because deployment #%d did not go live", d.Number)
+				reason, hint = fmt.Sprintf("deployment #%d did not go live", d.Number), ""
 			}
-			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: "start the services: kontiki start " + p.Name,
-				Message: fmt.Sprintf("project %s: %s is still stopped after a restore or move%s", p.Name, stopped[0].DisplayName(), reason)})
+			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: hint + "start the services: kontiki start " + p.Name,
+				Message: fmt.Sprintf("project %s: %s is still stopped after a restore or move, because %s", p.Name, stopped[0].DisplayName(), reason)})
 		}
 		if p.SnapshotUploadError != "" && o.State.Settings().SnapshotsTo != "" {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_upload_failing", Object: p.Name, Project: p.Name, Hint: hint,
