@@ -16,7 +16,7 @@ func SensitiveName(name string) bool { return secretName.MatchString(name) }
 func Sensitive(name, value string) bool { return SensitiveName(name) || !plainValue.MatchString(value) }
 
 // HasCredentials reports whether a value is a URL or a connection string with a password or token, even an invalid one.
-// A long word in a URL counts as a token, as in a webhook's.
+// A UUID or 20 letters and digits in a URL's path count as a token, as in a webhook's.
 func HasCredentials(value string) bool { return credentials.MatchString(value) }
 
 // SensitiveValues returns the values of a project's variables that must be redacted from output. It omits simple values of
@@ -68,7 +68,7 @@ func passwordsIn(value string) (all []string) {
 }
 
 // secretParameter matches what precedes a password in a connection string, or a token in a URL's query.
-const secretParameter = `(?:(?:^|[?&; ])(?:password|pwd)|[?&](?:\w+_|api)?(?:token|key|secret))=`
+const secretParameter = `(?:(?:^|[?&; ])(?:password|pwd)|[?&](?:\w*token|\w*secret|(?:api_?|access_|secret_)?key))=`
 
 // secretName matches variable names that suggest a secret. plainValue matches small numbers and common setting values,
 // which are treated as harmless unless the variable's name matches secretName.
@@ -76,7 +76,7 @@ var (
 	secretName = regexp.MustCompile(`(?i)pass|pwd|secret|token|key|auth|cred|private|salt|hash|dsn|pin$|code$`)
 	plainValue = regexp.MustCompile(`(?i)^(?:[0-9]{1,5}|true|false|yes|no|on|off|none|null|auto|enabled|disabled|default|production|staging|` +
 		`development|preview|test|testing|local|localhost|debug|trace|info|notice|warn|warning|error|json|text|utf-8|utc|http|https)$`)
-	credentials = regexp.MustCompile(`(?i)://[^/@\s]+@|://[^/:\s]*:\S+@|:\S+@(?:tcp|unix)\(|` + secretParameter + `|https?://\S*[/=:][\w-]{20,}`)
+	credentials = regexp.MustCompile(`(?i)://[^/@\s]+@|://[^/:\s]*:\S+@|:\S+@(?:tcp|unix)\(|` + secretParameter + `|https?://[^/\s]+/\S*(?:[a-z0-9]{20}|-[0-9a-f]{4}-[0-9a-f]{12})`)
 	// urlPassword accepts a password with an unescaped slash, unless it begins like a port. A long user name is a token.
 	urlPassword = regexp.MustCompile(`://[^/:",\s]*:(?:([^/?#",\s]+)|((?:[0-9]*[^0-9/?#",@\s]|[0-9]+#)[^@"\s]*))@`)
 	urlToken    = regexp.MustCompile(`://([\w.~-]{20,})(?::[^/@\s]*)?@`)

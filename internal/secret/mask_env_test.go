@@ -85,3 +85,17 @@ func TestAURLInAnEnvFileIsMasked(t *testing.T) {
 		t.Errorf("masked values are %q", got)
 	}
 }
+
+func TestTokensInURLsAreRecognized(t *testing.T) {
+	for url, want := range map[string]bool{
+		"https://chat.example/services/T01/B02/7Fk2Qm9Zx4Lp8Wd1Rt5Yv3Hs": true,
+		"https://ping.example/0f8b3c1e-52d4-4a6b-9c7d-1e2f3a4b5c6d":      true,
+		"https://shop.example/cron?api_key=x7":                           true,
+		"https://storage.example/acme-production-assets":                 false,
+		"https://averyveryverylonghostname.example/list?sort_key=name":   false,
+	} {
+		if HasCredentials(url) != want {
+			t.Errorf("%s has credentials: %t", url, !want)
+		}
+	}
+}
