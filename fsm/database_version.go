@@ -331,7 +331,7 @@ const ConversionWindow = Time(48 * hour)
 func (s *State) firstConversion(w *Deployment) *Deployment {
 	first := w
 	for o := range s.WorkloadsOf(w.Project) {
-		if o.CreatedAt+ConversionWindow < w.CreatedAt || s.Project(w.Project).RestoredAfter(o) {
+		if o.CreatedAt+ConversionWindow < w.CreatedAt || o.Service == w.Service && s.Project(w.Project).RestoredAfter(o) {
 			break
 		}
 		if o.Number < w.Number && o.Service == w.Service && o.PhaseMetadata[MetadataConversion] != "" {
