@@ -70,7 +70,8 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 	// Until the current data has a copy elsewhere, the last one of the data that it has replaced is better than none.
 	formerReplicated, formerInS3 := map[string]bool{}, map[string]bool{}
 	recovered := map[string]bool{} // the databases that have a newer recovery
-	firstBases, stopped := t.state().firstBases(p.Name), t.state().StoppedSince(p)
+	applicationStop, projectStop := t.state().StoppedSince(p)
+	firstBases, stopped := t.state().firstBases(p.Name), max(applicationStop, projectStop)
 	for _, v := range slices.Backward(t.state().VolumeSnapshots(p.Name)) {
 		if v.Node != node || v.Status == SnapshotPending {
 			continue
@@ -137,21 +138,22 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 	}
 }
 
-// StoppedSince returns when the project's application was stopped, or 0 if it runs. Its databases may run, so that they can be examined.
-func (s *State) StoppedSince(p *Project) (since Time) {
+// StoppedSince returns when the project's application was stopped, and when the whole project was. Each is 0 if that runs. They differ
+// if the databases have run longer, or again so that they could be examined.
+func (s *State) StoppedSince(p *Project) (application, project Time) {
 	if p.Stopped() {
-		return p.Health.Since
+		project = p.Health.Since
 	}
 	for _, w := range s.ActiveWorkloads(p) {
 		switch m := s.ActiveOf(p).Member(w.Service); {
-		case w.OneShot || w.RunsDatabase():
+		case w.OneShot || w.RunsDatabase() || !w.IsChild():
 		case !w.Stopped:
-			return 0
+			return 0, project
 		case m == nil || !m.ZeroReplicas:
-			since = max(since, w.Health.Since)
+			application = max(application, w.Health.Since)
 		}
 	}
-	return since
+	return application, project
 }
 
 // firstBases returns the number of the oldest snapshot with a base in each WAL archive. A move or a restore starts a new archive, which

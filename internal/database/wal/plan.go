@@ -36,7 +36,8 @@ func basesOf(s *fsm.State, project string, match func(*fsm.VolumeSnapshot) bool)
 
 // neededBy is like needed for a project. Each of these sets of snapshots has its own window, so that it displaces none of the others.
 func neededBy(s *fsm.State, project string) func(spool.File) bool {
-	windows := []func(spool.File) bool{neededBeforeStop(s, project)}
+	applicationStop, projectStop := s.StoppedSince(s.Project(project))
+	windows := []func(spool.File) bool{neededBeforeStop(s, project, applicationStop), neededBeforeStop(s, project, projectStop)}
 	for _, match := range []func(*fsm.VolumeSnapshot) bool{s.HasCopy, (*fsm.VolumeSnapshot).Restorable,
 		// Their copies cannot be read at the moment, or are in a bucket that is no longer configured.
 		func(v *fsm.VolumeSnapshot) bool { return !v.Restorable() && (s.Repairable(v) || len(v.OtherS3) > 0) },
@@ -50,10 +51,9 @@ func neededBy(s *fsm.State, project string) func(spool.File) bool {
 	}
 }
 
-// neededBeforeStop is like needed for the time before the project's application was stopped, perhaps to investigate damage. That
+// neededBeforeStop is like needed for the time before the project or its application was stopped, perhaps to investigate damage. That
 // ends at the first later base.
-func neededBeforeStop(s *fsm.State, project string) func(spool.File) bool {
-	stopped := s.StoppedSince(s.Project(project))
+func neededBeforeStop(s *fsm.State, project string, stopped fsm.Time) func(spool.File) bool {
 	before := needed(basesOf(s, project, func(v *fsm.VolumeSnapshot) bool { return v.Restorable() && v.CreatedAt < stopped }))
 	var last uint64 // a snapshot with a lower number is older, even if a wrong clock dated it later
 	for _, v := range s.VolumeSnapshots(project) {

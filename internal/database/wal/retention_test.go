@@ -153,6 +153,16 @@ func TestStartingOnlyTheDatabaseKeepsTheWALFromBeforeALongStop(t *testing.T) {
 			if l.covering(wanted) == 0 {
 				t.Errorf("after the start, the time is not recoverable; its base is kept: %v; segments %d -> %d", l.State().VolumeSnapshot("shop", base) != nil, before, len(l.files))
 			}
+			recent := l.now - 2*oneDay
+			l.pass(oneHour)
+			l.do(fsm.ProjectStop{Project: "shop"})
+			l.repair()
+			for range 20 {
+				l.snapshot(oneDay, false)
+			}
+			if l.expire(); l.covering(wanted) == 0 || l.covering(recent) == 0 {
+				t.Errorf("after the second stop, the bases for the times before each stop are %d and %d", l.covering(wanted), l.covering(recent))
+			}
 		})
 	}
 }
@@ -167,7 +177,8 @@ func TestASnapshotThatWasDatedAheadDoesNotEndWhatAStopKeeps(t *testing.T) {
 	}
 	l.pass(oneHour)
 	l.do(fsm.ProjectStop{Project: "shop"})
-	if f := l.files[len(l.files)-2]; !neededBeforeStop(l.State(), "shop")(f) {
+	_, stopped := l.State().StoppedSince(l.State().Project("shop"))
+	if f := l.files[len(l.files)-2]; !neededBeforeStop(l.State(), "shop", stopped)(f) {
 		t.Errorf("the stop does not keep %v", f)
 	}
 }
