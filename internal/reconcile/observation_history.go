@@ -138,7 +138,7 @@ func (w *Watch) sinceRequest(s *fsm.State, now time.Time) map[string]time.Durati
 		x, ok := w.requests[d.ID]
 		switch {
 		case w.requests == nil:
-			x = request{d.WantedAt, now.Add(-fsm.Millis(s.LogTime - d.WantedAt).Std())}
+			x = request{d.WantedAt, now.Add(-fsm.Millis(max(s.LogTime-d.WantedAt, 0)).Std())}
 		case !ok || x.at != d.WantedAt:
 			x = request{d.WantedAt, now}
 		}
@@ -196,9 +196,11 @@ func (w *Watch) of(id InstanceID) *record {
 // inherit loads the recent repairs of earlier leaders from the state, so that the backoff of a failing part survives a
 // leader change. The last repair of each part counts as ordered now.
 func (w *Watch) inherit(s *fsm.State, now time.Time) {
+	// The log time alone would not do, because it lags after a long shutdown.
+	age := func(at fsm.Time) time.Duration { return fsm.Millis(max(s.CurrentTime(fsm.TimeOf(now))-at, 0)).Std() }
 	var lately []*fsm.Repair
 	for r := range s.Repairs() {
-		if partOf(r.Kind, r.Object) != "" && s.LogTime-r.OrderedAt <= fsm.Time(forgetAfter.Milliseconds()) {
+		if partOf(r.Kind, r.Object) != "" && age(r.OrderedAt) <= forgetAfter {
 			lately = append(lately, r)
 		}
 	}
@@ -206,8 +208,8 @@ func (w *Watch) inherit(s *fsm.State, now time.Time) {
 	for _, r := range lately {
 		f := w.of(InstanceID{r.Node, r.Deployment})
 		name := partOf(r.Kind, r.Object)
-		f.repaired(name, now.Add(-fsm.Millis(s.LogTime-r.OrderedAt).Std()))
-		f.parts[name].last = now.Add(-fsm.Millis(s.LogTime - max(r.OrderedAt, r.FinishedAt)).Std())
+		f.repaired(name, now.Add(-age(r.OrderedAt)))
+		f.parts[name].last = now.Add(-age(max(r.OrderedAt, r.FinishedAt)))
 		f.ordered = now
 	}
 	for _, f := range w.failures {

@@ -135,6 +135,29 @@ func TestTheNextLeaderCountsFailuresInARow(t *testing.T) {
 	}
 }
 
+func TestTheNextLeaderForgetsOldFailuresAfterALongShutdown(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.activate("d1", "blog")
+		pass(time.Minute)
+		s.stop()
+		pass(90 * 24 * time.Hour)
+		s.f.Lead(2)
+		s.run(2)
+		pass(time.Minute)
+		for range crashLoopFailures {
+			s.harm("d1", parts[fsm.ObjectContainer])
+		}
+		pass(2 * forgetAfter)
+		s.stop()
+		s.f.Lead(3)
+		s.run(3)
+		pass(time.Minute)
+		if h := s.health("blog"); h.Status != fsm.HealthHealthy {
+			t.Errorf("the health is %+v", h)
+		}
+	})
+}
+
 // The time that a repair takes does not count as healthy, under this leader or the next one.
 func TestTheTimeOfARepairIsNotHealthyTime(t *testing.T) {
 	for name, between := range map[string]func(s *stage){
