@@ -9,11 +9,15 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/fsm"
+	"kontiki/internal/backup"
+	projectbackup "kontiki/internal/backup/project"
 	"kontiki/systemtest/harness"
 )
 
@@ -140,8 +144,40 @@ func TestSystemProjectIsRestoredFromS3(t *testing.T) {
 	}
 	s.awaitFile(t, "snapshot", s.owner)
 	c.CLI(t, s.owner, "projects", "delete", s.project, "--yes")
+	harness.WantText(t, strings.Join(restoreProjectTwice(t, c, s.project, backup), "\n"), from[0])
+	s.awaitFile(t, "snapshot", s.owner)
+	c.CLI(t, s.owner, "projects", "delete", s.project, "--yes")
 	restore("--snapshots-from", from[1])
 	s.awaitFile(t, "newest", s.owner)
+}
+
+// restoreProjectTwice restores a project like a client that retries because it has missed the response, and returns the second one's warnings.
+func restoreProjectTwice(t *testing.T, c *harness.Cluster, project string, args []string) (warnings []string) {
+	t.Helper()
+	key, err := os.ReadFile(args[2])
+	if err != nil {
+		t.Fatal(err)
+	}
+	with, err := backup.With("", string(key))
+	if err != nil {
+		t.Fatal(err)
+	}
+	archive, err := projectbackup.Open(t.Context(), projectbackup.Options{File: args[0], With: with, Project: project})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer archive.Stop()
+	for i := range 2 {
+		var out api.ImportedProject
+		if _, err = archive.Seek(0, io.SeekStart); err == nil {
+			out, err = c.Client(t).RestoreProject(client.WithKey(t.Context(), "restore"), project, archive, archive.Size)
+		}
+		if err != nil {
+			t.Fatalf("attempt %d: %v", i+1, err)
+		}
+		warnings = out.Warnings
+	}
+	return warnings
 }
 
 // A node with a lease is killed. Its container is stopped, and the project starts on another node with the newest snapshot.

@@ -4,10 +4,8 @@ package volume
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,11 +13,8 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/backup"
-	projectbackup "kontiki/internal/backup/project"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/systemtest/harness"
 )
@@ -215,34 +210,8 @@ func TestProjectRestore(t *testing.T) {
 	n = other.Nodes[0]
 	harness.WantText(t, n.Refused(t, 1, append(restore("shop"), "--server", other.URL(n), "--token", other.Token, "--ca", other.Fingerprint)...), "backup_credential", "--no-snapshots")
 	harness.WantText(t, other.CLI(t, n, restore("shop", "--no-snapshots")...), "restored from the backup")
-	restoreProjectTwice(t, other, "site", backup[0], backup[2])
+	restoreProjectTwice(t, other, "site", backup)
 	sql(other, notes, "backup")
 	other.AwaitServing(t, harness.Host("shop"), "/settings", "EUR hunter2 <nil>")
 	other.AwaitServing(t, harness.Host("site"), "/", "site")
-}
-
-// restoreProjectTwice restores a project like a client that retries because it has missed the response.
-func restoreProjectTwice(t *testing.T, c *harness.Cluster, project, file, keyFile string) {
-	t.Helper()
-	key, err := os.ReadFile(keyFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	with, err := backup.With("", string(key))
-	if err != nil {
-		t.Fatal(err)
-	}
-	archive, err := projectbackup.Open(t.Context(), projectbackup.Options{File: file, With: with, Project: project})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer archive.Stop()
-	for i := range 2 {
-		if _, err = archive.Seek(0, io.SeekStart); err == nil {
-			_, err = c.Client(t).RestoreProject(client.WithKey(t.Context(), "restore"), project, archive, archive.Size)
-		}
-		if err != nil {
-			t.Fatalf("attempt %d: %v", i+1, err)
-		}
-	}
 }

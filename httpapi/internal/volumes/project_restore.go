@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -19,6 +20,8 @@ type Imports interface {
 	Import(ctx context.Context, project string, archive io.Reader, commit func(b fsm.ProjectImport, older []fsm.SnapshotsImport, warnings []string) error) error
 	// Remaining returns the commands that finish the project's UnfinishedImport, given the archive that it was restored from.
 	Remaining(ctx context.Context, p *fsm.Project, archive io.Reader) ([]fsm.SnapshotsImport, error)
+	// Warnings returns the warnings that Import has given for an archive.
+	Warnings(ctx context.Context, archive io.Reader) []string
 	// ImportSnapshots reads the snapshot catalogs in S3, and calls commit for each command that imports them.
 	ImportSnapshots(ctx context.Context, in api.ImportSnapshots, compare func(*fsm.SnapshotsImport) error, commit func(fsm.Body) error) (api.ImportedSnapshots, error)
 }
@@ -80,9 +83,10 @@ func unmanagedWarning(s *fsm.State, w *fsm.Deployment) string {
 func (s *Handlers) importProject(c *rest.Call, project string) (warnings []string, err error) {
 	body := c.DataBody()
 	var older []fsm.SnapshotsImport
+	var head bytes.Buffer
 	p := c.Replica.State().Project(project)
 	if p != nil && p.UnfinishedImport != "" { // an earlier request was interrupted after it had created the project
-		older, err = s.Imports.Remaining(c.Request.Context(), p, body)
+		older, err = s.Imports.Remaining(c.Request.Context(), p, io.TeeReader(body, &head))
 		c.Uploaded()
 	}
 	switch {
@@ -103,6 +107,9 @@ func (s *Handlers) importProject(c *rest.Call, project string) (warnings []strin
 	}
 	for i := 0; err == nil && i < len(older); i++ {
 		_, err = c.Commit(c.Command(older[i]))
+	}
+	if err == nil && p != nil { // the user has not seen those of the first attempt
+		warnings = s.Imports.Warnings(c.Request.Context(), io.MultiReader(&head, body))
 	}
 	if err != nil && body.Err != nil {
 		return nil, body.Err

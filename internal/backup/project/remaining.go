@@ -36,3 +36,15 @@ func (im *Importer) Remaining(ctx context.Context, p *fsm.Project, archive io.Re
 	}
 	return b.Split(), nil
 }
+
+// Warnings searches for an archive's snapshots again, and returns what Import has warned of. It reads only the start of the archive.
+func (im *Importer) Warnings(ctx context.Context, archive io.Reader) (warnings []string) {
+	c, b, err := readHead(tar.NewReader(archive))
+	if err == nil {
+		_, _, warnings, err = im.commands(ctx, c, b)
+	}
+	if err != nil {
+		return []string{fmt.Sprintf("an earlier attempt has created the project, and may have skipped newer snapshots. Checking for them failed: %v", err)}
+	}
+	return warnings
+}
