@@ -404,7 +404,7 @@ func TestPlanOfARollback(t *testing.T) {
 	}
 }
 
-func TestThePlanWarnsOfUndoingAnAutomaticRollback(t *testing.T) {
+func TestThePlanWarnsOfUndoingARollback(t *testing.T) {
 	g := current(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
 	g.DeployImage(t, "app", "n1", fsm.DefaultSpec())
@@ -414,7 +414,10 @@ func TestThePlanWarnsOfUndoingAnAutomaticRollback(t *testing.T) {
 		g.must(t, back)
 		g.Run(t, back.ID, "n1", nil)
 		plan, err := c.RollbackPlan(t.Context(), "app", "")
-		if err != nil || slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return strings.Contains(c.Message, "automatically") }) != automatic {
+		warns := func(text string) bool {
+			return slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return c.Warning && strings.Contains(c.Message, text) })
+		}
+		if err != nil || warns("automatically") != automatic || warns("undo the rollback") == automatic {
 			t.Errorf("the plan has %+v: %v", plan.Changes, err)
 		}
 	}

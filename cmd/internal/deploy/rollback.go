@@ -38,7 +38,8 @@ preview. As an exception, a preview with Compose or Procfile services is deploye
 The earlier deployment gets the variables that it had, and the plan warns of each value that it restores. With --keep-variables it gets the
 current ones; Compose and Procfile services are then declared again from their source, without running migrations.
 
-The current deployment stays live until the rollback completes, and you can roll back to it later. Standard output contains only the URL
+The current deployment stays live until the rollback completes, and you can roll back to it later. Repeating the command
+does that, so use --to in a script that may be retried. Standard output contains only the URL
 (or the deployment ID, with --detach).`,
 		Example: "  kontiki rollback hello\n  kontiki rollback hello --to 12",
 		RunE:    a.WithClient(r.run),

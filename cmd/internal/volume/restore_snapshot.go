@@ -236,6 +236,9 @@ func afterCancel(r *fsm.Restore) string {
 func noteHeldSnapshots(ctx context.Context, a *cli.App, c *client.Client, project string, r *fsm.Restore) {
 	all, _ := c.Snapshots(ctx, project) // kontiki volume snapshots also shows them
 	for _, s := range all.Items {
+		if r.Previous != 0 && s.Number < r.Previous && s.ReplacedBy == r.Origin() && s.Status == fsm.SnapshotComplete && s.CreatedAt.Std().Add(24*time.Hour).After(r.CreatedAt.Std()) {
+			a.Notice("  %s", describeReplaced(s)) // the command may have been repeated after an interruption
+		}
 		for _, x := range s.Shrunk {
 			if x.At >= r.CreatedAt && slices.Contains(r.Volumes, x.Volume) && slices.Contains(s.Discarded, x.Volume) {
 				a.Notice("warning: the restore found no intact data in volume %s. Snapshot %d has its last data, and is kept until %s", x.Volume, s.Number, x.KeptUntil().Std().Format(time.DateOnly))

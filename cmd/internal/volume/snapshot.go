@@ -191,10 +191,14 @@ func showSnapshots(a *cli.App, project string, all api.Snapshots) error {
 	}
 	for _, s := range slices.Backward(all.Items) {
 		if s.ReplacedBy != "" && s.Status == fsm.SnapshotComplete && (all.Restore == nil || s.Number != all.Restore.Previous) {
-			a.Say("Snapshot %d has the data from before an earlier restore of %s, %s.", s.Number, s.ReplacedBy, cli.Age(s.CreatedAt))
+			a.Say("%s", describeReplaced(s))
 		}
 	}
 	return nil
+}
+
+func describeReplaced(s fsm.VolumeSnapshot) string {
+	return fmt.Sprintf("Snapshot %d has the data from before an earlier restore of %s, %s.", s.Number, s.ReplacedBy, cli.Age(s.CreatedAt))
 }
 
 func saySchedule(a *cli.App, all api.Snapshots) {

@@ -156,6 +156,9 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 	if live := state.ActiveOf(project); live != nil && live.Automatic && live.Replaced == target.ID {
 		plan.Changes = append(plan.Changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeService, Warning: true,
 			Message: fmt.Sprintf("return to #%d, which failed and was rolled back automatically by #%d", target.Number, live.Number)})
+	} else if live != nil && live.Replaced == target.ID && live.Operation == "" && !live.AppliesVariables() && state.RollsBack(live) { // the command may have been repeated by mistake
+		plan.Changes = append(plan.Changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeService, Warning: true,
+			Message: fmt.Sprintf("undo the rollback #%d, and return to #%d", live.Number, target.Number)})
 	}
 	for _, live := range state.StatefulChanges(d) {
 		plan.Stateful = append(plan.Stateful, cmp.Or(live.Service, live.Project))
