@@ -225,7 +225,7 @@ func (s *State) planRestore(project string, r *Restore, v *VolumeSnapshot, to st
 			return invalid("volume", "an earlier restore of %s has not finished", strings.Join(old.Volumes, ", ")).WithHint("first finish the earlier restore by running it again for the same volumes")
 		}
 		r.Incomplete, r.Previous, r.Substitute, r.SetAside, r.Services = old.Incomplete, old.Previous, old.Substitute, old.SetAside, old.Services
-	} else if live := s.ActiveOf(p); old != nil && old.Error == nodeRemoved && !old.Started && live != nil && r.Preview == 0 {
+	} else if live := s.ActiveOf(p); !s.Has(feature.Recovery) && old != nil && old.Error == nodeRemoved && !old.Started && live != nil && r.Preview == 0 {
 		for _, name := range old.Services { // they are still stopped, unless a deployment has removed them
 			if slices.Contains(live.serviceNames(), name) {
 				r.Services = with(r.Services, name)

@@ -387,6 +387,19 @@ func TestARestoreOnARemovedNodeLeavesItsServicesStopped(t *testing.T) {
 	}
 }
 
+func TestARestoreAfterANodeWasRemovedStartsNothingThatAUserHasStopped(t *testing.T) {
+	for _, stop := range []bool{false, true} {
+		l := restoring(t, false)
+		l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"})
+		if stop {
+			l.Must(t, fsm.ProjectStop{Project: "db"})
+		}
+		if l.Must(t, importOf("db", "data")); (len(l.project().Restore.Services) == 0) != stop {
+			t.Errorf("with stop = %t, the restore is %+v", stop, l.project().Restore)
+		}
+	}
+}
+
 // restoring returns a log at the newest level whose restore has stopped the services.
 func restoring(t *testing.T, compose bool) snapshotLog {
 	l := withSnapshot(t, compose)
