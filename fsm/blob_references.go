@@ -38,9 +38,12 @@ func (s *State) LostContent(d *Deployment) []string {
 	if d == nil {
 		return nil
 	}
-	return slices.DeleteFunc(d.ContentBlobs(), func(digest string) bool {
-		return s.Blob(digest) != nil || digest == d.Artifact.Content && d.Artifact.Image != nil && d.Artifact.Image.Reference != ""
-	})
+	return slices.DeleteFunc(d.ContentBlobs(), func(digest string) bool { return s.Blob(digest) != nil || d.InRegistry(digest) })
+}
+
+// InRegistry reports whether one of d's ContentBlobs is an image that a registry also provides.
+func (d *Deployment) InRegistry(digest string) bool {
+	return digest == d.Artifact.Content && d.Artifact.Image != nil && d.Artifact.Image.Reference != ""
 }
 
 // Remembered returns the set of known blob digests: those that a deployment of any status references, and those that a

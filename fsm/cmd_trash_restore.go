@@ -77,7 +77,7 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 	mixed := slices.ContainsFunc(entries, func(e *TrashEntry) bool { return e.ProjectIndex != entries[0].ProjectIndex }) // a key rotation makes equal values differ
 	if names := differingVariables(b.variables(s), entries); mixed && len(names) > 0 {
 		return nil, nil, errs.New(errs.Conflict, "the entries are from different deletions, and may have different values for %s", strings.Join(names, ", ")).
-			WithField("ids").WithHint("first restore the entry whose values you need, such as the database's, and then the others with --keep-variables")
+			WithField("ids").WithHint("first restore the entry whose values you need, such as the database's, and then the others with --keep-variables, which discards their values")
 	}
 	p := s.Project(b.Project)
 	if p == nil {

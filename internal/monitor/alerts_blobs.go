@@ -28,6 +28,7 @@ func (o View) blobAlerts() []api.Alert {
 				}
 			}
 			switch {
+			case have == 0 && d.InRegistry(digest):
 			case have == 0:
 				none[digest] = true
 			case have < fsm.Copies(len(staying)):
@@ -35,7 +36,7 @@ func (o View) blobAlerts() []api.Alert {
 			}
 		}
 	}
-	return append(blobAlerts(none, api.SeverityCritical, "blob_lost", "are not on any available node", "start the nodes that are down, or redeploy the affected projects"),
+	return append(blobAlerts(none, api.SeverityCritical, "blob_lost", "are not on any available node", "start the nodes that are down, or remove them and redeploy the affected projects"),
 		blobAlerts(few, api.SeverityWarning, "blob_under_replicated", "are stored on too few nodes", "the missing files are copied to more nodes automatically. Follow the progress: kontiki repairs")...)
 }
 
