@@ -91,7 +91,9 @@ func (b *ProjectImport) Stop() {
 	if len(b.Deployments) == 0 || !b.Deployments[0].HasContainers() {
 		return
 	}
-	b.Project.Health.Status = HealthStopped
+	if !b.Project.Stopped() {
+		b.Project.Health = Condition{Status: HealthStopped}
+	}
 	for i := range b.Deployments {
 		d := &b.Deployments[i]
 		for _, j := range d.Spec.Jobs {
@@ -276,11 +278,10 @@ func applyProjectImport(t *tx, cmd Command, b ProjectImport) (any, error) {
 		t.holds(h.Digest, h.Size, h.Nodes...)
 	}
 	if len(b.Deployments) > 0 {
-		status := HealthStarting
+		p.Active, p.NextNumber, p.Health = b.ID, max(p.NextNumber, b.Deployments[0].Number+1), Condition{}.withStatus(HealthStarting, "", t.now)
 		if from.Stopped() {
-			status = HealthStopped
+			p.Health = t.stillStopped(from.Health)
 		}
-		p.Active, p.NextNumber, p.Health = b.ID, max(p.NextNumber, b.Deployments[0].Number+1), Condition{}.withStatus(status, "", t.now)
 		t.importDeployments(cmd, b)
 	}
 	put(t, tableProjects, &p, &p.Indexes)
@@ -356,7 +357,7 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 			case d.OneShot:
 				d.Status = StatusCompleted
 			case d.Stopped:
-				d.Health = d.Health.withStatus(HealthStopped, "", t.now)
+				d.Health = t.stillStopped(old.Health)
 			case old.Health.Finished() && t.has(feature.CompletedWork):
 				d.Health = old.Health
 			default:
@@ -369,4 +370,13 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 	if t.has(feature.ExplicitOverlap) {
 		t.dropInferredOverlap(b.Project.Name)
 	}
+}
+
+// stillStopped returns the health of a project or service that is imported stopped. It keeps the time of the stop; see StoppedSince.
+func (t *tx) stillStopped(old Condition) Condition {
+	since := t.now
+	if t.has(feature.SafetySnapshots) && old.Status == HealthStopped && old.Since != 0 {
+		since = min(since, old.Since)
+	}
+	return Condition{}.withStatus(HealthStopped, "", since)
 }

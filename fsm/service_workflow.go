@@ -323,7 +323,7 @@ func (t *tx) activateChild(c *Deployment) {
 		c.Status = StatusPreview
 	} else if old := t.state().ActiveFor(c); old != nil {
 		if c.Replaced = old.ID; c.Stopped && old.Stopped && t.has(feature.SafetySnapshots) {
-			c.Health.Since = old.Health.Since // see StoppedSince
+			c.Health.Since = cmp.Or(old.Health.Since, t.state().Project(c.Project).Health.Since) // see StoppedSince; a single container has no health of its own
 		}
 	}
 	if !c.Stopped {

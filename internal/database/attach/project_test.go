@@ -216,3 +216,14 @@ func TestADatabaseHasAnHourToOpenItsData(t *testing.T) {
 		}
 	}
 }
+
+func TestAddingADatabaseKeepsTheTimeOfAStop(t *testing.T) {
+	s := newShop(t)
+	s.deploy()
+	s.Must(t, fsm.ProjectStop{Project: "shop"})
+	_, stopped := s.State().StoppedSince(s.State().Project("shop"))
+	s.add(attach.Options{Engine: fsm.EnginePostgres})
+	if got, _ := s.State().StoppedSince(s.State().Project("shop")); got != stopped || got == 0 {
+		t.Errorf("the application has been stopped since %d, want %d", got, stopped)
+	}
+}
