@@ -310,10 +310,11 @@ func (s *State) ConversionWarning(w *Deployment) string {
 	}
 	text := fmt.Sprintf("%s may have converted the database's files, which the image of deployment #%d (%s) then cannot safely open. Deploy the new image again", short(w), live.Number, short(live))
 	first := s.firstConversion(w)
+	recent := w.CreatedAt <= first.CreatedAt+ConversionWindow // otherwise the old image may have worked well since
 	for _, v := range s.VolumeSnapshots(w.Project) {
 		var restores []string
 		for _, m := range w.Spec.Container.Volumes {
-			if v.Deployment == cmp.Or(first.Parent, first.ID) && v.Status == SnapshotComplete && !m.ReadOnly && slices.Contains(v.Volumes, m.Name) {
+			if recent && v.Deployment == cmp.Or(first.Parent, first.ID) && v.Status == SnapshotComplete && !m.ReadOnly && slices.Contains(v.Volumes, m.Name) {
 				restores = append(restores, fmt.Sprintf("kontiki volume restore %s --snapshot %d --volume %s", w.Project, v.Number, m.Name))
 			}
 		}
@@ -321,17 +322,17 @@ func (s *State) ConversionWarning(w *Deployment) string {
 			return text + ", or restore the unconverted data, which discards later writes: " + strings.Join(restores, " && ")
 		}
 	}
-	return text + ", or restore an earlier snapshot or backup"
+	return fmt.Sprintf("%s, or restore a snapshot or backup from before deployment #%d", text, first.Number)
 }
 
 // ConversionWindow is how long a failed conversion is reported. The snapshot from before it is kept at least as long.
 const ConversionWindow = Time(48 * hour)
 
-// firstConversion returns the first of the recent failed attempts that w repeats, or w. The snapshots before later attempts have converted files.
+// firstConversion returns the first of the failed attempts that w repeats, or w. The snapshots before later attempts have converted files.
 func (s *State) firstConversion(w *Deployment) *Deployment {
 	first := w
 	for o := range s.WorkloadsOf(w.Project) {
-		if o.CreatedAt+ConversionWindow < w.CreatedAt || o.Service == w.Service && s.Project(w.Project).RestoredAfter(o) {
+		if o.Service == w.Service && s.Project(w.Project).RestoredAfter(o) {
 			break
 		}
 		if o.Number < w.Number && o.Service == w.Service && o.PhaseMetadata[MetadataConversion] != "" {

@@ -11,13 +11,18 @@ import (
 )
 
 func TestAFailedConversionIsReportedUntilItIsResolved(t *testing.T) {
-	for resolution, name := range map[string]string{"deploy": "mariadb", "restore": "mariadb", "wait": "elasticsearch"} {
+	for resolution, name := range map[string]string{"deploy": "mariadb", "restore": "mariadb", "wait": "elasticsearch", "retry": "mariadb"} {
 		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n2", ClusterAddr: "n2:1", Engine: fsm.EngineDocker})
 		log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+		var delay fsm.Time
 		deploy := func(image string, fails bool) {
 			create := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Create: true, Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "docker.io/library/" + image}}}
 			create.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/var/lib/mysql"}}
-			log.Must(t, create)
+			cmd := fsm.NewCommand(create, "test")
+			cmd.Time += delay
+			if err := log.Append(cmd)[0].Err; err != nil {
+				t.Fatal(err)
+			}
 			log.Run(t, create.ID, "n1", func(w *fsm.Deployment, r *fsm.StepReport) {
 				if fails && w.Phase == fsm.PhaseCopyingFiles {
 					log.Must(t, fsm.SnapshotOrder{Project: "shop", Deployment: w.ID})
@@ -60,6 +65,12 @@ func TestAFailedConversionIsReportedUntilItIsResolved(t *testing.T) {
 			log.Must(t, fsm.DeploymentCancel{ID: log.State().Project("shop").Restore.ID})
 			log.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 			log.MoveVolumes(t, "shop", "n2") // replaces the record of the restore
+		case "retry":
+			delay = 2 * fsm.ConversionWindow
+			if deploy(name+":11.4", true); !strings.HasSuffix(hint(), "from before deployment #2") {
+				t.Errorf("after a late retry, the hint is %q", hint())
+			}
+			continue
 		case "wait":
 			after = fsm.ConversionWindow + 1
 		}
