@@ -82,7 +82,7 @@ func (t *tx) projectOf(kind Kind, object string) string {
 	switch {
 	case what == "project" || what == "hook" || what == "volume" || kind == DeploymentCreate{}.Kind() || kind == DeploymentRollback{}.Kind() || kind == RepairOrder{}.Kind():
 		return clip(object)
-	case t.has(feature.VolumeAudit) && slices.Contains([]string{"snapshot", "trash", "failover", "previews"}, what) && kind != SnapshotsDisown{}.Kind():
+	case t.has(feature.VolumeAudit) && slices.Contains([]string{"snapshot", "trash", "failover", "previews", "preview", "pull_request"}, what) && kind != SnapshotsDisown{}.Kind():
 		return clip(object)
 	case what == "host_right" || what == "container" || what == "database" && kind != DatabaseDissolve{}.Kind():
 		project, _, _ := strings.Cut(object, " ")

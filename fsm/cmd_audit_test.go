@@ -48,6 +48,16 @@ func TestTheAuditNamesTheProject(t *testing.T) {
 	}
 }
 
+func TestTheAuditNamesAPreviewsProject(t *testing.T) {
+	m := atLevel(t, Level9)
+	for _, b := range []Body{PullRequestUpdate{Project: "shop"}, PreviewDeploy{Project: "shop"}, PreviewRemove{Project: "shop"}} {
+		m.send(m.stamp(b))
+		if got := m.f.Audit(1)[0]; got.Action != b.Kind() || got.Project != "shop" {
+			t.Errorf("%s names %q", got.Action, got.Project)
+		}
+	}
+}
+
 // Revoking a token also revokes everything created with it, transitively.
 func TestRevokingATokenRevokesDerivedTokens(t *testing.T) {
 	m := atLevel(t, Level6)

@@ -6,7 +6,7 @@ import (
 	"kontiki/internal/base/feature"
 )
 
-// Issuer is who created a join token or an invitation: a user, or else the ID of a service token. Such a secret is listed nowhere and
+// Issuer is who created a join token or an invitation: a user, the ID of a token, or both. Such a secret is listed nowhere and
 // cannot be revoked, so it ends when its issuer is removed, revoked or loses the admin role.
 type Issuer struct {
 	User  string `cbor:"user,omitempty"`
@@ -18,10 +18,10 @@ func (s *State) IssuerOf(t *Token) *Issuer {
 	switch {
 	case !s.Has(feature.Issuers):
 		return nil
-	case t.User != "":
+	case t.User != "" && len(t.Grants) == 0: // logging out revokes this token
 		return &Issuer{User: t.User}
 	}
-	return &Issuer{Token: t.ID}
+	return &Issuer{User: t.User, Token: t.ID}
 }
 
 // administers reports whether the issuer still administers everything that the grants refer to. A nil issuer is unknown, and does.
@@ -30,9 +30,11 @@ func (s *State) administers(i *Issuer, grants []Grant) bool {
 		return true
 	}
 	var own []Grant
-	if u := s.User(i.User); u != nil {
+	switch u, t := s.User(i.User), s.Token(i.Token); {
+	case i.Token != "" && (t == nil || t.RevokedAt != 0):
+	case u != nil:
 		own = u.Grants
-	} else if t := s.Token(i.Token); t != nil && t.RevokedAt == 0 {
+	case i.User == "" && t != nil:
 		if own = t.Grants; t.Role == TokenAdmin {
 			return true
 		}

@@ -36,6 +36,24 @@ func TestAnInvitationEndsWithItsCreatorsRights(t *testing.T) {
 	wantCode(t, root.SetPassword(t.Context(), api.PasswordSet{Name: "bob", Key: keyOf(t, invited), Password: herPassword}), errs.Unauthorized)
 }
 
+func TestAnInvitationEndsWithAPersonalTokenButNotWithALogin(t *testing.T) {
+	admin := []fsm.Grant{in(fsm.Admin, "shop")}
+	for name, grants := range map[string][]fsm.Grant{"login": nil, "personal": admin} {
+		g, id := current(t, 1, nil), fsm.NewID()
+		g.must(t, fsm.UserPut{Name: "ann", New: true, Grants: admin},
+			fsm.TokenCreate{Token: fsm.Token{ID: id, Name: name, Hash: hashOf("kt_ann"), Role: fsm.TokenLimited, User: "ann", Grants: grants}})
+		invited, err := g.client(t, "kt_ann", 0).AddUser(t.Context(), api.UserAdd{Name: "bob", Grants: admin})
+		if err != nil {
+			t.Fatal(err)
+		}
+		valid := func() bool { return g.State().UserByInvite(hashOf(keyOf(t, invited)), fsm.Now()) != nil }
+		before := valid()
+		if g.must(t, fsm.TokenRevoke{ID: id}); !before || valid() != (name == "login") {
+			t.Errorf("%s: the link was valid: %t, and is: %t", name, before, valid())
+		}
+	}
+}
+
 func TestAJoinTokenEndsWithItsCreator(t *testing.T) {
 	g := current(t, 1, nil)
 	g.must(t, fsm.UserPut{Name: "ann", New: true, Grants: []fsm.Grant{in(fsm.Admin)}},
