@@ -84,7 +84,7 @@ func TestSystemServerWithoutReplication(t *testing.T) {
 	})
 
 	// A stop is clean, and a start applies new passwords and keeps the data.
-	h.sql("create unlogged table kept as select 7; alter role postgres set role = first")
+	h.sql("create unlogged table kept as select 7; alter database app owner to last; grant all on schema public to app; alter role postgres set role = first")
 	if h.end(syscall.SIGINT); !h.cmd.ProcessState.Success() || h.Do(h.command("health").Run) == nil {
 		t.Errorf("stop: %v", h.cmd.ProcessState)
 	}
@@ -95,6 +95,10 @@ func TestSystemServerWithoutReplication(t *testing.T) {
 	must(t, login("postgres", "second secret"), login("app", "third secret"))
 	if login("app", password) == nil || h.sql("table kept") != "7" || strings.Contains(h.log(), "d secret") {
 		t.Error("the old password works, the data is gone, or a password is in the log")
+	}
+
+	if got := h.sql("select datdba::regrole from pg_database where datname = 'app'"); got != "last" {
+		t.Errorf("the start has given the database to %s", got)
 	}
 
 	// A shutdown that hangs is escalated, and a server that dies ends the container.

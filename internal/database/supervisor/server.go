@@ -266,21 +266,28 @@ func (s *supervisor) setUpRoles(ctx context.Context, replicated bool) error {
 		}
 		return false
 	}
-	ensure := func(role, attributes, password string) {
+	create := func(role string) {
 		if !run("select 1 from pg_roles where rolname = " + literal(role)) {
 			run("create role " + quoteName(role))
 		}
+	}
+	ensure := func(role, attributes, password string) {
+		create(role)
 		run("alter role " + quoteName(role) + " " + attributes + " password " + literal(password))
 	}
 	if password, _, _ := strings.Cut(os.Getenv("POSTGRES_PASSWORD"), "\n"); strings.TrimRight(password, "\r") != "" { // as initdb reads it
 		ensure(s.superuser, "login", strings.TrimRight(password, "\r"))
 	}
 	if owner, name := os.Getenv(fsm.DatabaseUserVariable), os.Getenv(fsm.DatabaseNameVariable); owner != "" && name != "" {
-		ensure(owner, "login nosuperuser", os.Getenv(fsm.DatabasePasswordVariable))
+		create(owner)
 		if !run("select 1 from pg_database where datname = " + literal(name)) {
 			run("create database " + quoteName(name) + " owner " + quoteName(owner))
 		}
-		run("alter database " + quoteName(name) + " owner to " + quoteName(owner))
+		// Once the role has a password, it has been set up, and an owner other than a superuser is the user's choice.
+		if run("select 1 from pg_database, pg_authid r where datname = " + literal(name) + " and (r.oid = datdba and rolsuper or rolname = " + literal(owner) + " and rolpassword is null)") {
+			run("alter database " + quoteName(name) + " owner to " + quoteName(owner))
+		}
+		ensure(owner, "login nosuperuser", os.Getenv(fsm.DatabasePasswordVariable))
 	}
 	if !replicated && run("select 1 from pg_roles where rolname = "+literal(replicationRole)) {
 		run("alter role " + replicationRole + " nologin noreplication password null")
