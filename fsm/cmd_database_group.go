@@ -316,8 +316,8 @@ func (b DatabasePromote) change(_ *State, g *DatabaseGroup) error {
 	for _, r := range b.Reports {
 		g.Member(r.Member).Position = r.Position
 	}
-	if g.Alone = (WALPosition{}); len(b.Reports) == 1 {
-		g.Alone = b.Reports[0].Position
+	if earlier := g.LonePromotions; len(b.Reports) == 1 {
+		g.LonePromotions = slices.Concat(earlier[max(0, len(earlier)+1-maxLonePromotions):], []LonePromotion{{g.Epoch, b.Reports[0].Position}})
 	}
 	g.Primary, g.Phase, g.Avoid, g.Prefer = b.Member, GroupPromoting, "", ""
 	return nil

@@ -12,6 +12,26 @@ type GroupFailover struct {
 	Lossless bool `json:"lossless,omitempty"`
 }
 
+// LonePromotion records the position from which a primary began an epoch, without comparing it to another member's.
+type LonePromotion struct {
+	Epoch    uint32      `json:"epoch"`
+	Position WALPosition `json:"position"`
+}
+
+const maxLonePromotions = 16
+
+// Overtakes reports whether a standby at a position has WAL that the primary lacked at the first lone promotion that the standby
+// has missed, and whether that WAL is on the primary's timeline of that time.
+func (g *DatabaseGroup) Overtakes(at WALPosition) (ahead, sameTimeline bool) {
+	for _, p := range g.LonePromotions {
+		if p.Epoch > at.Timeline {
+			ahead = at.Compare(p.Position) > 0
+			return ahead, ahead && at.Timeline == p.Position.Timeline
+		}
+	}
+	return false, false
+}
+
 // GroupOvertaken records that a primary lacked WAL that it had sent to a standby, as it does if its disk was restored from an image.
 type GroupOvertaken struct {
 	Primary  string      `json:"primary"` // the nodes of the two members

@@ -40,8 +40,8 @@ type DatabaseGroup struct {
 	// Branch changes when an unverified group continues. It then reuses the lost epochs' timelines, so it needs another WAL archive.
 	Branch string `json:"branch,omitempty"`
 
-	// Alone is the position at which Primary was promoted, if no other member had reported.
-	Alone WALPosition `json:"alone,omitzero"`
+	// LonePromotions lists the last promotions for which only the primary had reported, oldest first.
+	LonePromotions []LonePromotion `json:"lone_promotions,omitempty"`
 	// Overtaken is zero until a standby has turned out to be ahead of such a primary.
 	Overtaken GroupOvertaken `json:"overtaken,omitzero"`
 	// Avoid and Prefer name members, as hints for the next promotion.

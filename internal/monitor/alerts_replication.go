@@ -34,22 +34,22 @@ func (o View) overtakenHint(g *fsm.DatabaseGroup) string {
 // replicationAlerts returns the alerts of live replicated databases.
 func (o View) replicationAlerts() (out []api.Alert) {
 	for g := range o.State.DatabaseGroups() {
-		if !o.isLive(g) {
-			continue
-		}
 		members := strings.TrimSpace("kontiki db members " + g.Project + " " + g.Service)
 		add := func(severity, kind, hint, format string, args ...any) {
 			out = append(out, api.Alert{Severity: severity, Kind: kind, Object: databaseName(g), Project: g.Project, Hint: hint,
 				Message: "database " + databaseName(g) + " " + fmt.Sprintf(format, args...)})
 		}
-		if f := g.LastFailover; f.EndedAt != 0 && o.now() < f.EndedAt+databaseFailedOverFor {
-			add(api.SeverityWarning, api.AlertDatabaseFailedOver, "check node "+f.From+", and the database's output: kontiki logs "+g.Project+" --service "+g.Service, "%s", describeFailover(f))
-			out[len(out)-1].OccurredAt = f.EndedAt
-		}
-		if x := g.Overtaken; x.At != 0 && o.now() < x.At+shrinkAlertFor {
+		if x := g.Overtaken; x.At != 0 && o.now() < x.At+shrinkAlertFor { // also if the user has stopped the database since
 			add(api.SeverityCritical, "volume_rolled_back", o.overtakenHint(g),
 				"may have lost acknowledged commits: its standby on node %s had newer WAL than its primary on node %s, whose disk may have been restored from an image", x.Standby, x.Primary)
 			out[len(out)-1].OccurredAt = x.At
+		}
+		if !o.isLive(g) {
+			continue
+		}
+		if f := g.LastFailover; f.EndedAt != 0 && o.now() < f.EndedAt+databaseFailedOverFor {
+			add(api.SeverityWarning, api.AlertDatabaseFailedOver, "check node "+f.From+", and the database's output: kontiki logs "+g.Project+" --service "+g.Service, "%s", describeFailover(f))
+			out[len(out)-1].OccurredAt = f.EndedAt
 		}
 		r, known := o.replication(g)
 		if !known {

@@ -125,6 +125,8 @@ func TestAStandbyAheadOfItsPrimaryIsReported(t *testing.T) {
 	}
 	later := c.State().LogTime + databaseFailedOverFor
 	wantReplicationAlert(t, View{State: c.State(), Now: later}, "volume_rolled_back", "standby on node n2 had newer WAL than its primary on node n1")
+	c.Must(t, fsm.ProjectStop{Project: "shop"})
+	wantReplicationAlert(t, View{State: c.State(), Now: later}, "volume_rolled_back", "standby on node n2")
 	wantReplicationAlert(t, View{State: c.State(), Now: later + shrinkAlertFor}, "", "")
 }
 

@@ -343,8 +343,7 @@ func (v view) updateStandbys() fsm.Body {
 			// Until then, this member may have the only other copy of the last commits, and a rewind makes it unusable for a while.
 		case p.State == fsm.MemberEligible && r.Diverged:
 			// A standby is ahead of the last primary only if that has lost data. Keep the standby's volume then.
-			suspend.Discard = v.Alone.Timeline != 0 && r.Position.Compare(v.Alone) > 0
-			if suspend.Ahead = suspend.Discard && r.Position.Timeline == v.Alone.Timeline; suspend.Ahead {
+			if suspend.Discard, suspend.Ahead = v.Overtakes(r.Position); suspend.Ahead {
 				suspend.Position = r.Position
 			}
 			suspend.Reason = fmt.Sprintf("diverged from the primary, at or before %s", r.Position)

@@ -30,6 +30,9 @@ func TestDecisions(t *testing.T) {
 	recovered := func(phase fsm.GroupPhase) func(*fsm.DatabaseGroup) {
 		return func(g *fsm.DatabaseGroup) { g.Phase, g.Unverified = phase, true }
 	}
+	alone := func(epoch uint32, at fsm.WALPosition) func(*fsm.DatabaseGroup) {
+		return func(g *fsm.DatabaseGroup) { g.LonePromotions = []fsm.LonePromotion{{Epoch: epoch, Position: at}} }
+	}
 	fencing := func(g *fsm.DatabaseGroup) { g.Phase, g.Avoid = fsm.GroupFencing, "m1" }
 	switching := func(g *fsm.DatabaseGroup) { g.Phase, g.Reason = fsm.GroupSwitching, "a drain" }
 	unprotected := func(g *fsm.DatabaseGroup) {
@@ -71,7 +74,8 @@ func TestDecisions(t *testing.T) {
 		"but not if both have it":           {reports: [3]*failover.Report{primary, lagging, lagging}, wishes: replace, want: "DatabaseJoin"},
 		"a diverged standby is rewound":     {reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2"},
 		"but not without its primary":       {reports: [3]*failover.Report{nil, diverged, streaming}},
-		"nor if it may have more commits":   {edit: func(g *fsm.DatabaseGroup) { g.Alone = at(7) }, reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2 discard"},
+		"nor if it may have more commits":   {edit: alone(5, at(7)), reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2 discard"},
+		"unless it has followed since":      {edit: alone(4, fsm.WALPosition{Timeline: 3}), reports: [3]*failover.Report{primary, diverged, streaming}, want: "DatabaseSuspend m2"},
 		"a handover waits for both streams": {edit: switching, reports: [3]*failover.Report{primary, silent(0), streaming}},
 		"but not for the primary's archive": {edit: switching, reports: [3]*failover.Report{primary, silent(0), silent(0)}, want: "DatabaseFence"},
 		"nor for a standby that is down":    {edit: switching, reports: [3]*failover.Report{primary, silent(0), nil}, want: "DatabaseFence"},
