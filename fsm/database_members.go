@@ -219,6 +219,8 @@ func applyDatabaseDissolve(t *tx, _ Command, b DatabaseDissolve) (any, error) {
 	case d.OneShot || !d.Spec.Exclusive():
 		return nil, errs.New(errs.Conflict, "%s cannot share volume %q with replicated service %s", d.DisplayName(), g.Volume, g.Service).
 			WithHint("first remove x-kontiki.postgres in a deployment of its own")
+	case s.checkVerified(g) != nil:
+		return nil, s.checkVerified(g)
 	case g.Routed() == nil && g.Phase != GroupAdopting:
 		return nil, errs.New(errs.Conflict, "the replication of service %s cannot end while it has no primary", g.Service).
 			WithHint("wait for the failover, and deploy again; check it with: kontiki db members %s %s", g.Project, g.Service)
@@ -235,10 +237,23 @@ func (g *DatabaseGroup) primaryLeaves() *errs.Error {
 		WithHint("start the database if it is stopped, and try again when a standby has taken over: kontiki db members %s %s", g.Project, g.Service)
 }
 
+// checkVerified refuses to end a group whose primary may have missed a failover. A promotion compares it with the WAL archive.
+func (s *State) checkVerified(g *DatabaseGroup) *errs.Error {
+	if g == nil || !g.Unverified || len(s.Copies(g)) == 0 {
+		return nil
+	}
+	return errs.New(errs.Conflict, "the replication of service %s cannot end yet: its primary may lack commits, because the cluster was recovered", g.Service).
+		WithHint("first continue with the remaining member: kontiki db promote %s %s --accept-loss", g.Project, g.Service)
+}
+
 // checkDroppedGroups refuses a deployment that no longer replicates a database whose data would remain only in stale volumes.
 func (s *State) checkDroppedGroups(d *Deployment) *errs.Error {
 	for g := range s.DatabaseGroupsOf(d.Project) {
-		if w := s.Workload(d, g.Service); !d.Preview && !s.staying(g.PrimaryNode()) && s.hasStandby(g) && (w == nil || s.GroupOf(w) == nil) {
+		switch w := s.Workload(d, g.Service); {
+		case d.Preview || w != nil && s.GroupOf(w) != nil:
+		case w != nil && s.checkVerified(g) != nil:
+			return s.checkVerified(g)
+		case !s.staying(g.PrimaryNode()) && s.hasStandby(g):
 			return g.primaryLeaves()
 		}
 	}
@@ -248,6 +263,9 @@ func (s *State) checkDroppedGroups(d *Deployment) *errs.Error {
 // checkStoppedDissolution refuses a workload that ends a stopped database's replication, if only standbys may have the data.
 func (s *State) checkStoppedDissolution(w *Deployment) *errs.Error {
 	g := s.ConflictingGroup(w)
+	if err := s.checkVerified(g); err != nil {
+		return err
+	}
 	if g == nil || !s.hasStandby(g) || g.Routed() != nil && s.isReady(g.PrimaryNode()) && slices.Contains(s.Copies(g), *g.Routed()) {
 		return nil
 	}

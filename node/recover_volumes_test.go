@@ -95,6 +95,22 @@ func TestARecoveredDatabaseContinuesOnlyOnRequest(t *testing.T) {
 	}
 }
 
+func TestEndingReplicationDoesNotBypassThePromotionAfterARecovery(t *testing.T) {
+	for _, promoted := range []bool{false, true} {
+		c := fsmtest.NewReplicated(t, 3)
+		c.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+		c.Protect("n2", "n3")
+		c.Must(t, recoveryCommands(c.State(), "n1")...)
+		if promoted {
+			c.Must(t, fsm.DatabaseAcceptLoss{Group: c.Group().Ref(), Member: c.Group().Primary})
+			c.Promote("n1")
+		}
+		if c.Deploy(fsmtest.PostgresServices("", "1", "1")); (c.Group() == nil) != promoted {
+			t.Errorf("with promoted = %t, the group is %+v", promoted, c.Group())
+		}
+	}
+}
+
 func TestRecoverCountsLostSnapshots(t *testing.T) {
 	spec := fsm.DefaultSpec()
 	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
