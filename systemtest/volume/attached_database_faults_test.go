@@ -13,14 +13,40 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/fsm"
+	"kontiki/internal/database/attach"
 	"kontiki/systemtest/harness"
 )
 
-func TestAttachedMariaDB(t *testing.T) {
-	testAttachedDatabase(t, attachedEngine{engine: "mariadb", image: "mariadb:11.4-noble", service: "db",
-		client:  `password=${DATABASE_URL#mysql://app:}; MYSQL_PWD=${password%@*} exec mariadb -h db -u app -N -e "$1" app`,
-		migrate: "CREATE TABLE IF NOT EXISTS counter AS SELECT 0 AS n", increment: "UPDATE counter SET n = n + 1", read: "SELECT n FROM counter",
-		privileged: "CREATE USER other"})
+var attachedMariaDB = attachedEngine{engine: "mariadb", image: "mariadb:11.4-noble", service: "db",
+	client:  `password=${DATABASE_URL#mysql://app:}; MYSQL_PWD=${password%@*} exec mariadb -h db -u app -N -e "$1" app`,
+	migrate: "CREATE TABLE IF NOT EXISTS counter AS SELECT 0 AS n", increment: "UPDATE counter SET n = n + 1", read: "SELECT n FROM counter",
+	privileged: "CREATE USER other"}
+
+func TestAttachedMariaDB(t *testing.T) { testAttachedDatabase(t, attachedMariaDB) }
+
+func TestAttachedMariaDBWithAPasswordPolicyAndNoFreeConnections(t *testing.T) {
+	t.Parallel()
+	if !harness.InNamespace(t) {
+		return
+	}
+	a := attachedMariaDB.startCluster(t, 1)
+	sh := func(script string) string {
+		t.Helper()
+		return a.CLI(t, "exec", "shop", "--service", "db", "--", "sh", "-ec", script)
+	}
+	const asRoot, asApp = `MYSQL_PWD=$MARIADB_ROOT_PASSWORD mariadb -uroot -e `, `MYSQL_PWD=$MARIADB_PASSWORD mariadb -h127.0.0.1 -uapp -e `
+	a.CLI(t, "db", "add", "shop", "mariadb")
+	sh(asRoot + `"INSTALL SONAME 'simple_password_check'"`)
+	a.CLI(t, "db", "update", "shop", "--rotate-passwords")
+	sh(asApp + `'DO 0'; ` + asRoot + `'SET GLOBAL max_connections = 10'`)
+
+	d, err := attach.Define(attach.Options{Engine: fsm.EngineMariaDB})
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The health check must pass while connections are added, until it is refused itself.
+	harness.WantText(t, sh(`for i in $(seq 200); do out=$(`+d.Spec.Health.Command[2]+`); [ -z "$out" ] || break; `+asApp+`'DO sleep(600)' >/dev/null 2>&1 & done; echo "$out"`), "Too many connections")
 }
 
 var attachedRedis = attachedEngine{engine: "redis", image: "redis:7.4-bookworm", service: "redis",

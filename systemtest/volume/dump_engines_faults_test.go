@@ -194,7 +194,7 @@ func TestMariaDBImportsAfterOrdinaryMistakes(t *testing.T) {
 	s.imports(t, good, 2)
 	s.want(t, use, "7")
 
-	s.sh(t, `mariadb -proot -e 'CREATE DATABASE reports; CREATE USER reporter; GRANT ALL ON reports.* TO reporter'`)
+	s.sh(t, `mariadb -proot -e 'CREATE DATABASE reports; CREATE USER reporter; GRANT ALL ON reports.* TO reporter; CREATE USER analyst; GRANT SELECT ON reports.* TO analyst'`)
 	s.withVariables("KONTIKI_SELECTED_DATABASE=reports").imports(t, good, 2)
 	if got := s.sh(t, "mariadb -proot -NB reports -e '"+use+"; SELECT definer FROM information_schema.triggers WHERE trigger_schema = database()'"); got != "7\nreporter@%\n" {
 		t.Errorf("the other database returns %q", got)

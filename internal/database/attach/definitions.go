@@ -137,7 +137,9 @@ func (d *Definition) postgres(password string) string {
 // mariaDB lets the image's entrypoint initialize an empty volume. On existing data, which may come from a snapshot or the trash, a
 // file applies the passwords again. An interrupted initialization leaves root accounts for loopback without one.
 func (d *Definition) mariaDB(password string) string {
-	root := newPassword()
+	// The plugin simple_password_check requires each class of characters, and the server would start without applying other passwords.
+	const classes = "-Aa1"
+	root, password := newPassword()+classes, password+classes
 	d.Env = map[string]string{"MARIADB_ROOT_PASSWORD": root, "MARIADB_USER": owner, "MARIADB_PASSWORD": password, "MARIADB_DATABASE": owner}
 	d.storeIn("/var/lib/mysql")
 	file := d.mountFile("init.sql", fmt.Sprintf(`ALTER USER IF EXISTS 'root'@'localhost' IDENTIFIED BY '%[3]s';
@@ -150,8 +152,10 @@ ALTER USER '%[1]s'@'%%' IDENTIFIED BY '%[2]s';
 GRANT ALL ON %[1]s.* TO '%[1]s'@'%%';
 `, owner, password, root))
 	d.Spec.Container.Command = []string{"sh", "-c", `[ -d /var/lib/mysql/mysql ] && set -- --init-file=` + file + `; exec docker-entrypoint.sh mariadbd "$@"`}
-	// The image's check needs an account that an interrupted initialization, or imported data, lacks.
-	d.Spec.Health.Command = []string{"sh", "-c", `healthcheck.sh --connect --innodb_initialized || MYSQL_PWD=$MARIADB_PASSWORD mariadb --skip-ssl -h127.0.0.1 -u` + owner + ` -e 'DO 0'`}
+	// The image's check needs an account that an interrupted initialization, or imported data, lacks. A server with too many
+	// connections (error 1040) works, and must not be restarted.
+	d.Spec.Health.Command = []string{"sh", "-c", `healthcheck.sh --connect --innodb_initialized || ` +
+		`e=$(MYSQL_PWD=$MARIADB_PASSWORD mariadb --skip-ssl -h127.0.0.1 -u` + owner + ` -e 'DO 0' 2>&1) || { echo "$e"; case $e in *'Too many connections'*) ;; *) exit 1 ;; esac; }`}
 	return fmt.Sprintf("mysql://%s:%s@%s/%[1]s", owner, password, d.address())
 }
 

@@ -171,12 +171,12 @@ step_definitions() {
 	[ $# = 1 ] || dump --no-data --skip-triggers -- "$@"
 }
 
-# The application's user may have no rights on another database than its own.
+# The application's user may have no rights on another database than its own. A trigger fails if its definer may only read.
 step_definer() {
 	as_root
 	ours="BINARY user = BINARY $(literal "$application")"
 	accounts="mysql.user WHERE $ours"
-	[ "$live" = "$(setting MARIADB_DATABASE MYSQL_DATABASE)" ] || accounts="mysql.db WHERE BINARY $(literal "$live") LIKE db AND host <> ''"
+	[ "$live" = "$(setting MARIADB_DATABASE MYSQL_DATABASE)" ] || accounts="mysql.db WHERE BINARY $(literal "$live") LIKE db AND host <> '' AND trigger_priv = 'Y'"
 	sql <<SQL
 SELECT coalesce((SELECT concat(quote(user), '@', quote(host)) FROM $accounts AND user <> '' ORDER BY $ours DESC, 1 LIMIT 1), 'CURRENT_USER');
 SQL

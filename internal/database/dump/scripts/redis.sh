@@ -196,6 +196,7 @@ step_switch() {
 	await_idle
 	if [ "$(config appendonly)" != yes ]; then
 		ok save
+		has_save_points || echo "warning: the server has neither an append-only file nor save points, so every restart returns to the imported data until you delete $(config dir)/$(config dbfilename)" >&2
 	elif [ "$(info persistence aof_last_bgrewrite_status)" != ok ]; then
 		fail "the server has the new data, but could not write its append-only file; see its log"
 	fi
