@@ -91,9 +91,7 @@ func (b *ProjectImport) Stop() {
 	if len(b.Deployments) == 0 || !b.Deployments[0].HasContainers() {
 		return
 	}
-	if !b.Project.Stopped() {
-		b.Project.Health = Condition{Status: HealthStopped}
-	}
+	b.Project.Health.Status = HealthStopped
 	for i := range b.Deployments {
 		d := &b.Deployments[i]
 		for _, j := range d.Spec.Jobs {
@@ -278,10 +276,11 @@ func applyProjectImport(t *tx, cmd Command, b ProjectImport) (any, error) {
 		t.holds(h.Digest, h.Size, h.Nodes...)
 	}
 	if len(b.Deployments) > 0 {
-		p.Active, p.NextNumber, p.Health = b.ID, max(p.NextNumber, b.Deployments[0].Number+1), Condition{}.withStatus(HealthStarting, "", t.now)
+		status := HealthStarting
 		if from.Stopped() {
-			p.Health = t.stillStopped(from.Health)
+			status = HealthStopped
 		}
+		p.Active, p.NextNumber, p.Health = b.ID, max(p.NextNumber, b.Deployments[0].Number+1), Condition{}.withStatus(status, "", t.now)
 		t.importDeployments(cmd, b)
 	}
 	put(t, tableProjects, &p, &p.Indexes)
@@ -372,7 +371,8 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 	}
 }
 
-// stillStopped returns the health of a project or service that is imported stopped. It keeps the time of the stop; see StoppedSince.
+// stillStopped returns the health of a service that is imported stopped. It keeps the time of the stop; see StoppedSince. The project
+// counts as stopped only now, because it may have run again after the backup.
 func (t *tx) stillStopped(old Condition) Condition {
 	since := t.now
 	if t.has(feature.SafetySnapshots) && old.Status == HealthStopped && old.Since != 0 {

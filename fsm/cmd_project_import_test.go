@@ -274,13 +274,13 @@ func TestAProjectIsImportedStoppedOnRequest(t *testing.T) {
 	}
 }
 
-func TestAnImportedProjectKeepsTheTimeOfItsStop(t *testing.T) {
+func TestAnImportedServiceKeepsTheTimeOfItsStop(t *testing.T) {
 	for _, compose := range []bool{false, true} {
 		l := newSnapshotLog(t, fsm.SnapshotPolicy{}, compose)
 		l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.ProjectStop{Project: "db"})
 		application, project := l.State().StoppedSince(l.project())
 		l.tryLater(60_000, l.exportAndDelete())
-		if a, p := l.State().StoppedSince(l.project()); a != application || p != project || p == 0 {
+		if a, p := l.State().StoppedSince(l.project()); a != application || (a != 0) != compose || p <= project {
 			t.Errorf("compose %t: the times %d and %d have become %d and %d", compose, application, project, a, p)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // An attached database is a service that is not part of the project's source. The live deployment's child is its only record.
@@ -226,21 +227,28 @@ func (s *State) addDatabases(d *Deployment, children map[string]*Deployment, dat
 }
 
 // attachToContainer turns the deployment of a single container into a parent with an unnamed service, if it has its image and
-// the project has attached databases. Like tx.replicate, it leaves the artifact and spec in the parent.
+// the project has attached databases, or it must stay stopped. Like tx.replicate, it leaves the artifact and spec in the parent.
 func (t *tx) attachToContainer(d *Deployment, credentials DatabaseCredentials) {
 	if d.IsChild() || d.IsParent() || !d.AwaitsPlacement() {
 		return
 	}
 	s := t.state()
-	databases := s.databaseChildren(d, credentials)
-	if len(databases) == 0 && d.Operation != OperationRemoveDatabase {
+	p, databases := s.Project(d.Project), s.databaseChildren(d, credentials)
+	live, attached := s.ActiveOf(p), len(databases) > 0 || d.Operation == OperationRemoveDatabase
+	old := cmp.Or(s.Workload(live, ""), s.stoppedMain(d))
+	stopped := old != nil && old.Stopped && !d.Preview
+	pending := stopped && (d.Operation != "" || d.RollbackOf == live.ID) && old.Tasks.Done < s.TaskCount(old)
+	if !attached && (s.stoppedMain(d) == nil || !d.IsImage()) {
+		d.TasksPending = d.TasksPending || pending && old.IsChild() && t.has(feature.ProcfileServices) // its database has been removed
 		return
 	}
 	if err := checkBeside(databases, d); err != nil {
 		t.giveUp(d, "", err)
 		return
 	}
-	d.WaitingFor, d.Spec.Network.Private, d.Spec.Network.Shared = "", true, false
+	if d.WaitingFor = ""; attached {
+		d.Spec.Network.Private, d.Spec.Network.Shared = true, false
+	}
 	d.connect(databases)
 	c := t.unnamedChild(d)
 	c.Input, c.Connections = d.ID, d.Connections
@@ -254,15 +262,14 @@ func (t *tx) attachToContainer(d *Deployment, credentials DatabaseCredentials) {
 	s.addDatabases(d, children, databases)
 	t.startChildren(d, children)
 
-	p := s.Project(d.Project)
-	live, untouched := s.ActiveOf(p), d.Operation != "" && d.Update("") == nil
+	untouched := d.Operation != "" && d.Update("") == nil
 	if untouched && !d.issuesURL() {
 		d.Member("").Deployment, d.Member("").Replicas = live.Member("").Deployment, live.Member("").Replicas
 		return
 	}
-	if old := s.Workload(live, ""); old != nil && old.Stopped && !d.Preview { // as for a Compose service; see keepOperations
+	if stopped { // as for a Compose service; see keepOperations
 		c.Stopped = untouched || d.Operation == "" && !p.Stopped()
-		c.TasksPending = c.TasksPending || (d.Operation != "" || d.RollbackOf == live.ID) && old.Tasks.Done < s.TaskCount(old)
+		c.TasksPending = c.TasksPending || pending
 	}
 	t.startChild(d, c)
 }

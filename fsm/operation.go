@@ -183,8 +183,11 @@ func (s *State) checkNoDeployment(p *Project) error {
 	if found == nil {
 		return nil
 	}
-	return errs.New(errs.Conflict, "deployment #%d of project %q is in progress", found.Number, p.Name).
-		WithHint("wait for that deployment to finish, or cancel it with: kontiki cancel %s", found.ID)
+	err := errs.New(errs.Conflict, "deployment #%d of project %q is in progress", found.Number, p.Name)
+	if s.Has(feature.RestoreHints) && p.Restore != nil && p.Restore.ID == found.ID {
+		return err.WithHint("wait for that deployment, which starts the services again after a restore or move; cancelling it leaves them stopped")
+	}
+	return err.WithHint("wait for that deployment to finish, or cancel it with: kontiki cancel %s", found.ID)
 }
 
 func notContainers(p *Project, verb string) error {
@@ -410,6 +413,9 @@ func (s *State) keepOperations(d, c *Deployment) {
 	p, live := s.Project(d.Project), s.ActiveFor(c)
 	if live == nil || d.Preview || c.OneShot {
 		c.Stopped = c.Stopped || d.Member(c.Service).ZeroReplicas
+		if old := s.stoppedMain(d); old != nil && old.Service == "" && d.isMain(c) {
+			c.Stopped = true
+		}
 		// A deployment that was ahead in the queue has removed the service since the variables were applied.
 		if from := s.Deployment(d.Rebuilds); from != nil && s.KeepsEdits(d) && d.Reverts == "" && !d.Preview && !c.OneShot {
 			s.keepScaleOf(from.Member(c.Service), d, c)
@@ -434,6 +440,34 @@ func (s *State) keepOperations(d, c *Deployment) {
 		c.Stopped = live.Stopped
 	}
 	s.keepScaleOf(scaled, d, c)
+}
+
+// stoppedMain returns a live workload of the project's main services if they are all stopped while others run, and otherwise nil. They stay
+// stopped if d turns a single container into named services, or the reverse.
+func (s *State) stoppedMain(d *Deployment) (stopped *Deployment) {
+	p := s.Project(d.Project)
+	live := s.ActiveOf(p)
+	if !s.Has(feature.ProcfileServices) || live == nil || !live.IsParent() || d.Preview || d.Operation != "" || p.Stopped() {
+		return nil
+	}
+	for _, w := range s.ActiveWorkloads(p) {
+		switch {
+		case !live.isMain(w):
+		case !w.Stopped:
+			return nil
+		case !live.Member(w.Service).ZeroReplicas:
+			stopped = w
+		}
+	}
+	return stopped
+}
+
+// isMain reports whether the workload w of the parent d takes the place of a single container. Without routes, every service but a database does.
+func (d *Deployment) isMain(w *Deployment) bool {
+	if m := d.Member(d.mainService()); w.Service == "" || m != nil && len(m.Routes) > 0 {
+		return w.Service == "" || w.Service == m.Name
+	}
+	return !w.OneShot && !w.RunsDatabase()
 }
 
 // scaledContainer describes the live single container as a member if it has been scaled and d inherits its replica count. Otherwise it returns nil.

@@ -427,6 +427,14 @@ func TestARestoreDoesNotStartWhatWasStoppedMeanwhile(t *testing.T) {
 	}
 }
 
+func TestARepeatedRestoreDoesNotAdviseCancellingTheStart(t *testing.T) {
+	l := restoring(t, false)
+	l.runRestore("db")
+	if err := l.Try(restoreOf(1)); errs.CodeOf(err) != errs.Conflict || strings.Contains(errs.From(err).Hint, "kontiki cancel") {
+		t.Errorf("got %+v", err)
+	}
+}
+
 func TestADeploymentDoesNotReplaceTheStartAfterARestore(t *testing.T) {
 	l := restoring(t, false)
 	r := l.runRestore("db")

@@ -326,6 +326,11 @@ func (t *tx) activateChild(c *Deployment) {
 			c.Health.Since = cmp.Or(old.Health.Since, t.state().Project(c.Project).Health.Since) // see StoppedSince; a single container has no health of its own
 		}
 	}
+	if c.Stopped && c.Replaced == "" {
+		if old := t.state().stoppedMain(t.state().Owner(c)); old != nil && t.state().Owner(c).isMain(c) {
+			c.Health.Since = old.Health.Since
+		}
+	}
 	if !c.Stopped {
 		t.replacePreviews(c)
 		t.event(c, "", eventReady, strings.Join(c.Targets, ", "))

@@ -104,7 +104,8 @@ func (l *changeList) warnOfAdd(s *fsm.State, p *fsm.Project, live *fsm.Deploymen
 			"that use them; to prevent that, set snapshots to off in the project file")
 	}
 	if p.Stopped() {
-		l.add(api.PlanAdd, true, db.Service, "only the database %s will start; the other services stay stopped, also after a deployment, until you run kontiki start %s", db.Service, p.Name)
+		l.add(api.PlanAdd, true, db.Service, "only the database %s will start; the other services stay stopped, also after a deployment, until you run kontiki start %s. "+
+			"The project's webhook resumes, and so do its jobs unless they are stopped by name", db.Service, p.Name)
 	}
 	for _, w := range s.ActiveWorkloads(p) {
 		if fromComposeFile(w) && w.Connections[db.Variable] != "" {

@@ -187,6 +187,8 @@ func (l *changeList) earlierScale(s *fsm.State, next *fsm.Deployment, m fsm.Memb
 	alone.Container.Overlap = false
 	switch target := s.Workload(next, m.Name); {
 	case m.ScaledFrom == 0 || hasNamedServices(next) && target == nil:
+	case m.Name != "" && next.RollbackOf != "" && !hasNamedServices(next):
+		l.add(api.PlanUpdate, true, m.Name, "replace service %s (now %s) with a single-container deployment, which has its own replica count", m.Name, count)
 	case m.ScaledFrom > 1 && next.RollbackOf == "" && !s.KeepsEdits(next):
 		l.add(api.PlanUpdate, true, m.Name, "reset service %s (now %s) to the replica count in the compose file", m.Name, count)
 	case hasNamedServices(next) && !s.RollbackKeepsScale(next, m.Name):

@@ -198,7 +198,7 @@ func awaitRestore(ctx context.Context, a *cli.App, c *client.Client, project str
 		case r.Phase == fsm.RestoreCanceled:
 			return nil, errs.New(errs.Conflict, "the restore was cancelled").WithHint("the %s", afterCancel(r))
 		case r.Phase == fsm.RestoreFailed:
-			return nil, errs.New(errs.Conflict, "the restore failed: %s", r.Error).WithHint("the volumes were not changed; check the services with: kontiki status %s", project)
+			return nil, errs.New(errs.Conflict, "the restore failed: %s", r.Error).WithHint("the restore has not replaced the data; check the services and volumes with: kontiki status %s", project)
 		case r.Error != "":
 			return nil, errs.New(errs.Conflict, "the restore is incomplete: %s", r.Error).
 				WithHint("the services stay stopped while node %s retries the restore. Fix the error, or choose another snapshot from kontiki volume snapshots %s", r.Node, project)

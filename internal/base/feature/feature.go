@@ -97,7 +97,7 @@ const (
 	LastingRemovals    Feature = 9 // the removal of a variable is remembered while a deployment that can run has it
 	SplitVolumes       Feature = 9 // the only copy of a volume is current wherever its service runs, and can be moved there
 	Issuers            Feature = 9 // join tokens and invitations end with their creator's rights, and a host right that a running job uses cannot be revoked
-	ProcfileServices   Feature = 9 // a Procfile's web process keeps a single container's replica count, its services can be previewed with volumes, and hints name kontiki.yaml
+	ProcfileServices   Feature = 9 // a Procfile's web process keeps a single container's replica count and stop, its services can be previewed with volumes, and hints name kontiki.yaml
 	BackupHolds        Feature = 9 // the last backup before a project was deleted, or a volume lost most of its content, is kept
 	PartialRenewals    Feature = 9 // a node can renew leases before it has stopped the containers of a revoked one
 	RemovedLeases      Feature = 9 // a failover or restore of a removed node's volume waits for its lease

@@ -227,3 +227,55 @@ func TestAddingADatabaseKeepsTheTimeOfAStop(t *testing.T) {
 		t.Errorf("the application has been stopped since %d, want %d", got, stopped)
 	}
 }
+
+func TestAStoppedContainerStaysStoppedAsAServiceAndBack(t *testing.T) {
+	for _, routes := range [][]fsm.Route{{{}}, nil} {
+		s := newShop(t)
+		s.deploy()
+		s.add(attach.Options{Engine: fsm.EnginePostgres})
+		stop := fsm.NewCommand(fsm.ProjectStop{Project: "shop", Services: []string{"web"}}, "test")
+		stop.Time -= 1000 // distinct from the times of the deployments
+		s.Append(stop)
+		since, web := s.service("").Health.Since, fsmtest.Service("web", "1")
+		web.Routes = routes
+		if s.deploy(fsmtest.Service("mailer", "1"), web); !s.service("web").Stopped || s.service("mailer").Stopped != (routes == nil) || s.service("db").Stopped {
+			t.Errorf("with the routes %v, the project is %+v", routes, s.State().Project("shop").Health)
+		}
+		if s.deploy(); !s.service("").Stopped || s.service("db").Stopped || s.service("").Health.Since != since {
+			t.Errorf("with the routes %v, the container is %+v, and was stopped at %d", routes, s.service("").Health, since)
+		}
+	}
+}
+
+func TestAPendingReleaseCommandOutlivesTheDatabase(t *testing.T) {
+	s := newShop(t)
+	s.deploy()
+	s.add(attach.Options{Engine: fsm.EnginePostgres})
+	s.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web"}})
+	spec := fsm.DefaultSpec()
+	spec.Container.Release = []fsm.ReleaseCommand{{Command: []string{"./migrate"}}}
+	b := s.createCommand(spec)
+	s.apply(b, b.ID)
+	s.remove("db")
+	id := fsm.NewID()
+	if d := s.apply(fsm.ProjectStart{ID: id, Project: "shop"}, id); s.State().TaskCount(d) != 1 {
+		t.Error("the start skips the release command")
+	}
+}
+
+func TestAStoppedServiceStaysStoppedAsASingleContainer(t *testing.T) {
+	s := newShop(t)
+	s.deploy()
+	web := fsmtest.Service("web", "1")
+	web.Routes = []fsm.Route{{}}
+	s.deploy(web, fsmtest.Service("worker", "1"))
+	s.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"web"}})
+	id := fsm.NewID()
+	if s.apply(fsm.DeploymentRollback{ID: id, Project: "shop"}, id); !s.service("").Stopped || !s.State().Project("shop").Stopped() {
+		t.Errorf("after the rollback, the project is %+v", s.State().Project("shop").Health)
+	}
+	id = fsm.NewID()
+	if d := s.apply(fsm.ProjectStart{ID: id, Project: "shop"}, id); d.IsParent() || d.Stopped || len(d.Instances) != 1 || d.Spec.Network.Private {
+		t.Errorf("the start is %+v", d)
+	}
+}
