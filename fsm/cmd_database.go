@@ -423,8 +423,8 @@ func (b DatabaseRemove) Derive(s *State) (*Deployment, error) {
 		return nil, errs.New(errs.Conflict, "a failover of project %q is in progress", p.Name).WithHint("try again when it has finished")
 	case slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return w.mounts(r.Name) && p.Restoring(r) && r.RestoreError == "" }):
 		return nil, errs.New(errs.Conflict, "database %s is being restored from a backup", w.Service).WithHint("follow the progress with: kontiki volume list %s", p.Name)
-	case g != nil && !s.staying(g.PrimaryNode()) && s.hasStandby(g): // only the primary's volume goes to the trash
-		return nil, g.primaryLeaves()
+	case s.checkRemovable(g) != nil:
+		return nil, s.checkRemovable(g)
 	case s.hasOneService(p.Name) && s.restoredAddCommand(p) != "":
 		return nil, errs.New(errs.Conflict, "database %s is the only service of project %q", w.Service, p.Name).WithHint("start the restored database first: %s", s.restoredAddCommand(p))
 	case s.hasOneService(p.Name):

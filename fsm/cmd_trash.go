@@ -104,6 +104,11 @@ func (b VolumeDelete) Select(s *State) ([]VolumeRecord, error) {
 	if len(records) == 0 {
 		return nil, errs.New(errs.NotFound, "project %q has no matching volume", p.Name).WithHint("list its volumes: kontiki volume list %s", p.Name)
 	}
+	for g := range s.DatabaseGroupsOf(p.Name) {
+		if err := s.checkRemovable(g); err != nil && g.Volume == b.Name {
+			return records, err
+		}
+	}
 	return records, cmp.Or(s.checkNotRestoring(p, records), s.checkVolumeIdle(p, b.Name, b.Node))
 }
 

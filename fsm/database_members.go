@@ -237,6 +237,14 @@ func (g *DatabaseGroup) primaryLeaves() *errs.Error {
 		WithHint("start the database if it is stopped, and try again when a standby has taken over: kontiki db members %s %s", g.Project, g.Service)
 }
 
+// checkRemovable returns an error unless the primary's volume, which alone remains current when the group ends, has all of its data. g may be nil.
+func (s *State) checkRemovable(g *DatabaseGroup) *errs.Error {
+	if g != nil && !g.Unverified && !s.staying(g.PrimaryNode()) && s.hasStandby(g) {
+		return g.primaryLeaves()
+	}
+	return s.checkVerified(g)
+}
+
 // checkVerified refuses to end a group whose primary may have missed a failover. A promotion compares it with the WAL archive.
 func (s *State) checkVerified(g *DatabaseGroup) *errs.Error {
 	if g == nil || !g.Unverified || len(s.Copies(g)) == 0 {
@@ -249,12 +257,8 @@ func (s *State) checkVerified(g *DatabaseGroup) *errs.Error {
 // checkDroppedGroups refuses a deployment that no longer replicates a database whose data would remain only in stale volumes.
 func (s *State) checkDroppedGroups(d *Deployment) *errs.Error {
 	for g := range s.DatabaseGroupsOf(d.Project) {
-		switch w := s.Workload(d, g.Service); {
-		case d.Preview || w != nil && s.GroupOf(w) != nil:
-		case w != nil && s.checkVerified(g) != nil:
-			return s.checkVerified(g)
-		case !s.staying(g.PrimaryNode()) && s.hasStandby(g):
-			return g.primaryLeaves()
+		if w := s.Workload(d, g.Service); !d.Preview && (w == nil || s.GroupOf(w) == nil) && s.checkRemovable(g) != nil {
+			return s.checkRemovable(g)
 		}
 	}
 	return nil

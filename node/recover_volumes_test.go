@@ -96,17 +96,27 @@ func TestARecoveredDatabaseContinuesOnlyOnRequest(t *testing.T) {
 }
 
 func TestEndingReplicationDoesNotBypassThePromotionAfterARecovery(t *testing.T) {
-	for _, promoted := range []bool{false, true} {
-		c := fsmtest.NewReplicated(t, 3)
-		c.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
-		c.Protect("n2", "n3")
-		c.Must(t, recoveryCommands(c.State(), "n1")...)
-		if promoted {
-			c.Must(t, fsm.DatabaseAcceptLoss{Group: c.Group().Ref(), Member: c.Group().Primary})
-			c.Promote("n1")
-		}
-		if c.Deploy(fsmtest.PostgresServices("", "1", "1")); (c.Group() == nil) != promoted {
-			t.Errorf("with promoted = %t, the group is %+v", promoted, c.Group())
+	for name, end := range map[string]func(*fsmtest.Replicated){
+		"turn it off":        func(c *fsmtest.Replicated) { c.Deploy(fsmtest.PostgresServices("", "1", "1")) },
+		"remove the service": func(c *fsmtest.Replicated) { c.Deploy(fsmtest.PostgresServices("", "2", "1")[:1]) },
+		"delete the volume": func(c *fsmtest.Replicated) {
+			c.Must(t, fsm.ProjectStop{Project: "shop"})
+			c.Repair()
+			_ = c.Try(fsm.VolumeDelete{Project: "shop", Name: "data"}) // the group shows the result
+		},
+	} {
+		for _, promoted := range []bool{false, true} {
+			c := fsmtest.NewReplicated(t, 3)
+			c.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+			c.Protect("n2", "n3")
+			c.Must(t, recoveryCommands(c.State(), "n1")...)
+			if promoted {
+				c.Must(t, fsm.DatabaseAcceptLoss{Group: c.Group().Ref(), Member: c.Group().Primary})
+				c.Promote("n1")
+			}
+			if end(c); (c.Group() == nil) != promoted {
+				t.Errorf("%s: with promoted = %t, the group is %+v", name, promoted, c.Group())
+			}
 		}
 	}
 }
