@@ -200,7 +200,8 @@ func (s *State) Displaced(w *Deployment) (out []*Deployment) {
 		next := s.Workload(owner, old.Service)
 		handsOver := old.Spec.SharesVolume(w.Spec) && (next == nil || !next.Spec.SharesVolume(w.Spec))
 		samePorts := w.Spec.Container.Options().HostNetwork && old.Spec.Container.Options().HostNetwork
-		renamed := next == nil && s.Has(feature.ReplacedData) && (w.takesUnmanagedData(old) || !old.OneShot && (w.sharesUnmanaged(old) || samePorts))
+		renamed := s.Has(feature.ReplacedData) && (old.HasUnmanagedData() && w.takesOverMount(old, next) ||
+			next == nil && !old.OneShot && (w.sharesUnmanaged(old) || samePorts))
 		if old.ID != w.ID && old.IsImage() && (old.Service == w.Service || handsOver || renamed) {
 			out = append(out, old)
 		}

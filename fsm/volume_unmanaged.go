@@ -49,11 +49,13 @@ func (d *Deployment) takesUnmanagedData(old *Deployment) bool {
 }
 
 // sharesUnmanaged reports whether both workloads can write to the same host path or driver volume.
-func (d *Deployment) sharesUnmanaged(old *Deployment) bool {
+func (d *Deployment) sharesUnmanaged(old *Deployment) bool { return d.takesOverMount(old, nil) }
+
+// takesOverMount is like sharesUnmanaged, but ignores what next, the successor of old, keeps. next may be nil.
+func (d *Deployment) takesOverMount(old, next *Deployment) bool {
 	return slices.ContainsFunc(old.Spec.Container.Options().Mounts, func(m Mount) bool {
-		return m.holdsData() && slices.ContainsFunc(d.Spec.Container.Options().Mounts, func(o Mount) bool {
-			return o.holdsData() && o.Type == m.Type && o.Source == m.Source
-		})
+		same := func(o Mount) bool { return o.holdsData() && o.Type == m.Type && o.Source == m.Source }
+		return m.holdsData() && slices.ContainsFunc(d.Spec.Container.Options().Mounts, same) && (next == nil || !slices.ContainsFunc(next.Spec.Container.Options().Mounts, same))
 	})
 }
 

@@ -199,6 +199,24 @@ func TestARenamedServiceStopsBeforeItsHostPathIsMountedAgain(t *testing.T) {
 	}, renamed)
 }
 
+func TestAServiceStopsBeforeAnotherTakesOverItsHostPath(t *testing.T) {
+	s := newShop(t)
+	s.Must(t, fsm.ProjectCreate{Name: "shop"}, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/old"}, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/new"},
+		fsm.HostRightGrant{Project: "shop", Right: "path:/srv/dumps"})
+	database := func(name, path string) fsm.Service {
+		db := databaseService(name, "mariadb:11.4")
+		db.Input, db.Spec.Container.Volumes = path, nil
+		db.Spec.Container.Runtime.Mounts = []fsm.Mount{{Type: fsm.MountHost, Source: path, Target: "/var/lib/mysql"}, {Type: fsm.MountHost, Source: "/srv/dumps", Target: "/dumps"}}
+		return db
+	}
+	s.deploy(database("db", "/srv/old"))
+	s.inspect("former", func(w *fsm.Deployment) {
+		if displaced, nodes := s.State().Displaced(w), s.State().UnmanagedDataNodes(w); len(displaced) != 1 || len(nodes) != 1 {
+			t.Errorf("%d containers stop first, and the data is on %v", len(displaced), nodes)
+		}
+	}, database("former", "/srv/old"), database("db", "/srv/new"))
+}
+
 func TestSharingOnlyTheHostNetworkDoesNotShareData(t *testing.T) {
 	s := newShop(t)
 	s.Must(t, fsm.ProjectCreate{Name: "shop"}, fsm.HostRightGrant{Project: "shop", Right: "path:/srv/a"},
