@@ -213,6 +213,9 @@ func (s *State) CheckAutomatic(d *Deployment) error {
 		if left := slices.DeleteFunc(s.ownVolumes(s.ActiveFor(old)), old.Keeping().mounts); len(left) > 0 {
 			return errs.New(errs.Conflict, "the rollback would run %s without the data in %s", old.DisplayName(), join(left))
 		}
+		if m := s.Deployment(cmp.Or(d.RollbackOf, d.Reverts)).Member(old.Service); m != nil && !m.ZeroReplicas && old.Health.Status == HealthStopped && s.ActiveFor(old) == nil {
+			return errs.New(errs.Conflict, "the rollback would start %s, which was stopped", old.DisplayName())
+		}
 		if live := s.ActiveFor(old); live != nil && !old.OneShot && old.Attached == "" {
 			if change := cmp.Or(unmanagedChange(live, old.Keeping()), databaseOptionChange(live, old.Keeping())); change != "" {
 				return errs.New(errs.Conflict, "the rollback would run %s without its current data: %s", old.DisplayName(), change)

@@ -168,7 +168,7 @@ func earlierOperations(s *fsm.State, live, next *fsm.Deployment) []api.PlanChang
 		if m.OneShot {
 			continue
 		}
-		if w.Stopped && !p.Stopped() {
+		if w.Stopped && !p.Stopped() && (!hasNamedServices(next) || m.Name == "" || s.Workload(next, m.Name) != nil) {
 			l.add(api.PlanUpdate, false, m.Name, "keep service %s stopped", cmp.Or(m.Name, "web"))
 		}
 		if w.Edited() && (s.KeepsEdits(next) || m.Attached) {

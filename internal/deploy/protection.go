@@ -16,13 +16,19 @@ func lostSupervision(s *fsm.State, live *fsm.Deployment, after []fsm.VolumeUse) 
 			continue
 		}
 		var modes []fsm.PostgresMode
+		var renamed string
 		for _, u := range after {
 			if other := s.Workload(live, u.Service); other != nil && other.Service != old.Service && other.Supervised() {
 				continue // two databases can share a volume, such as one for dumps
 			}
 			if slices.ContainsFunc(old.Keeping().Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == u.Name }) && u.Kind == fsm.UsedByService {
-				modes = append(modes, u.Postgres)
+				if modes = append(modes, u.Postgres); old.Replicated() && u.Postgres == fsm.PostgresReplicated && u.Service != old.Service {
+					renamed = u.Service
+				}
 			}
+		}
+		if renamed != "" {
+			out.add(api.PlanUpdate, true, old.Service, "rename the replicated service %s to %s, which replaces its standbys: it cannot fail over until they have copied the data again", old.Service, renamed)
 		}
 		if len(modes) == 0 || slices.Contains(modes, fsm.PostgresReplicated) { // the removal of a service or volume has its own warning
 			continue

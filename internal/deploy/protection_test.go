@@ -25,6 +25,16 @@ func TestADeploymentWarnsThatSupervisionEnds(t *testing.T) {
 	}
 }
 
+func TestRenamingAReplicatedDatabaseIsAWarning(t *testing.T) {
+	log, services := fsmtest.NewReplicated(t, 3), fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1")
+	live, db := log.Deploy(services), services[1]
+	for name, want := range map[string]int{db.Name: 0, "postgres": 1} {
+		if db.Name = name; len(lostSupervision(log.State(), live, db.VolumeUses())) != want {
+			t.Errorf("with the name %s, there are not %d warnings", name, want)
+		}
+	}
+}
+
 func TestASharedVolumeDoesNotHideThatAnArchiveEnds(t *testing.T) {
 	databases := func(mode fsm.PostgresMode) []fsm.Service {
 		first, second := fsmtest.PostgresServices(mode, "1", "1")[1], fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1")[1]

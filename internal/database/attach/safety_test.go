@@ -239,6 +239,19 @@ func TestARollbackDoesNotReturnToAnOutdatedAppendOnlyFile(t *testing.T) {
 	}
 }
 
+func TestNoAutomaticRollbackStartsAStoppedService(t *testing.T) {
+	for _, stop := range []bool{false, true} {
+		s := newShop(t)
+		if s.deploy(service("web"), service("worker")); stop {
+			s.Must(t, fsm.ProjectStop{Project: "shop", Services: []string{"worker"}})
+		}
+		s.deploy(service("web"))
+		if err := s.State().CheckAutomaticRollback(s.service("web")); (err != nil) != stop {
+			t.Errorf("with stop = %t: %v", stop, err)
+		}
+	}
+}
+
 func TestNoAutomaticRollbackToAFormerPassword(t *testing.T) {
 	s := newShop(t)
 	s.deploy(fsmtest.PostgresServices(fsm.PostgresArchived, "1", "1")...)
