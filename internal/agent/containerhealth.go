@@ -168,11 +168,11 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		c.Health = fsm.HealthStarting
 		return c, true
 	}
-	if d.Replicated() || hasEnded(failed) { // a member's supervisor reports its recovery as starting
+	if hasEnded(failed) || d.Replicated() && isPending(failed) { // a member's supervisor does not respond
 		return c, true
 	}
-	if d.ManagesData() {
-		c.Busy = c.AsSpec && !wasHealthy || a.cfg.Apps.Importing != nil && a.cfg.Apps.Importing(d.ID)
+	if d.ManagesData() { // a member's supervisor reports its recovery as starting
+		c.Busy = c.AsSpec && !wasHealthy && !d.Replicated() || a.cfg.Apps.Importing != nil && a.cfg.Apps.Importing(d.ID)
 	}
 	if h := d.Spec.Health; c.AsSpec && !found.Unhealthy { // the engine counts the retries of its own checks
 		c.Retrying = failed == errCheckOverdue || a.checks.fail(d.ID) < time.Duration(h.Retries-1)*h.Interval.Std()

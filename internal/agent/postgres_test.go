@@ -16,6 +16,7 @@ import (
 	"kontiki/internal/base/fault"
 	"kontiki/internal/database/failover"
 	"kontiki/internal/engine"
+	"kontiki/inventory"
 )
 
 // anyPostgres accepts every image.
@@ -315,4 +316,40 @@ func TestANewDataDirectoryInAHostPathIsReported(t *testing.T) {
 	if err := a.checkPostgresVariables(t.Context(), db, log); err != nil || !strings.Contains(log.metadata[fsm.MetadataVolumeWarning], "PGDATA has changed") {
 		t.Errorf("the warnings are %q: %v", log.metadata, err)
 	}
+}
+
+type containerEngine = engine.Containers
+
+// failingCheck has a running container whose health check fails.
+type failingCheck struct {
+	containerEngine
+	all []inventory.ContainerState
+}
+
+func (failingCheck) ExpectedContainer(context.Context, *fsm.Deployment) (inventory.ContainerOrder, error) {
+	return inventory.ContainerOrder{}, nil
+}
+
+func (f failingCheck) Containers(context.Context, ...string) ([]inventory.ContainerState, error) {
+	return f.all, nil
+}
+
+func (failingCheck) CheckContainer(context.Context, *fsm.Deployment) (bool, error) {
+	return false, errs.New(errs.Unhealthy, "too many clients")
+}
+
+func TestAPrimaryGetsAllItsRetries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := fsmtest.NewReplicated(t, 3)
+		r.Deploy(fsmtest.PostgresServices(fsm.PostgresReplicated, "1", "1"))
+		a, db := databaseAgent(r, "n1"), r.Workload("db")
+		all := []inventory.ContainerState{{Project: "shop", Deployment: db.ID, Image: db.Artifact.Image.ID, Running: true, Started: time.Now().Add(-time.Hour)}}
+		a.cfg.Apps.Containers = failingCheck{all: all}
+		for _, want := range []bool{true, false} {
+			if c, _ := a.appHealth(t.Context(), db, all, time.Now()); c.Health != fsm.HealthUnhealthy || c.Busy || c.Retrying != want {
+				t.Errorf("the container is %+v", c)
+			}
+			time.Sleep(time.Hour)
+		}
+	})
 }

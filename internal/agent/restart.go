@@ -68,12 +68,14 @@ func (a *Agent) stopUnhealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 	if err := fault.Point("agent.restart.before"); err != nil {
 		return err
 	}
+	stopping, done := a.prepareStop(ctx, d)
+	defer done()
 	if d.RunsDataStore() { // it may have data outside its volumes, in a format that is not saved to the trash
 		log.line("info", "restarting the unhealthy container: "+c.Reason)
-		err = a.cfg.Apps.Containers.HaltContainer(ctx, d.Project, d.ID, a.graceOf(d))
+		err = a.cfg.Apps.Containers.HaltContainer(stopping, d.Project, d.ID, a.graceOf(d))
 	} else {
 		log.line("info", "replacing the unhealthy container: "+c.Reason)
-		err = a.stopApp(ctx, d.Project, d.ID, d, a.graceOf(d))
+		err = a.stopApp(stopping, d.Project, d.ID, d, a.graceOf(d))
 	}
 	if err != nil {
 		return fmt.Errorf("failed to stop the unhealthy container of deployment %s: %w", d.ID, err)

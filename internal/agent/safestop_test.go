@@ -11,6 +11,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/inventory"
 )
 
 func TestAHiddenContainerIsNeitherReplacedNorReportedAsStopped(t *testing.T) {
@@ -66,7 +67,8 @@ func TestOnlyAKillAfterAFailedSaveIsALoss(t *testing.T) {
 		unsaved      error
 		killed, lost bool
 		unlisted     bool // the engine fails to list the containers for the preparation
-	}{{full, true, true, false}, {full, false, false, false}, {nil, true, false, false}, {nil, false, false, true}} {
+		unhealthy    bool // a repair stops it
+	}{{unsaved: full, killed: true, lost: true}, {unsaved: full}, {killed: true}, {unlisted: true}, {unsaved: full, killed: true, lost: true, unhealthy: true}} {
 		onStage(t, nil, func(s *stage) {
 			s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
 			var held, lost, stopped atomic.Bool
@@ -100,8 +102,15 @@ func TestOnlyAKillAfterAFailedSaveIsALoss(t *testing.T) {
 				release()
 				return
 			}
-			s.must(fsm.ProjectStop{Project: "shop"})
-			pass(time.Minute)
+			if c.unhealthy {
+				s.look(inventory.Query{})
+				s.disk.set(func() { s.disk.check = func(c *appContainer) error { return sick(c, id(1)) } })
+				pass(time.Hour)
+				s.orderOf("n1", fsm.RepairOrder{Repair: fsm.RepairRestart, Project: "shop", Deployment: id(1)})
+			} else {
+				s.must(fsm.ProjectStop{Project: "shop"})
+			}
+			pass(time.Hour)
 			if !stopped.Load() || held.Load() || lost.Load() != c.lost {
 				t.Errorf("%+v: stopped while prepared: %t, not released: %t, lost: %t", c, stopped.Load(), held.Load(), lost.Load())
 			}

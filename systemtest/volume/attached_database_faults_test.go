@@ -55,6 +55,21 @@ var attachedRedis = attachedEngine{engine: "redis", image: "redis:7.4-bookworm",
 
 func TestAttachedRedis(t *testing.T) { testAttachedDatabase(t, attachedRedis) }
 
+func TestAttachedRedisIsHealthyWithNoFreeConnections(t *testing.T) {
+	t.Parallel()
+	d, err := attach.Define(attach.Options{Engine: fsm.EngineRedis})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := startDumpServer(t, fsm.EngineRedis, "redis", "redis-cli ping | grep NOAUTH", nil, "redis-server", "--maxclients", "5", "--requirepass", "secret")
+	check := func(password string) string {
+		return "(REDIS_PASSWORD=" + password + "; " + d.Spec.Health.Command[2] + ")"
+	}
+	s.sh(t, check("secret")+" && ! "+check("wrong"))
+	s.await(t, "redis-cli -a secret blpop none 0 >/dev/null 2>&1 & redis-cli ping 2>&1 | grep 'max number of clients'")
+	s.sh(t, check("secret"))
+}
+
 // A database is added to a live application on two nodes. The application finds its data after each operation on the project.
 func TestAttachedDatabaseThroughOperations(t *testing.T) {
 	t.Parallel()

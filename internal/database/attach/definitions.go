@@ -169,6 +169,7 @@ func (d *Definition) redis(password string) string {
 	d.Spec.Container.Command = []string{"sh", "-c", `cd /data && { chown -hR redis . 2>/dev/null; ` +
 		`[ ! -s dump.rdb ] || [ -e appendonlydir ] || [ -e appendonly.aof ] || mv dump.rdb appendonly.aof; } && exec docker-entrypoint.sh ` + file}
 	// redis-cli also exits with 0 while the server is loading its data. After CONFIG SET appendonly no, the next start would load an outdated file.
-	d.Spec.Health.Command = []string{"sh", "-c", `export REDISCLI_AUTH="$REDIS_PASSWORD"; [ "$(redis-cli -h 127.0.0.1 ping)" = PONG ] && { redis-cli -h 127.0.0.1 config set appendonly yes >/dev/null || true; }`}
+	d.Spec.Health.Command = []string{"sh", "-c", `export REDISCLI_AUTH="$REDIS_PASSWORD"; case $(redis-cli -h 127.0.0.1 ping 2>&1) in ` +
+		`*PONG) redis-cli -h 127.0.0.1 config set appendonly yes >/dev/null || true ;; *'max number of clients'*) ;; *) exit 1 ;; esac`}
 	return fmt.Sprintf("redis://default:%s@%s", password, d.address())
 }

@@ -108,7 +108,7 @@ func TestSystemTheChecksTimeAndTheEnginesOwnResult(t *testing.T) {
 	}
 }
 
-func TestADatabaseThatIsBeingPlacedKeepsItsUnhealthyContainer(t *testing.T) {
+func TestADatabaseKeepsItsUnhealthyContainer(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, dockertest.Image{Ports: []string{"8080/tcp"}, Check: []string{"CMD", "/app", "crash", "1", "recovering"}, Every: 20 * time.Millisecond},
@@ -117,8 +117,11 @@ func TestADatabaseThatIsBeingPlacedKeepsItsUnhealthyContainer(t *testing.T) {
 	e.ensureApp(t, d, nil)
 	eventually(t, "the engine finds it unhealthy", func() bool { return e.onlyOf(t, d).State.Health.Status == container.Unhealthy })
 	old := e.onlyOf(t, d)
-	if inst, err := e.EnsureContainer(t.Context(), d, nil); err != nil || inst.Container != old.ID {
-		t.Errorf("the container was replaced: %v", err)
+	for _, when := range []string{"while it was placed", "when the node resumed it"} {
+		inst, err := e.EnsureContainer(t.Context(), d, nil)
+		if d.Instances = []fsm.Instance{inst}; err != nil || inst.Container != old.ID || !d.Serves(e.Config.NodeID) {
+			t.Errorf("the container was replaced %s: %v", when, err)
+		}
 	}
 }
 

@@ -3,7 +3,9 @@ package snapshotter
 import (
 	"context"
 	"io"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/errs"
@@ -60,7 +62,7 @@ func (m *Snapshotter) saveMemories(ctx context.Context, project string, volumes 
 // memory, which a snapshot lacks and a stop loses if it ends in a kill. Attached databases have an append-only file. It logs every
 // failure, but returns only that of a server that needs the save or hangs.
 func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, maxBytes int) error {
-	if w.DatabaseEngine() != fsm.EngineRedis || w.Attached != "" || !w.HasVolumes() {
+	if w.DatabaseEngine() != fsm.EngineRedis || w.Attached != "" || !w.HasVolumes() && !w.HasUnmanagedData() {
 		return nil
 	}
 	limited, cancel := limitPreparation(ctx)
@@ -73,11 +75,14 @@ func (m *Snapshotter) saveMemory(ctx context.Context, w *fsm.Deployment, maxByte
 	if err != nil && ctx.Err() == nil {
 		m.Logger.Warn("cannot save the changes that a database has only in memory", "project", w.Project, "service", w.Service, "error", err)
 	}
-	if !unsaved {
+	if !unsaved || limited.Err() != nil && needsNoSave.MatchString(strings.Join(w.Spec.Container.Command, " ")) {
 		return nil
 	}
 	return err
 }
+
+// needsNoSave matches the command of a server with an append-only file, or without persistence. A server that hangs cannot be asked.
+var needsNoSave = regexp.MustCompile(`--appendonly yes|--save (""|''| |$)`)
 
 // IgnoredKeys is dump.Server.IgnoredKeys for the new container of w. It returns 0 if the image cannot tell, for example because it
 // has no shell, and an error only if the check did not finish.

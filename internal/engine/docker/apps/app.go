@@ -69,8 +69,8 @@ func (rn *Runner) EnsureContainer(ctx context.Context, d *fsm.Deployment, env ma
 	if err := rn.volumes.AdoptImageVolumes(ctx, d); err != nil {
 		return fsm.Instance{}, err
 	}
-	// After a move or failover, the repair is retried until the database is healthy. A new container would begin the recovery again.
-	b.Recovering = d.Status == fsm.StatusActive && d.ManagesData() && d.HasVolumes() && !d.Serves(rn.Config.NodeID)
+	// A new container would begin the recovery again. The repair of a database that hangs stops its container first.
+	b.Recovering = d.ManagesData() && (d.HasVolumes() || d.HasUnmanagedData())
 	c, err := rn.containers.Run(ctx, containers.Desired{Blueprint: b, Grace: d.Spec.Container.StopGrace.Std(), Exclusive: d.Spec.Exclusive(),
 		Limit: rn.Limits.Ready + startupTimeout(d.Spec.Health), Late: errs.Unhealthy,
 		Prepare:    func(ctx context.Context) error { return rn.prepareApp(ctx, d, env, img, b) },
