@@ -85,6 +85,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 	mayRecover, recovering := a.cfg.Replica.State().MayRecover(d), false
 	interrupted := func(err error) error {
 		if pending != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) { // another attempt would only wait as long again
+			a.warnOfInitialization(d, log)
 			return &finalError{a.interruptCheck(ctx, d, log, ended, watch.explain(pending))}
 		}
 		return a.interruptCheck(ctx, d, log, ended, err)
@@ -138,6 +139,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		}
 		if failures >= h.Retries && pending == nil {
 			a.logOutput(ctx, d, log)
+			a.warnOfInitialization(d, log)
 			err = fmt.Errorf("health check failed %s after the container started: %w", time.Since(began).Round(time.Second), a.explainCheck(ctx, d, ended, watch.explain(err)))
 			if errs.CodeOf(err) == errs.Unhealthy {
 				return &finalError{err} // the start period and the retries are exhausted
@@ -155,6 +157,17 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			return interrupted(err)
 		}
 	}
+}
+
+// warnOfInitialization precedes the failure of a database's first deployment. The images run their initialization scripts only on an
+// empty volume, so the next deployment would accept what those have left. A supervisor starts over instead.
+func (a *Agent) warnOfInitialization(d *fsm.Deployment, log *stepLog) {
+	engine := d.DatabaseEngine()
+	if engine == "" || engine == fsm.EngineRedis || d.Supervised() || d.Attached != "" || d.Preview || !d.HasVolumes() || a.cfg.Replica.State().Predecessor(d) != nil {
+		return
+	}
+	log.warn(fsm.MetadataDatabaseWarning, "if the database was still running its initialization scripts, its data is incomplete, and they will not run again. "+
+		"In that case, raise the health check's start_period, and delete the new volume before you deploy again; see: kontiki volume list "+d.Project)
 }
 
 // mayBeRecovering reports whether a failed check of a database can be due to its recovery.

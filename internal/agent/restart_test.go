@@ -332,3 +332,20 @@ func TestARepairDoesNotStopAContainerWhoseImageIsIncomplete(t *testing.T) {
 		s.wantRunning(1)
 	})
 }
+
+func TestTheFailedFirstDeploymentOfADatabaseWarnsOfItsInitialization(t *testing.T) {
+	for image, want := range map[string]bool{"docker.io/library/mariadb:11": true, "docker.io/library/redis:8": false} {
+		onStage(t, nil, func(s *stage) {
+			_, ref := s.version(1, false)
+			s.disk.set(func() {
+				s.disk.registry[image] = ref
+				s.disk.check = func(c *appContainer) error { return sick(c, id(1)) }
+			})
+			s.create(1, "shop", ofImage(image), appSpec(withVolume))
+			pass(time.Hour)
+			if (s.get(1).PhaseMetadata[fsm.MetadataDatabaseWarning] != "") != want {
+				t.Errorf("%s has %v", image, s.get(1).PhaseMetadata)
+			}
+		})
+	}
+}

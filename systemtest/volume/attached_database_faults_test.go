@@ -55,7 +55,7 @@ var attachedRedis = attachedEngine{engine: "redis", image: "redis:7.4-bookworm",
 
 func TestAttachedRedis(t *testing.T) { testAttachedDatabase(t, attachedRedis) }
 
-func TestAttachedRedisIsHealthyWithNoFreeConnections(t *testing.T) {
+func TestAttachedRedisIsNotRestartedAfterAFailedSaveOrWithNoFreeConnections(t *testing.T) {
 	t.Parallel()
 	d, err := attach.Define(attach.Options{Engine: fsm.EngineRedis})
 	if err != nil {
@@ -66,7 +66,10 @@ func TestAttachedRedisIsHealthyWithNoFreeConnections(t *testing.T) {
 		return "(REDIS_PASSWORD=" + password + "; " + d.Spec.Health.Command[2] + ")"
 	}
 	s.sh(t, check("secret")+" && ! "+check("wrong"))
-	s.await(t, "redis-cli -a secret blpop none 0 >/dev/null 2>&1 & redis-cli ping 2>&1 | grep 'max number of clients'")
+	s.sh(t, "mkdir dump.rdb; redis-cli -a secret config set save '3600 1'")
+	s.await(t, "redis-cli -a secret bgsave; redis-cli -a secret ping | grep MISCONF")
+	s.sh(t, check("secret"))
+	s.await(t, "redis-cli -a secret subscribe none >/dev/null 2>&1 & redis-cli ping 2>&1 | grep 'max number of clients'")
 	s.sh(t, check("secret"))
 }
 

@@ -169,7 +169,9 @@ func (d *Definition) redis(password string) string {
 	d.Spec.Container.Command = []string{"sh", "-c", `cd /data && { chown -hR redis . 2>/dev/null; ` +
 		`[ ! -s dump.rdb ] || [ -e appendonlydir ] || [ -e appendonly.aof ] || mv dump.rdb appendonly.aof; } && exec docker-entrypoint.sh ` + file}
 	// redis-cli also exits with 0 while the server is loading its data. After CONFIG SET appendonly no, the next start would load an outdated file.
+	// A restart would not help a server that has no free connection, cannot write its files, or is copying another with REPLICAOF.
 	d.Spec.Health.Command = []string{"sh", "-c", `export REDISCLI_AUTH="$REDIS_PASSWORD"; case $(redis-cli -h 127.0.0.1 ping 2>&1) in ` +
-		`*PONG) redis-cli -h 127.0.0.1 config set appendonly yes >/dev/null || true ;; *'max number of clients'*) ;; *) exit 1 ;; esac`}
+		`*PONG) redis-cli -h 127.0.0.1 config set appendonly yes >/dev/null || true ;; *'max number of clients'* | *MISCONF*) ;; ` +
+		`*LOADING*) redis-cli -h 127.0.0.1 info replication | grep -q role:slave ;; *) exit 1 ;; esac`}
 	return fmt.Sprintf("redis://default:%s@%s", password, d.address())
 }
