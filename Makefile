@@ -34,7 +34,7 @@ help: ## list the targets
 	@sed -nE 's/^([a-z-]+):.*## (.*)/\1\t\2/p' Makefile | expand -t 13
 
 build: ## build bin/kontiki, one static binary
-	@command -v go >/dev/null || { echo "Kontiki is built with Go 1.26, and there is none in PATH: see https://go.dev/doc/install"; exit 1; }
+	@command -v go >/dev/null || { echo "Kontiki is built with Go 1.27, and there is none in PATH: see https://go.dev/doc/install"; exit 1; }
 	CGO_ENABLED=0 go build -trimpath -tags $(TAGS) -ldflags '-s -w -X kontiki/internal/base/buildinfo.Version=$(VERSION)' -o $(BIN) ./cmd/kontiki
 
 install: ## install kontiki, its man pages and shell completions under PREFIX (default /usr/local)

@@ -28,6 +28,7 @@ func showHelp(c *cobra.Command, _ []string) {
 	if !c.Runnable() && !c.HasSubCommands() {
 		return
 	}
+	acceptCommonValues(c) // cobra has added --help since, which would be shown as --help[=true|false]
 	usage := c.UsageString()
 	for _, flags := range []*pflag.FlagSet{c.LocalFlags(), c.InheritedFlags()} {
 		usage = strings.Replace(usage, strings.TrimRight(flags.FlagUsages(), "\n"), strings.TrimRight(flags.FlagUsagesWrapped(cli.HelpWidth), "\n"), 1)

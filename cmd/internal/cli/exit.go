@@ -79,9 +79,6 @@ func UsageError(err error, root *cobra.Command, args []string) error {
 		at = c
 	}
 	message := strings.TrimRight(strings.ReplaceAll(err.Error(), "\n\n", "\n"), "\n")
-	if before, _, ok := strings.Cut(message, "strconv.Parse"); ok {
-		message = before + "not a valid number"
-	}
 	return Usage(at.CommandPath()+" --help", "%s", message)
 }
 

@@ -46,6 +46,9 @@ func Check(name string, in api.CertificateSet, roots *x509.CertPool, now time.Ti
 	if err != nil {
 		return out, err
 	}
+	if leaf.PublicKeyAlgorithm == x509.MLDSA { // nodes of earlier versions could not load it, and TLS 1.2 clients could not connect
+		return out, badKey("ML-DSA certificates are not supported").WithHint("use an RSA, ECDSA or Ed25519 key")
+	}
 	chain, warning, err := buildChain(leaf, files.Certificates, roots, now)
 	if err != nil {
 		return out, err

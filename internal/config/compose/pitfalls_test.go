@@ -56,3 +56,10 @@ func TestPostgresMode(t *testing.T) {
 	equal(t, "mode", app.Services[0].Spec.Container.Postgres, fsm.PostgresReplicated)
 	wantInvalid(t, fmt.Sprintf(file, "mirrored"), "archived", "replicated")
 }
+
+// Released versions accept these files. Version 4.0.0 of the YAML library, which compose-go 2.17 requires, rejects them.
+func TestYAMLThatReleasedVersionsAccept(t *testing.T) {
+	for _, line := range []string{`command: "echo \'a\'"`, `expose: ["80"]# web`, `command: "a"# b`} {
+		mustLoad(t, files{"compose.yaml": "services:\n  web:\n    image: nginx\n    " + line + "\n"}, Options{})
+	}
+}

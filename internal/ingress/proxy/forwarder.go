@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"io"
 	"log"
 	"log/slog"
 	"math"
@@ -97,11 +98,34 @@ func (f *Forwarder) general(w http.ResponseWriter, r *http.Request, up *Upstream
 		},
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, cause error) { err = cause },
 	}
-	rp.ServeHTTP(w, r.WithContext(halfopen.Request(ctx)))
+	attempt := r.WithContext(halfopen.Request(ctx))
+	if r.Body != nil && r.Body != http.NoBody {
+		attempt.Body = &borrowedBody{body: r.Body}
+	}
+	rp.ServeHTTP(w, attempt)
 	if err != nil && errors.Is(context.Cause(ctx), errResponseTimeout) {
 		return errResponseTimeout
 	}
 	return err
+}
+
+// borrowedBody is a request's body for one attempt. ReverseProxy closes it, which must neither prevent another attempt nor wait for
+// the rest of an upload.
+type borrowedBody struct {
+	body   io.Reader
+	closed atomic.Bool
+}
+
+func (b *borrowedBody) Read(p []byte) (int, error) {
+	if b.closed.Load() {
+		return 0, http.ErrBodyReadAfterClose
+	}
+	return b.body.Read(p)
+}
+
+func (b *borrowedBody) Close() error {
+	b.closed.Store(true)
+	return nil
 }
 
 func (up *Upstream) rewrite(pr *httputil.ProxyRequest) {

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -123,6 +124,28 @@ func TestRetryAfterAContainerMoved(t *testing.T) {
 				t.Errorf("second request: got %q", got)
 			}
 		})
+	}
+}
+
+func TestARetryHasTheRequestsBody(t *testing.T) {
+	app := startApp(t, fsm.ProtocolH2C, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
+	p, _ := newClient(t, &movable{cached: "http://127.0.0.1:0", current: app.URL}, fsm.ProtocolH2C)
+	d := &fsm.Deployment{ID: "D", Project: "shop"}
+	d.Spec.Edge.Protocol = fsm.ProtocolH2C
+	ingress := startApp(t, fsm.ProtocolH2C, func(w http.ResponseWriter, r *http.Request) {
+		if err := p.ServeApp(w, r, d); err != nil {
+			t.Error(err)
+		}
+	})
+	transport := &http.Transport{Protocols: OnlyH2C()}
+	defer transport.CloseIdleConnections()
+	res, err := (&http.Client{Transport: transport}).Post(ingress.URL, "text/plain", strings.NewReader("message"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	if got, err := io.ReadAll(res.Body); string(got) != "message" {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
 

@@ -84,10 +84,6 @@ func (s Schedule) Next(t time.Time) time.Time {
 	hourly := s.fields.Hour&allHours == allHours
 	for at := t.In(s.zone); ; { // one iteration for each period with a constant UTC offset
 		start, end := at.ZoneBounds()
-		// Work around ZoneBounds, which can report the end of a leap year one day early.
-		if !end.IsZero() && !end.After(at) {
-			end = at.Add(24 * time.Hour)
-		}
 		if back := offset(start.Add(-time.Second)) - offset(at); !hourly && !start.IsZero() && back > 0 && t.Before(start.Add(back)) {
 			t = start.Add(back - time.Second)
 		}

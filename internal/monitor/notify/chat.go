@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/discord"
@@ -132,7 +133,23 @@ func chatURL(raw string) (*url.URL, service, error) {
 	if u.Scheme == "discord" && (u.Path != "" || strings.Contains(strings.ToLower(u.RawQuery), "json")) {
 		return nil, service{}, badChat("custom message formats in the URL are not supported")
 	}
+	dropIgnoredOptions(u)
 	return u, s, nil
+}
+
+// dropIgnoredOptions removes what the library rejects, but has ignored in the versions that stored channels may be from.
+func dropIgnoredOptions(u *url.URL) {
+	options, malformed := url.ParseQuery(u.RawQuery)
+	priority, _ := strconv.Atoi(options.Get("priority")) // the library rejects anything else
+	switch {
+	case u.Scheme == "rocketchat":
+		u.RawQuery = ""
+	case u.Scheme == "pushover" && (priority < -2 || priority > 1):
+		options.Del("priority")
+		u.RawQuery = options.Encode()
+	case u.Scheme != "ntfy" && malformed != nil: // ntfy's actions contain semicolons
+		u.RawQuery = options.Encode()
+	}
 }
 
 // begin initializes a service with call as its HTTP client. The client is set both before and after Initialize, because

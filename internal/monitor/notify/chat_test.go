@@ -34,7 +34,7 @@ var chatURLs = map[string]string{
 	"pushover":   "pushover://shoutrrr:" + canary + "@userkey/",
 	"rocketchat": "rocketchat://chat.example.org/tokenA/" + canary,
 	"slack":      "slack://hook:AAAAAAAAA-BBBBBBBBB-" + canary + "0123456789A@webhook",
-	"teams":      "teams://?host=https%3A%2F%2Fprod-01.westeurope.logic.azure.com%3A443%2Fworkflows%2F" + canary + "%2Ftriggers",
+	"teams":      "teams://?host=https%3A%2F%2Fprod-01.westeurope.logic.azure.com%3A443%2Fworkflows%2F" + canary + "%2Ftriggers%3Fsig%3Da",
 	"telegram":   "telegram://123456789:" + canary + "0123456789012345678901@telegram?chats=1&parsemode=Markdown",
 }
 
@@ -49,7 +49,7 @@ func mock(t *testing.T, n *Notifier, answer http.HandlerFunc) {
 }
 
 // chatAnswers are the services' success responses.
-var chatAnswers = map[string]string{"slack": "ok", "telegram": `{"ok":true,"result":{"message_id":1}}`}
+var chatAnswers = map[string]string{"slack": "ok", "matrix": `{"room_id":"!room:example.org"}`, "pushover": `{"status":1}`, "telegram": `{"ok":true,"result":{"message_id":1}}`}
 
 // shown returns all text in a request body, as the service would parse it.
 func shown(t *testing.T, service, body string) string {
@@ -97,8 +97,9 @@ func TestUsersTextStaysTextInEveryChat(t *testing.T) {
 			log, n := cluster(t)
 			told := make(chan string, 1)
 			mock(t, n, func(w http.ResponseWriter, r *http.Request) {
-				b, _ := io.ReadAll(r.Body)
-				told <- string(b)
+				if b, _ := io.ReadAll(r.Body); !strings.Contains(r.URL.Path, "/join/") { // Matrix joins the room first
+					told <- string(b)
+				}
 				_, _ = io.WriteString(w, cmp.Or(chatAnswers[name], "{}"))
 			})
 			if got, err := n.CheckURL(fsm.ChannelChat, chatURLs[name], ""); got != name || err != nil {

@@ -2,6 +2,7 @@ package notify
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -59,18 +60,38 @@ func pagerdutyParams(m message) types.Params {
 // routingKey matches the path of a PagerDuty URL.
 var routingKey = regexp.MustCompile(`^/[A-Za-z0-9]{32}$`)
 
-// pagerdutyService also accepts the keys of Event Orchestrations, which the library rejects for not being hexadecimal.
-type pagerdutyService struct{ pagerduty.Service }
+// pagerdutyService also accepts the keys of Event Orchestrations, which the library rejects for not being hexadecimal. The library
+// gets a placeholder, which is replaced in each request.
+type pagerdutyService struct {
+	pagerduty.Service
+	key    string
+	client types.HTTPClient
+}
+
+var placeholderKey = strings.Repeat("0", 32)
 
 // Initialize implements types.Service.
 func (s *pagerdutyService) Initialize(u *url.URL, logger types.StdLogger) error {
-	hexadecimal := *u
-	hexadecimal.Path = "/" + strings.Repeat("0", 32)
-	if err := s.Service.Initialize(&hexadecimal, logger); err != nil {
-		return err
+	s.key, u = strings.TrimPrefix(u.Path, "/"), u.Clone()
+	u.Path = "/" + placeholderKey
+	return s.Service.Initialize(u, logger)
+}
+
+// SetHTTPClient implements types.HTTPClientSetter.
+func (s *pagerdutyService) SetHTTPClient(client types.HTTPClient) {
+	s.client = client
+	s.Service.SetHTTPClient(s)
+}
+
+// Do implements types.HTTPClient. The key is as long as its placeholder; see routingKey.
+func (s *pagerdutyService) Do(r *http.Request) (*http.Response, error) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return nil, err
 	}
-	s.Config.IntegrationKey = strings.TrimPrefix(u.Path, "/")
-	return nil
+	const field = `"routing_key":"`
+	r.Body, r.GetBody = io.NopCloser(strings.NewReader(strings.Replace(string(body), field+placeholderKey, field+s.key, 1))), nil
+	return s.client.Do(r)
 }
 
 // opsgenieParams names the event in the alert's message, which is limited to 130 characters.

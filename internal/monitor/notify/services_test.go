@@ -42,12 +42,15 @@ func TestIssuedURLsAreAccepted(t *testing.T) {
 	teams := "prod-01.westeurope.logic.azure.com:443/workflows/1/triggers/manual/paths/invoke?api-version=2016-06-01&sp=%2Ftriggers&sig=a-b"
 	for issued, want := range map[string]string{
 		"https://" + slack: slack, "https://" + teams: teams,
-		"https://discord.com/api/webhooks/12/a-b_c":                           "discord.com/api/webhooks/12/a-b_c",
-		"https://discordapp.com/api/v10/webhooks/12/a/?wait=true&thread_id=7": "discord.com/api/webhooks/12/a?thread_id=7",
+		"https://discord.com/api/webhooks/12/a-b_c":                           "discord.com/api/v10/webhooks/12/a-b_c?wait=true",
+		"https://discordapp.com/api/v10/webhooks/12/a/?wait=true&thread_id=7": "discord.com/api/v10/webhooks/12/a?thread_id=7&wait=true",
 		"https://chat.googleapis.com/v1/spaces/x/messages?key=k&token=t%3D":   "chat.googleapis.com/v1/spaces/x/messages?key=k&token=t%3D",
 		"https://api.telegram.org/bot123:a-b/sendMessage?chat_id=-1":          "api.telegram.org/bot123:a-b/sendMessage",
 		"https://chat.example.org:8065/hooks/" + strings.Repeat("a", 26):      "chat.example.org:8065/hooks/" + strings.Repeat("a", 26),
-		"https://ntfy.sh/ops": "ntfy.sh/ops",
+		"https://ntfy.sh/ops":                                              "ntfy.sh/ops",
+		"rocketchat://chat.example.org/a/b?unknown=1":                      "chat.example.org/hooks/a/b",
+		"pushover://shoutrrr:token@user/?priority=9":                       "api.pushover.net/1/messages.json",
+		"mattermost://chat.example.org/token?a;b":                          "chat.example.org/hooks/token",
 		"gotify://example.org/tools/gotify/A" + canary + "A?useheader=yes": "example.org/tools/gotify/message",
 	} {
 		log, n := cluster(t)
