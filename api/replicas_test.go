@@ -20,8 +20,8 @@ func TestOnlyReplicasThatServeAreCounted(t *testing.T) {
 		{fsm.HealthHealthy, false, "? of 1", fsm.HealthUnknown},
 	} {
 		var d fsm.Deployment
-		d.Instances = []fsm.Instance{{Node: "n1", Condition: fsm.Condition{Status: tt.health}}}
-		got := CountReplicas(d, []Peer{{Node: fsm.Node{ID: "n1", State: fsm.NodeReady}, Reachable: tt.reachable}})
+		d.Instances = []fsm.Instance{{Node: "n1", Status: tt.health}}
+		got := CountReplicas(d, []Peer{{ID: "n1", State: fsm.NodeReady, Reachable: tt.reachable}})
 		if got.String() != tt.want || got.Confirm(tt.health) != tt.confirmed {
 			t.Errorf("%+v: %s, %s", tt, got, got.Confirm(tt.health))
 		}

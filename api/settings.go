@@ -165,7 +165,7 @@ const (
 // Kind returns the type of the setting's value.
 func (x Setting) Kind() Kind {
 	t := reflect.TypeFor[fsm.Settings]()
-	for _, name := range strings.Split(x.Name, ".") {
+	for name := range strings.SplitSeq(x.Name, ".") {
 		if t.Kind() == reflect.Map {
 			t = t.Elem()
 			continue

@@ -285,7 +285,7 @@ func TestUploadIsResentCompletely(t *testing.T) {
 	c := newClient(t, Config{}, half, good)
 	var sent []int64
 	d, err := c.Deploy(t.Context(), DeployRequest{Project: "hello", Archive: bytes.NewReader(archive), OnSent: func(n int64) { sent = append(sent, n) },
-		How: How{Create: true, Replicas: fsm.ReplicasAll, Label: "v 1", Health: fsm.Health{Path: "/ok", Interval: 5000, Timeout: 1000, Retries: 2, StartPeriod: 100}}})
+		Create: true, Replicas: fsm.ReplicasAll, Label: "v 1", Health: fsm.Health{Path: "/ok", Interval: 5000, Timeout: 1000, Retries: 2, StartPeriod: 100}})
 	if err != nil || d.ID != "d1" {
 		t.Fatalf("%+v %v", d, err)
 	}

@@ -133,7 +133,7 @@ func TestPathsOfApps(t *testing.T) {
 		},
 		func(c *Client) error { _, err := c.RollbackPlan(ctx, "app", "3"); return err },
 		func(c *Client) error {
-			_, err := c.Plan(ctx, "app", PlanRequest{How: How{Label: "not told", Replicas: 2}, Source: fsm.SourceGit, Kind: fsm.ArtifactImage, Preview: true, Exclusive: true, Unread: true})
+			_, err := c.Plan(ctx, "app", PlanRequest{Label: "not told", Replicas: 2, Source: fsm.SourceGit, Kind: fsm.ArtifactImage, Preview: true, Exclusive: true, Unread: true})
 			return err
 		},
 	} {

@@ -140,8 +140,7 @@ func TestHeartbeatsAreSynchronized(t *testing.T) {
 		time.Sleep(time.Second) // until the heartbeats are aligned
 		moments := map[time.Time]bool{}
 		for range 1000 {
-			time.Sleep(time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(time.Millisecond)
 			leader.view.mu.Lock()
 			for _, last := range leader.view.heartbeats {
 				moments[last.sent] = true

@@ -34,8 +34,8 @@ func leadFrom(g *group) *fakeLeader {
 
 func (l *fakeLeader) send(commit uint64, entry *raft.Log) {
 	args := &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n2"), Addr: []byte(serverAddress("n2", "n2"))},
-		Term:      l.term, PrevLogEntry: l.last, LeaderCommitIndex: commit, Entries: []*raft.Log{entry},
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n2"), Addr: []byte(serverAddress("n2", "n2")),
+		Term: l.term, PrevLogEntry: l.last, LeaderCommitIndex: commit, Entries: []*raft.Log{entry},
 	}
 	if l.last > 0 {
 		args.PrevLogTerm = l.term

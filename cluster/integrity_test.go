@@ -187,7 +187,7 @@ func interestingBytes(file []byte) (at []int) {
 		if len(bytes.Trim(file[page*4096:(page+1)*4096], "\x00")) == 0 {
 			continue
 		}
-		for i := 0; i < 4096; i++ {
+		for i := range 4096 {
 			if i < 64 || i < 80 && page < 2 || i%251 == page%251 {
 				at = append(at, page*4096+i)
 			}

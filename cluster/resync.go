@@ -259,7 +259,7 @@ func newEmptyLog(path, fresh string) (end logPos, err error) {
 			return end, err
 		}
 	}
-	return (&guard{stores: stores{log: from, path: path}}).last()
+	return (&guard{log: from, path: path}).last()
 }
 
 // end returns the position of the last log entry, or the zero value if the log is empty.

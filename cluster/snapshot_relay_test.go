@@ -15,7 +15,7 @@ func (l *fakeLeader) install(state []byte, index uint64) {
 		{ID: "n1", Address: serverAddress("n1", "n1"), Suffrage: raft.Nonvoter},
 	}}
 	args := &raft.InstallSnapshotRequest{
-		RPCHeader:       raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n2"), Addr: []byte(serverAddress("n2", "n2"))},
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n2"), Addr: []byte(serverAddress("n2", "n2")),
 		SnapshotVersion: raft.SnapshotVersionMax, Term: l.term, LastLogIndex: index, LastLogTerm: l.term,
 		Configuration: raft.EncodeConfiguration(servers), ConfigurationIndex: 1, Size: int64(len(state)),
 	}

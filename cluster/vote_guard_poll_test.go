@@ -25,10 +25,10 @@ func TestVoteGuardRequiredResponses(t *testing.T) {
 		poll poll
 		want bool
 	}{
-		"it is alone":                                    {poll{strict: true}, true},
-		"nobody has answered":                            {poll{others: others, needed: 4}, false},
-		"nobody is there":                                {poll{others: others, needed: 4, silent: set("n2", "n3", "n4", "n5")}, true},
-		"one is still asked":                             {poll{others: others, needed: 4, responded: set("n2"), silent: set("n3", "n4")}, false},
+		"it is alone":         {poll{strict: true}, true},
+		"nobody has answered": {poll{others: others, needed: 4}, false},
+		"nobody is there":     {poll{others: others, needed: 4, silent: set("n2", "n3", "n4", "n5")}, true},
+		"one is still asked":  {poll{others: others, needed: 4, responded: set("n2"), silent: set("n3", "n4")}, false},
 		"nobody is there, and its files were moved":      {poll{strict: true, others: others, needed: 3, silent: set("n2", "n3", "n4", "n5")}, false},
 		"too few are there, and its files were moved":    {poll{strict: true, others: others, needed: 3, responded: set("n2", "n3"), silent: set("n4", "n5")}, false},
 		"enough have answered, and its files were moved": {poll{strict: true, others: others, needed: 3, responded: set("n2", "n3", "n5"), silent: set("n4")}, true},

@@ -39,7 +39,7 @@ func TestNodeMissingEntriesVotesOnlyForUpToDateCandidates(t *testing.T) {
 			t.Errorf("%s: it stands: %v", name, got)
 		}
 		answer := make(chan raft.RPCResponse, 1)
-		ask := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte("n2")}, Term: c.term, LastLogIndex: c.last.Index, LastLogTerm: c.last.Term}
+		ask := &raft.RequestVoteRequest{ID: []byte("n2"), Term: c.term, LastLogIndex: c.last.Index, LastLogTerm: c.last.Term}
 		if refused := c.voteGuard.intercept(raft.RPC{Command: ask, RespChan: answer}); refused == c.votes {
 			t.Errorf("%s: the request is refused: %v", name, refused)
 		} else if refused && (<-answer).Response.(*raft.RequestVoteResponse).Granted {

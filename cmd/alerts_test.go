@@ -17,9 +17,9 @@ func TestAlertsAreShownWithHints(t *testing.T) {
 	began, soon := fsm.Now()-3*60_000, fsm.Now()+3_600_000
 	quiet := fsm.Silence{Kind: "disk_low", Object: "n2", Until: soon, By: "ops", Reason: "the new disk comes"}
 	answer := api.Alerts{Page: api.Page[api.AlertItem]{Items: []api.AlertItem{
-		{Alert: fsm.Alert{Severity: "warning", Kind: "stuck", Object: "D1", Message: "a deployment is stuck", Hint: "wait", BeganAt: began}},
-		{Alert: fsm.Alert{Severity: "warning", Kind: "disk_low", Object: "n2", Message: "little room", Hint: "make room", BeganAt: began}, Silence: &quiet},
-		{Alert: fsm.Alert{Severity: "critical", Kind: "node_lost", Object: "n3", Message: "it is lost", BeganAt: began, EndedAt: began + 60_000}}}},
+		{Severity: "warning", Kind: "stuck", Object: "D1", Message: "a deployment is stuck", Hint: "wait", BeganAt: began},
+		{Severity: "warning", Kind: "disk_low", Object: "n2", Message: "little room", Hint: "make room", BeganAt: began, Silence: &quiet},
+		{Severity: "critical", Kind: "node_lost", Object: "n3", Message: "it is lost", BeganAt: began, EndedAt: began + 60_000}}},
 		Silences: []fsm.Silence{quiet, {Kind: "node_away", Until: soon, By: "ops", Reason: "a new switch"}}}
 	var asked []string
 	var sent api.SilenceSet

@@ -70,7 +70,7 @@ func TestListIsAcceptedBeforeAnOptionalProject(t *testing.T) {
 
 func TestProjectStatusShowsTheURL(t *testing.T) {
 	k := &fakeCluster{t: t, project: fsm.Project{Name: "shop", Active: "D1"}}
-	k.list.Items = []fsm.Deployment{{ID: "D1", Project: "shop", Number: 1, Progress: fsm.Progress{Status: fsm.StatusActive}}}
+	k.list.Items = []fsm.Deployment{{ID: "D1", Project: "shop", Number: 1, Status: fsm.StatusActive}}
 	k.run(cli.ExitOK, "status -p shop", "http://shop.example.org/")
 }
 

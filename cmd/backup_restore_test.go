@@ -53,8 +53,8 @@ func backupArgs(t *testing.T, c backup.Content, jobs ...fsm.JobSpec) []string {
 }
 
 func TestVolumeRestoreUploadsEveryArchiveThatANodeNeeds(t *testing.T) {
-	file := backupArgs(t, backup.Content{Manifest: backup.Manifest{Data: []backup.VolumeData{
-		{Project: "shop", Node: "n1", Names: []string{"a"}}, {Project: "shop", Node: "n2", Names: []string{"b"}}, {Project: "shop", Node: "n4", Names: []string{"c", "d"}}}}})
+	file := backupArgs(t, backup.Content{Data: []backup.VolumeData{
+		{Project: "shop", Node: "n1", Names: []string{"a"}}, {Project: "shop", Node: "n2", Names: []string{"b"}}, {Project: "shop", Node: "n4", Names: []string{"c", "d"}}}})
 	var mu sync.Mutex
 	var uploads []string
 	env := respondingNode(t, func(r *http.Request) any {
@@ -77,8 +77,8 @@ func TestVolumeRestoreUploadsEveryArchiveThatANodeNeeds(t *testing.T) {
 
 func TestProjectRestoreWarnsOfDataInTheTrash(t *testing.T) {
 	args := append([]string{"projects", "restore", "--no-snapshots", "shop"}, backupArgs(t, backup.Content{})...)
-	trash := api.Trash{Items: []api.TrashEntry{{TrashEntry: fsm.TrashEntry{ID: "kept", Name: "data", ExpiresAt: 86_400_000}},
-		{TrashEntry: fsm.TrashEntry{ID: "purging", Name: "data", Purging: true}}, {TrashEntry: fsm.TrashEntry{ID: "other", Name: "other"}}}}
+	trash := api.Trash{Items: []api.TrashEntry{{ID: "kept", Name: "data", ExpiresAt: 86_400_000},
+		{ID: "purging", Name: "data", Purging: true}, {ID: "other", Name: "other"}}}
 	// Without a terminal, the command ends at the confirmation.
 	code, _, messages := cmdline{args: args, env: respondingNode(t, func(*http.Request) any { return trash })}.run(t)
 	if code != cli.ExitUsage || strings.Count(messages, "trash restore") != 1 || !strings.Contains(messages, "kontiki volume trash restore kept") || !strings.Contains(messages, "1970-01-02") {
@@ -101,7 +101,7 @@ func TestAStoppedRestoreRequiresAClusterThatCanStopJobs(t *testing.T) {
 }
 
 func TestAProjectIsNotRestoredIntoAnEarlierVersion(t *testing.T) {
-	args := append([]string{"projects", "restore", "--no-snapshots", "shop"}, backupArgs(t, backup.Content{Manifest: backup.Manifest{Level: fsm.Level9}})...)
+	args := append([]string{"projects", "restore", "--no-snapshots", "shop"}, backupArgs(t, backup.Content{Level: fsm.Level9})...)
 	for level, refused := range map[fsm.Level]bool{fsm.Level8: true, fsm.Level9: false} {
 		_, _, messages := cmdline{args: args, env: respondingNode(t, func(*http.Request) any { return api.Me{Level: level} })}.run(t)
 		if strings.Contains(messages, "could omit some of its settings") != refused {

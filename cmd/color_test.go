@@ -21,7 +21,7 @@ func TestColorIsOnlyForTerminalsThatAllowIt(t *testing.T) {
 		{"NO_COLOR", true, noColor, false}, {"dumb terminal", true, map[string]string{"TERM": "dumb"}, false},
 	} {
 		var out strings.Builder
-		a := &cli.App{Env: cli.Env{Out: &out, Err: &out, Screen: tt.screen, ErrScreen: tt.screen, Getenv: func(key string) string { return tt.vars[key] }}}
+		a := &cli.App{Out: &out, Err: &out, Screen: tt.screen, ErrScreen: tt.screen, Getenv: func(key string) string { return tt.vars[key] }}
 		if err := a.Table([]string{"project", "health"}, [][]string{{"failed", "healthy"}}); err != nil {
 			t.Fatal(err)
 		}

@@ -26,7 +26,7 @@ func TestOnlyTheConfirmedPlanIsDeployed(t *testing.T) {
 		var out any = fsm.Deployment{ID: "D3"}
 		switch {
 		case r.Method == http.MethodGet, strings.HasSuffix(r.URL.Path, "/plan"):
-			out = api.RollbackPlan{Digest: live, Plan: api.Plan{Project: "shop", Compared: true, Replaces: &api.PlanDeployment{ID: live}, Changes: []api.PlanChange{{Action: api.PlanRemove}}}}
+			out = api.RollbackPlan{Digest: live, Project: "shop", Compared: true, Replaces: &api.PlanDeployment{ID: live}, Changes: []api.PlanChange{{Action: api.PlanRemove}}}
 			changed.CompareAndSwap(false, r.Header.Get("Authorization") == "Bearer script")
 		case in.PlanDigest != "" && in.PlanDigest != live:
 			w.WriteHeader(http.StatusConflict)

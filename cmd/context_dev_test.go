@@ -84,7 +84,7 @@ func TestCommandsFindADevNode(t *testing.T) {
 func TestCommandsNeverBypassARunningDevNode(t *testing.T) {
 	home, stored := storedContext(t)
 	env := map[string]string{"HOME": home}
-	place, err := (&cli.App{Env: cli.Env{Getenv: func(key string) string { return env[key] }}}).Contexts().LockDev()
+	place, err := (&cli.App{Getenv: func(key string) string { return env[key] }}).Contexts().LockDev()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -60,7 +60,7 @@ func TestRunningCommandKeepsItsContext(t *testing.T) {
 	home := t.TempDir()
 	env := map[string]string{"HOME": home}
 	cmdline{args: []string{"context", "set", "--context", "staging", "--server", "https://127.0.0.1:2"}, env: env}.run(t)
-	a := &cli.App{Env: cli.Env{Getenv: func(key string) string { return env[key] }}}
+	a := &cli.App{Getenv: func(key string) string { return env[key] }}
 	if err := a.SelectContext(newRoot(a)); err != nil {
 		t.Fatal(err)
 	}

@@ -45,7 +45,7 @@ func nodesOf(t *testing.T, n int, ca *pki.CA) []*httptest.Server {
 		s.Config.ErrorLog = log.New(io.Discard, "", 0) // silence errors from rejected handshakes
 		t.Cleanup(s.Close)
 		nodes = append(nodes, s)
-		peers.Items = append(peers.Items, api.Peer{Node: fsm.Node{ID: "n1", APIAddr: s.Listener.Addr().String()}})
+		peers.Items = append(peers.Items, api.Peer{ID: "n1", APIAddr: s.Listener.Addr().String()})
 	}
 	for _, s := range nodes {
 		s.StartTLS()

@@ -41,7 +41,7 @@ func (f *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f.plan = r.URL.RawQuery
 		answer = api.Plan{Project: parts[1], Number: 1}
 	case last == "rollback" && r.Method == http.MethodGet:
-		answer = api.RollbackPlan{Plan: api.Plan{Project: parts[1], Number: 1}, Target: f.end}
+		answer = api.RollbackPlan{Project: parts[1], Number: 1, Target: f.end}
 	case last == "deployments" && r.Method == http.MethodPost:
 		f.to = parts[1]
 		f.take(r)

@@ -79,11 +79,11 @@ func (k *fakeCluster) env() map[string]string {
 	}))
 	mux.HandleFunc("GET /api/repairs", answer(func(*http.Request) any {
 		return api.Page[fsm.Repair]{Items: []fsm.Repair{
-			{Kind: fsm.RepairPlace, Node: "n1", Project: "hello", Deployment: "D1", Reason: "the container has ended", State: fsm.StepDone, Attempt: 1, Outcome: fsm.Outcome{OrderedAt: 1000, FinishedAt: 2300}},
+			{Kind: fsm.RepairPlace, Node: "n1", Project: "hello", Deployment: "D1", Reason: "the container has ended", State: fsm.StepDone, Attempt: 1, OrderedAt: 1000, FinishedAt: 2300},
 			{Kind: fsm.RepairRemove, Node: "n2", Object: "container:abc", State: fsm.StepPending, Attempt: 1}}}
 	}))
 	mux.HandleFunc("GET /api/cluster/peers", answer(func(*http.Request) any {
-		return api.Page[api.Peer]{Items: []api.Peer{{Node: fsm.Node{ID: "n1"}}, {Node: fsm.Node{ID: "n2"}}}}
+		return api.Page[api.Peer]{Items: []api.Peer{{ID: "n1"}, {ID: "n2"}}}
 	}))
 	mux.HandleFunc("GET /api/cluster/peers/n3/removal", answer(func(*http.Request) any {
 		if k.noPlan != nil {

@@ -16,7 +16,7 @@ func TestMirrorStatus(t *testing.T) {
 	k := &fakeCluster{t: t, mirror: api.MirrorStatus{State: "connecting", Node: "n1", Applied: 812, HistoryFrom: 12,
 		MirrorNumbers: api.MirrorNumbers{LagEntries: 30, LagSeconds: 2.04, Rows: 4000, RowsPerSecond: 12.6, Transactions: 99},
 		LastError:     &api.MirrorError{Error: *errs.New(errs.Unavailable, "write to database db at h:5432: it does not answer").WithHint("look after it"), At: at},
-		Verified:      &api.MirrorVerified{Passes: 2, Rows: 500, At: at, MirrorVerification: api.MirrorVerification{Differing: 1}},
+		Verified:      &api.MirrorVerified{Passes: 2, Rows: 500, At: at, Differing: 1},
 		Reported:      &fsm.Mirrored{Applied: 800, Overflow: 7, OverflowIndex: 830}}}
 	code, out, _ := cmdline{args: []string{"mirror", "status"}, env: k.env()}.run(t)
 	want := `state       connecting
@@ -61,7 +61,7 @@ func TestMirrorVerifyRebuildForget(t *testing.T) {
 
 func TestOlderDeploymentsComeFromTheMirror(t *testing.T) {
 	one := func(id string, status fsm.Status) fsm.Deployment {
-		return fsm.Deployment{ID: id, Project: "hello", Number: 1, Progress: fsm.Progress{Status: status, Phase: fsm.PhaseFailed}}
+		return fsm.Deployment{ID: id, Project: "hello", Number: 1, Status: status, Phase: fsm.PhaseFailed}
 	}
 	k := &fakeCluster{t: t, list: api.Page[fsm.Deployment]{Items: []fsm.Deployment{one("D2", fsm.StatusFailed), one("D1", fsm.StatusCancelled)},
 		History: &api.History{Available: true, Items: []string{"D1"}}}}

@@ -45,7 +45,7 @@ func TestNodeFailoverDoesNotWaitForAServiceWhoseDatabaseIsStopped(t *testing.T) 
 				if polls.Add(1) > 1 {
 					return api.Page[fsm.Repair]{}
 				}
-				return api.Page[fsm.Repair]{Items: []fsm.Repair{{Kind: fsm.RepairPlace, Attempt: tt.attempt, Outcome: fsm.Outcome{Message: "the health check failed"}}}}
+				return api.Page[fsm.Repair]{Items: []fsm.Repair{{Kind: fsm.RepairPlace, Attempt: tt.attempt, Message: "the health check failed"}}}
 			})
 			server := httptest.NewServer(mux)
 			defer server.Close()

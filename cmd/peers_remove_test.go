@@ -10,7 +10,7 @@ import (
 )
 
 func TestARemovalNamesTheKeptVolumesThatAreLost(t *testing.T) {
-	kept := []fsm.KeptData{{Project: "shop", KeptVolumes: fsm.KeptVolumes{Names: []string{"data", "uploads"}, From: "old1", Size: 3 << 20}}}
+	kept := []fsm.KeptData{{Project: "shop", Names: []string{"data", "uploads"}, From: "old1", Size: 3 << 20}}
 	k := &fakeCluster{t: t, removal: api.PeerRemoval{Node: "n3", State: fsm.NodeReady, Kept: kept}}
 	const ask, remove = "GET /api/cluster/peers/n3/removal", "DELETE /api/cluster/peers/n3"
 	k.run(cli.ExitFailed, "peers remove n3 --yes", `project "shop"`, "kontiki peers remove n3 --discard-kept-volumes")

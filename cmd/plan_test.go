@@ -44,7 +44,7 @@ func TestPlanFromAnEarlierVersion(t *testing.T) {
 func TestAForgottenRouteIsRefusedBeforeTheUpload(t *testing.T) {
 	env := respondingNode(t, func(*http.Request) any {
 		return api.Plan{Project: "shop", Live: &fsm.Shape{Kind: fsm.ShapeCompose, Route: "auth:4180", Unrouted: []string{"app"}},
-			PlanSource: api.PlanSource{Compose: fsm.ComposeOptions{Route: "auth:4180"}}, Variables: []string{"BIND", "OTHER"}}
+			Compose: fsm.ComposeOptions{Route: "auth:4180"}, Variables: []string{"BIND", "OTHER"}}
 	})
 	dir := t.TempDir()
 	const file = "services: {app: {image: a, ports: ['${BIND:-0.0.0.0}:80:3000']}, auth: {image: b, expose: [4180]}}"

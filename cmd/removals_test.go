@@ -20,7 +20,7 @@ func withHeldRemovals(t *testing.T) (env map[string]string, confirmed *[]api.Rem
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /api/cluster", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(api.ClusterStatus{ID: "c1", Leader: "n1", Peers: []api.Peer{
-			{Node: fsm.Node{ID: "n1", Removals: fsm.HeldRemovals{Held: 6, Of: 7}}}, {Node: fsm.Node{ID: "n2"}}}})
+			{ID: "n1", Removals: fsm.HeldRemovals{Held: 6, Of: 7}}, {ID: "n2"}}})
 	})
 	mux.HandleFunc("GET /api/monitoring/health", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(api.MonitoringHealth{Status: api.HealthDegraded, Alerts: []api.Alert{{Severity: api.SeverityWarning, Kind: "removals_held", Object: "n1",

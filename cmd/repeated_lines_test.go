@@ -17,7 +17,7 @@ import (
 func TestCrashLoopOutputIsPrintedOnceWithItsCount(t *testing.T) {
 	k := &fakeCluster{t: t, logs: slices.Repeat([]api.LogLine{{Node: "n1", Line: "starting"}, {Node: "n1", Line: "no database"}}, 16)}
 	env := k.env()
-	c, err := (&cli.App{Env: cli.Env{Getenv: func(key string) string { return env[key] }}}).Client()
+	c, err := (&cli.App{Getenv: func(key string) string { return env[key] }}).Client()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func TestCrashLoopOutputIsPrintedOnceWithItsCount(t *testing.T) {
 
 func TestRepeatedErrorsArePrintedOnce(t *testing.T) {
 	var out strings.Builder
-	a := &cli.App{Env: cli.Env{Err: &out}}
+	a := &cli.App{Err: &out}
 	showError(a, errors.Join(errors.New("refused"), errors.New("refused"), errors.New("refused"), errors.New("timed out")))
 	if diff := cmp.Diff("kontiki: refused (repeated 3 times)\ntimed out\n", out.String()); diff != "" {
 		t.Error(diff)

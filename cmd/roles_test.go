@@ -57,7 +57,7 @@ func TestHelpListsTheRoleOfEachCommand(t *testing.T) {
 		}
 	}
 	role, project := "", ""
-	for _, word := range strings.Split(out, "\n") {
+	for word := range strings.SplitSeq(out, "\n") {
 		switch {
 		case strings.HasPrefix(word, "  ") && word[2] != ' ':
 			role = strings.TrimSpace(word)

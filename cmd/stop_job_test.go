@@ -15,8 +15,8 @@ import (
 
 func TestStoppedJobIsAwaitedAndShown(t *testing.T) {
 	var finished atomic.Bool
-	live := fsm.Deployment{ID: "D1", Project: "shop"}
-	live.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage}
+	live := fsm.Deployment{ID: "D1", Project: "shop",
+		Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage}}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var out any = struct{}{}
 		switch r.URL.Path {
@@ -27,7 +27,7 @@ func TestStoppedJobIsAwaitedAndShown(t *testing.T) {
 		case "/api/projects/shop/start":
 			out = api.QueuedDeployment{Deployment: live, Unchanged: true, StartedJobs: 1}
 		case "/api/projects/shop/jobs":
-			job := api.Job{JobSpec: fsm.JobSpec{Name: "cleanup"}, Stopped: true, Suspended: true}
+			job := api.Job{Name: "cleanup", Stopped: true, Suspended: true}
 			if !finished.Swap(true) {
 				job.Runs = []fsm.JobRun{{Status: fsm.JobRunning}}
 			}

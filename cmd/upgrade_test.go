@@ -31,8 +31,8 @@ func TestUpgrade(t *testing.T) {
 // Without a local node, the check queries the cluster that the CLI is configured to use.
 func TestUpgradeCheckWithoutALocalNode(t *testing.T) {
 	k := &fakeCluster{t: t, group: api.ClusterStatus{Leader: "n1", Peers: []api.Peer{
-		{Node: fsm.Node{ID: "n1", APIAddr: "n1:7400"}, Role: api.RoleLeader, Reachable: true},
-		{Node: fsm.Node{ID: "n2", APIAddr: "n2:7400"}, Role: api.RoleFollower, Reachable: true}}}}
+		{ID: "n1", APIAddr: "n1:7400", Role: api.RoleLeader, Reachable: true},
+		{ID: "n2", APIAddr: "n2:7400", Role: api.RoleFollower, Reachable: true}}}}
 	k.group.ID, k.group.Upgrade.Level = "C", 6
 	k.run(cli.ExitOK, "upgrade --check", "cluster C can be upgraded", "the cluster is at feature level 6", "https://n2:7400/readyz?for=writes")
 	k.run(cli.ExitOK, "upgrade --check --json", `"order":[{"node":"n2"`)
@@ -48,7 +48,7 @@ func TestVersionOfAnOlderNode(t *testing.T) {
 		if r.URL.Path == "/api/version" {
 			return api.Version{Node: "n1", Version: commit}
 		}
-		return api.Page[api.Peer]{Items: []api.Peer{{Node: fsm.Node{ID: "n1", Version: commit}}}}
+		return api.Page[api.Peer]{Items: []api.Peer{{ID: "n1", Version: commit}}}
 	})
 	for _, command := range []string{"version", "peers"} {
 		if _, out, _ := (cmdline{args: []string{command}, env: env}).run(t); !slices.Contains(strings.Fields(out), "0.3.0+"+commit) {

@@ -164,7 +164,7 @@ func loginAndOut(t *testing.T, l live, ann browser, loggedIn func()) {
 
 func storedToken(t *testing.T, l live) string {
 	t.Helper()
-	x, err := (&cli.App{Env: cli.Env{Getenv: func(k string) string { return l.env[k] }}}).LoadContext()
+	x, err := (&cli.App{Getenv: func(k string) string { return l.env[k] }}).LoadContext()
 	if err != nil || x.Token == "" {
 		t.Fatalf("the context has no token: %v", err)
 	}

@@ -70,7 +70,7 @@ func TestDeleteSnapshotNamesTheSnapshotThatWasShown(t *testing.T) {
 	for conditional, want := range map[bool]string{true: `received "create_index=70"`, false: `received ""`} {
 		env := respondingNode(t, func(r *http.Request) any {
 			if r.Method == http.MethodGet {
-				return api.Snapshots{Items: []fsm.VolumeSnapshot{{Number: 3, Indexes: fsm.Indexes{CreateIndex: 70}}}, ConditionalDelete: conditional}
+				return api.Snapshots{Items: []fsm.VolumeSnapshot{{Number: 3, CreateIndex: 70}}, ConditionalDelete: conditional}
 			}
 			return errs.New(errs.Conflict, "received %q", r.URL.RawQuery)
 		})
@@ -130,7 +130,7 @@ func TestVolumeListDoesNotSuggestASnapshotThatFails(t *testing.T) {
 func TestTrashCommandsMarkAnEstimatedSize(t *testing.T) {
 	for _, measured := range []bool{false, true} {
 		env := respondingNode(t, func(*http.Request) any {
-			return api.Trash{Items: []api.TrashEntry{{TrashEntry: fsm.TrashEntry{ID: "e1", Project: "shop", Name: "data", Size: 4096, Measured: measured}}}}
+			return api.Trash{Items: []api.TrashEntry{{ID: "e1", Project: "shop", Name: "data", Size: 4096, Measured: measured}}}
 		})
 		for _, command := range []string{"list", "restore e1 --yes", "purge e1 --yes"} {
 			_, out, problems := (cmdline{args: strings.Fields("volume trash " + command), env: env}).run(t)
@@ -146,7 +146,7 @@ func TestARepeatedTrashRestoreDoesNotReplaceTheRestoredVolume(t *testing.T) {
 		if r.URL.Path == "/api/projects/shop" {
 			return fsm.Project{Name: "shop", Volumes: []fsm.VolumeRecord{{Name: "data", Epoch: 1}}}
 		}
-		return api.Trash{Items: []api.TrashEntry{{TrashEntry: fsm.TrashEntry{ID: "e1", Project: "shop", Name: "data", Reason: fsm.TrashedWithProject}}}}
+		return api.Trash{Items: []api.TrashEntry{{ID: "e1", Project: "shop", Name: "data", Reason: fsm.TrashedWithProject}}}
 	})
 	for selection, want := range map[string]string{"--project shop": "has already been restored", "e1": "move the current volume"} {
 		if _, _, problems := (cmdline{args: strings.Fields("volume trash restore --yes " + selection), env: env}).run(t); !strings.Contains(problems, want) {

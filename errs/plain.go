@@ -10,8 +10,7 @@ import (
 // error.
 func Plain(err error) string {
 	message := From(err).Message
-	var unreached *url.Error
-	if errors.As(err, &unreached) {
+	if unreached, ok := errors.AsType[*url.Error](err); ok {
 		message = strings.TrimSuffix(message, ": "+unreached.Error())
 	}
 	return message

@@ -157,7 +157,7 @@ func (b DatabaseAdd) Derive(s *State) (*Deployment, error) {
 	}
 	d := &Deployment{ID: b.ID, Project: p.Name, Source: Source{Type: SourceNone}, Spec: DefaultSpec()}
 	d.Operation, d.Updates = OperationAddDatabase, NamedServices([]string{db.Service})
-	d.Members = []Member{{ServiceConfig: ServiceConfig{Name: db.Service}, Deployment: ChildID(b.ID, db.Service), Attached: true}}
+	d.Members = []Member{{Name: db.Service, Deployment: ChildID(b.ID, db.Service), Attached: true}}
 	switch live := s.ActiveOf(p); {
 	case live == nil:
 	case !live.HasContainers():
@@ -192,7 +192,7 @@ func (c DatabaseChange) check(s *State, project string) error {
 		c.Spec.Replicas != 1 || container.Overlap || !c.Spec.Network.Private || (c.Engine == EnginePostgres) != (container.Postgres != "") {
 		return errs.New(errs.BadCommand, "the definition of database %s is incomplete", c.Service)
 	}
-	return cmp.Or(CheckServices([]Service{{ServiceConfig: ServiceConfig{Name: c.Service}, Spec: c.Spec, Input: "new"}}), s.checkDatabaseImage(project, c.Engine, c.Image),
+	return cmp.Or(CheckServices([]Service{{Name: c.Service, Spec: c.Spec, Input: "new"}}), s.checkDatabaseImage(project, c.Engine, c.Image),
 		s.checkDatabaseMode(container.Postgres))
 }
 

@@ -188,7 +188,7 @@ func (t *tx) unnamedChild(d *Deployment) *Deployment {
 	c := d.newChild(Service{Spec: d.Spec, Scheduling: d.Scheduling})
 	c.Spec.Container.ImageVolumes = d.Spec.Container.ImageVolumes // an update copies this spec, and may scale down to one replica
 	c.Artifact, c.RollbackOf, c.TasksPending = d.Artifact, cmp.Or(d.RollbackOf, d.ID), t.state().RunsTasks(d)
-	d.Members = []Member{{ServiceConfig: ServiceConfig{Routes: []Route{{}}}, Deployment: c.ID}}
+	d.Members = []Member{{Routes: []Route{{}}, Deployment: c.ID}}
 	return c
 }
 

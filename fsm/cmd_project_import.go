@@ -112,8 +112,8 @@ func (b ProjectImport) OnlyDatabases() []Deployment {
 		return nil
 	}
 	live := b.Deployments[0]
-	parent := Deployment{ID: live.ID, Project: live.Project, Number: live.Number, Source: Source{Type: SourceNone}, Spec: DefaultSpec()}
-	parent.Members = slices.DeleteFunc(slices.Clone(live.Members), func(m Member) bool { return !m.Attached })
+	parent := Deployment{ID: live.ID, Project: live.Project, Number: live.Number, Source: Source{Type: SourceNone}, Spec: DefaultSpec(),
+		Members: slices.DeleteFunc(slices.Clone(live.Members), func(m Member) bool { return !m.Attached })}
 	return append([]Deployment{parent}, slices.DeleteFunc(slices.Clone(b.Deployments), func(d Deployment) bool { return d.Attached == "" })...)
 }
 

@@ -114,7 +114,7 @@ func applyPullRequestUpdate(t *tx, cmd Command, b PullRequestUpdate) (any, error
 	r.Earlier = r.Earlier[max(0, len(r.Earlier)-keepEarlierCommits):]
 	switch {
 	case b.Closed:
-		t.removePreview(b.Project, PullRequest{PullRequestInfo: PullRequestInfo{Provider: r.Provider, Number: r.Number, Commit: r.Commit, UpdatedAt: r.UpdatedAt}}, PullRequestClosed)
+		t.removePreview(b.Project, PullRequest{Provider: r.Provider, Number: r.Number, Commit: r.Commit, UpdatedAt: r.UpdatedAt}, PullRequestClosed)
 		return HookPushed{}, nil
 	case known && old.State != PullRequestClosed && old.Commit == r.Commit:
 		t.putPullRequest(b.Project, r)

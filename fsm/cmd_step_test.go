@@ -224,7 +224,7 @@ func TestRoutable(t *testing.T) {
 		{Progress{Status: StatusSuperseded, Phase: PhaseActive}, nil, false},
 		{Progress{Status: StatusFailed, Phase: PhaseFailed}, one, false},
 	} {
-		d := Deployment{Progress: c.p, Placement: Placement{Instances: c.i}}
+		d := Deployment{Progress: c.p, Instances: c.i}
 		if d.Routable() != c.want {
 			t.Errorf("%s in %s with %v: routable is %v", c.p.Status, c.p.Phase, c.i, !c.want)
 		}
@@ -236,7 +236,7 @@ func TestPhaseWithoutWorkIsSkipped(t *testing.T) {
 	m := three(t)
 	x := m.f.begin(99, 3)
 	defer x.txn.Abort()
-	d := &Deployment{ID: nth(1), Project: "blog", Placement: Placement{Builder: "n1"}}
+	d := &Deployment{ID: nth(1), Project: "blog", Builder: "n1"}
 	x.enter(d, PhaseQueued)
 	if got := steps(d); got != "queued//1/skipped pulling_source/n1/1/pending" || d.Phase != PhasePullingSource {
 		t.Errorf("in %s with steps %s", d.Phase, got)

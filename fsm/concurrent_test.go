@@ -74,7 +74,7 @@ func TestQueueOfTheClusterIsBounded(t *testing.T) {
 	m := three(t)
 	x := m.f.begin(m.index+1, 1)
 	for i := range maxQueuedTotal {
-		d := &Deployment{ID: fmt.Sprint("d", i), Project: fmt.Sprint("p", i), Number: 1, Progress: Progress{Status: StatusQueued, Phase: PhaseQueued}}
+		d := &Deployment{ID: fmt.Sprint("d", i), Project: fmt.Sprint("p", i), Number: 1, Status: StatusQueued, Phase: PhaseQueued}
 		put(x, tableDeployments, d, &d.Indexes)
 	}
 	x.commit()

@@ -102,14 +102,14 @@ func (s *State) databaseChildren(d *Deployment, credentials DatabaseCredentials)
 }
 
 func (d *Deployment) newDatabase(change DatabaseChange) *Deployment {
-	c := d.newChild(Service{ServiceConfig: ServiceConfig{Name: change.Service}, Image: change.Image, Spec: change.Spec, Input: d.ID})
+	c := d.newChild(Service{Name: change.Service, Image: change.Image, Spec: change.Spec, Input: d.ID})
 	c.Attached, c.Connections = change.Engine, map[string]string{change.Variable: d.ID}
 	return c
 }
 
 // keepDatabase returns a child that runs the same database as w. Unless d changes it, w keeps running instead.
 func (d *Deployment) keepDatabase(w *Deployment) *Deployment {
-	service := Service{ServiceConfig: ServiceConfig{Name: w.Service}, Spec: w.Spec, Input: w.Input, Scheduling: w.Scheduling}
+	service := Service{Name: w.Service, Spec: w.Spec, Input: w.Input, Scheduling: w.Scheduling}
 	connections := w.Connections
 	if change := d.Database; change != nil && change.Service == w.Service {
 		if d.Operation == OperationRotatePasswords {
@@ -215,7 +215,7 @@ func (s *State) addDatabases(d *Deployment, children map[string]*Deployment, dat
 		members = append(members, m)
 	}
 	for _, c := range databases {
-		m := Member{ServiceConfig: ServiceConfig{Name: c.Service}, Attached: true}
+		m := Member{Name: c.Service, Attached: true}
 		if live := s.ActiveFor(c); live != nil {
 			m.Deployment = live.ID // until startChildren has compared the two
 		}

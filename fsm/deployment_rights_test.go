@@ -32,7 +32,7 @@ func TestClusterWideIsInferredBelowLevel8(t *testing.T) {
 	m.ok(TokenRevoke{ID: nth(105)}) // a revoked token may have made the request
 	for actor, want := range map[string]bool{"ci": true, "vera": true, "shop-ci": false, "viewer": false, "omar": false, "lena": false, "webhook:shop": false,
 		"token:ci": true, "token:shop-ci": false, "token:lena": true, "token:veras": false} {
-		if got := m.state().ClusterWide(&Deployment{History: History{Actor: actor}}); got != want {
+		if got := m.state().ClusterWide(&Deployment{Actor: actor}); got != want {
 			t.Errorf("ClusterWide of %s is %t, want %t", actor, got, want)
 		}
 	}

@@ -161,7 +161,7 @@ func (s *script) body(verb string, plain []string, args map[string]string) Body 
 	case "cancel":
 		return DeploymentCancel{ID: id}
 	}
-	r := StepReport{StepKey: StepKey{Deployment: id, Phase: phase, Node: plain[1]}}
+	r := StepReport{Deployment: id, Phase: phase, Node: plain[1]}
 	if d.Step(phase, plain[1]) != nil {
 		r = s.report(id, plain[1])
 		r.Message = ""

@@ -165,7 +165,7 @@ func (m *machine) report(id, node string) StepReport {
 	if s == nil {
 		m.t.Fatalf("node %s has no step in %s", node, d.Phase)
 	}
-	r := StepReport{StepKey: StepKey{Deployment: id, Phase: d.Phase, Attempt: s.Attempt, Node: node}, Message: "done by " + node}
+	r := StepReport{Deployment: id, Phase: d.Phase, Attempt: s.Attempt, Node: node, Message: "done by " + node}
 	fill(d, m.dockerfile[id], &r)
 	return r
 }

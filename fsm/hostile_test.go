@@ -175,8 +175,8 @@ func fillValue(v reflect.Value, depth int) {
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
 	case reflect.Struct:
-		for i := range v.NumField() {
-			fillValue(v.Field(i), depth-1)
+		for _, field := range v.Fields() {
+			fillValue(field, depth-1)
 		}
 	}
 }

@@ -252,8 +252,8 @@ func hasTags(t reflect.Type, seen map[reflect.Type]bool) bool {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		return hasTags(t.Elem(), seen)
 	case reflect.Struct:
-		for i := range t.NumField() {
-			if levelOf(t.Field(i)) > 0 || hasTags(t.Field(i).Type, seen) {
+		for field := range t.Fields() {
+			if levelOf(field) > 0 || hasTags(field.Type, seen) {
 				return true
 			}
 		}

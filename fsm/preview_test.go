@@ -253,7 +253,7 @@ func TestPreviewGetsNothingOfProduction(t *testing.T) {
 		t.Errorf("the failure is %+v", f)
 	}
 	for _, service := range []Service{{Spec: Spec{Network: Network{Links: []string{"blog"}}}}, {Spec: Spec{Build: Build{SSH: "key"}}}, {Image: &Image{Credential: "registry"}},
-		{ServiceConfig: ServiceConfig{Routes: []Route{{Host: "blog.example.org"}}}}} {
+		{Routes: []Route{{Host: "blog.example.org"}}}} {
 		if m.state().checkPreviewService("pr7--blog", service) == nil {
 			t.Errorf("accepted %+v", service)
 		}

@@ -10,7 +10,7 @@ import (
 // processes returns the services of a Procfile with a worker.
 func processes(volumes ...Volume) (all []Service) {
 	for _, name := range []string{"web", "worker"} {
-		s := Service{ServiceConfig: ServiceConfig{Name: name}, Spec: DefaultSpec(), Input: "1"}
+		s := Service{Name: name, Spec: DefaultSpec(), Input: "1"}
 		s.Spec.Replicas, s.Spec.Build.Auto, s.Spec.Container.Volumes = 1, true, volumes
 		all = append(all, s)
 	}

@@ -112,7 +112,7 @@ func TestAnySignInCommandsKeepTheInvariants(t *testing.T) {
 	}
 	rapid.Check(t, func(rt *rapid.T) {
 		a, b := begin(), begin()
-		w := &hostile{world: world{T: rt, f: a.f, serial: serial{1000}}, supported: LevelNewest}
+		w := &hostile{T: rt, f: a.f, serial: serial{1000}, supported: LevelNewest}
 		const commands = 40
 		restoreAt := rapid.IntRange(0, commands).Draw(rt, "restore at")
 		for i := range commands {

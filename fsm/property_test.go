@@ -153,7 +153,7 @@ func (w *world) decision() Body {
 	case 1:
 		return DeploymentCancel{ID: id}
 	case 2:
-		return StepReport{StepKey: StepKey{Deployment: id, Phase: phase, Node: someNodes.Draw(w.T, "node"), Attempt: 1}}
+		return StepReport{Deployment: id, Phase: phase, Node: someNodes.Draw(w.T, "node"), Attempt: 1}
 	}
 	return DeploymentAssign{ID: id, Phase: phase, Builder: someNodes.Draw(w.T, "builder"), Targets: someTargets.Draw(w.T, "targets"), Reason: "moved"}
 }

@@ -11,7 +11,7 @@ import (
 
 // service returns a service that is built from the source. Its input is its name and version.
 func service(name string, version int, change ...func(*Service)) Service {
-	s := Service{ServiceConfig: ServiceConfig{Name: name}, Spec: DefaultSpec(), Input: fmt.Sprint(name, version)}
+	s := Service{Name: name, Spec: DefaultSpec(), Input: fmt.Sprint(name, version)}
 	for _, f := range change {
 		f(&s)
 	}
@@ -70,7 +70,7 @@ func (m *machine) reportServices(id string, services []Service) {
 func (m *machine) serviceStep(c *Deployment) (StepReport, bool) {
 	for _, s := range c.Steps {
 		if c.Status == StatusRunning && s.Phase == c.Phase && s.State == StepPending {
-			r := StepReport{StepKey: StepKey{Deployment: c.ID, Phase: c.Phase, Attempt: s.Attempt, Node: s.Node}}
+			r := StepReport{Deployment: c.ID, Phase: c.Phase, Attempt: s.Attempt, Node: s.Node}
 			fill(c, true, &r)
 			return r, true
 		}

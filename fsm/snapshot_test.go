@@ -54,7 +54,7 @@ func full(t testing.TB) *machine {
 	m.ok(NodeStatus{ID: "n5", State: NodeReady})
 	m.reportServices(m.begin(creation(6, "reports"), "n5"), []Service{web, job})
 	m.runServices(nth(6))
-	m.ok(JobStart{JobRef: JobRef{Project: "reports", Job: "report"}, ID: nth(7)})
+	m.ok(JobStart{Project: "reports", Job: "report", ID: nth(7)})
 	m.ok(SnapshotCreate{Project: "reports"})
 	m.ok(LeaseRenew{Node: "n5", Projects: map[string]Millis{"reports": defaultLease}})
 	m.ok(TrashAdd{Project: "deleted", Name: "data", Node: "n5", Reason: "test"})

@@ -34,7 +34,7 @@ func TestProjectFileGainsNoHostRight(t *testing.T) {
 			m.ok(create)
 			m.ok(DeploymentStart{ID: create.ID, Builder: "n1", Targets: []string{"n1"}})
 			m.until(create.ID, PhaseBuilding)
-			m.ok(StepReport{StepKey: StepKey{Deployment: create.ID, Phase: PhaseBuilding, Attempt: 1, Node: "n1"}, Spec: &spec, Artifact: imageArtifact(create.ID)})
+			m.ok(StepReport{Deployment: create.ID, Phase: PhaseBuilding, Attempt: 1, Node: "n1", Spec: &spec, Artifact: imageArtifact(create.ID)})
 			return m.deployment(create.ID)
 		}
 		if d := build(creation(1, "shop")); d.Failure == nil || d.Failure.Code != errs.Policy {
@@ -48,7 +48,7 @@ func TestProjectFileGainsNoHostRight(t *testing.T) {
 			t.Errorf("%s with a grant: %+v", right, d.Failure)
 		}
 		m.refuse(errs.Conflict, HostRightRevoke{Project: "shop", Right: right})
-		for _, preview := range []*Deployment{{Project: "shop", Spec: spec, Origin: Origin{Preview: true}}, {Project: "pr7--shop", Spec: spec}} {
+		for _, preview := range []*Deployment{{Project: "shop", Spec: spec, Preview: true}, {Project: "pr7--shop", Spec: spec}} {
 			if m.state().CheckHostRights(preview) == nil {
 				t.Errorf("%s: a preview in project %s has the right", right, preview.Project)
 			}

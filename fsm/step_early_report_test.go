@@ -18,7 +18,7 @@ func (m *machine) ahead(id, node string, n int) StepReport {
 	last := &r
 	for range n {
 		d.Phase = m.state().Level().Next(d.Phase)
-		last.Then = &StepReport{StepKey: StepKey{Deployment: id, Phase: d.Phase, Attempt: 1, Node: node}}
+		last.Then = &StepReport{Deployment: id, Phase: d.Phase, Attempt: 1, Node: node}
 		last = last.Then
 		if d.RoleIn(d.Phase) == RoleBuilder {
 			fill(d, m.dockerfile[id], last)
@@ -175,7 +175,7 @@ func (w *world) then(d *Deployment, r *StepReport) {
 		if d.Phase = w.f.Level().Next(d.Phase); d.Phase == "" {
 			return
 		}
-		r.Then = &StepReport{StepKey: StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: r.Node}}
+		r.Then = &StepReport{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: r.Node}
 		if r = r.Then; d.RoleIn(d.Phase) == RoleBuilder {
 			w.found(d, r)
 		}

@@ -43,7 +43,7 @@ func TestContainerDataVolumeIsAValidName(t *testing.T) {
 
 func TestScalingAServiceDoesNotMakeItsDataDisposable(t *testing.T) {
 	for service, want := range map[string]bool{"": true, "web": false} {
-		d := &fsm.Deployment{Project: "shop", Membership: fsm.Membership{Service: service}}
+		d := &fsm.Deployment{Project: "shop", Service: service}
 		d.Spec.Container.ImageVolumes = fsm.ImageVolumesFresh
 		if got := d.DataIsDisposable(); got != want {
 			t.Errorf("service %q: got %t, want %t", service, got, want)

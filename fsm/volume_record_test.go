@@ -238,7 +238,7 @@ func TestChangedVolumePathsAreRefused(t *testing.T) {
 			if err == nil {
 				return
 			}
-			for _, name := range strings.Fields(tt.names) {
+			for name := range strings.FieldsSeq(tt.names) {
 				if !strings.Contains(err.Error(), name) {
 					t.Errorf("%q does not name %s", err, name)
 				}

@@ -32,10 +32,8 @@ func (s *State) FormerUser(p *Project, volume string) *Deployment {
 		return nil
 	}
 	mounts := func(o *Deployment) bool { return !o.OneShot && !o.Preview && o.mounts(volume) }
-	for _, o := range s.ActiveWorkloads(p) {
-		if mounts(o) {
-			return nil
-		}
+	if slices.ContainsFunc(s.ActiveWorkloads(p), mounts) {
+		return nil
 	}
 	for o := range s.WorkloadsOf(p.Name) {
 		if o.Status == StatusSuperseded && mounts(o) {

@@ -8,7 +8,7 @@ func TestDataChange(t *testing.T) {
 		d := &Deployment{Spec: DefaultSpec()}
 		d.Artifact = &Artifact{Kind: ArtifactImage, Image: &ImageRef{Declares: Declared([]string{at})}}
 		d.Spec.Replicas, d.Spec.Container.Compose = replicas, &Compose{Mounts: mounts}
-		c := d.newChild(Service{ServiceConfig: ServiceConfig{Name: "db"}, Spec: d.Spec})
+		c := d.newChild(Service{Name: "db", Spec: d.Spec})
 		c.Artifact = d.Artifact
 		return c.Keeping()
 	}

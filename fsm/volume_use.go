@@ -27,7 +27,7 @@ const (
 func (s *State) VolumeUses(d *Deployment) (uses []VolumeUse) {
 	for _, w := range s.Workloads(d) {
 		if w.Replica == 0 {
-			uses = append(uses, Service{ServiceConfig: ServiceConfig{Name: w.Service, OneShot: w.OneShot}, Spec: w.Keeping().Spec}.VolumeUses()...)
+			uses = append(uses, Service{Name: w.Service, OneShot: w.OneShot, Spec: w.Keeping().Spec}.VolumeUses()...)
 		}
 	}
 	return uses

@@ -64,7 +64,7 @@ func TestSystemReleasedVersionAppliesRandomLogs(t *testing.T) {
 // random applies the log first, raises the cluster to the level, and continues with random entries.
 func (b *both) random(rt *rapid.T, first *recorded, level Level) {
 	b.replay(first, Level1, Level1)
-	w := &hostile{world: world{T: rt, f: b.f, serial: serial{1000}, created: 3}, supported: Level(b.version.Level)}
+	w := &hostile{T: rt, f: b.f, serial: serial{1000}, created: 3, supported: Level(b.version.Level)}
 	term := uint64(1)
 	send := func(entry []byte) { b.apply("a random log", logEntry{b.f.Applied() + 1, term, entry}) }
 	if level > Level1 {

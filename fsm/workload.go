@@ -15,7 +15,7 @@ func (d *Deployment) AllServices() []Member {
 	if d.IsParent() {
 		return d.Members
 	}
-	return []Member{{ServiceConfig: ServiceConfig{Name: d.Service, OneShot: d.OneShot}, Deployment: d.ID}}
+	return []Member{{Name: d.Service, OneShot: d.OneShot, Deployment: d.ID}}
 }
 
 // ServiceNames returns the sorted names of the services that a compose file or a Procfile declared. The service of a single

@@ -67,13 +67,13 @@ func TestEveryRouteThroughAFollower(t *testing.T) {
 		t.Errorf("deployment %+v", got)
 	}
 	second := deploySite(t, c, "hello", "two")
-	plan, err := c.Plan(ctx, "hello", client.PlanRequest{How: client.How{Replicas: 1}})
+	plan, err := c.Plan(ctx, "hello", client.PlanRequest{Replicas: 1})
 	no(err)
 	if plan.CreateProject || plan.Number != 3 || plan.Replaces == nil || plan.Replaces.ID != d.ID || len(plan.Cancels) != 1 || len(plan.Nodes) != 1 || plan.Host != "hello.kontiki.localhost" {
 		t.Errorf("plan %+v", plan)
 	}
 	g.must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
-	fresh, err := c.Plan(ctx, "fresh", client.PlanRequest{How: client.How{Create: true, Replicas: fsm.ReplicasAll}})
+	fresh, err := c.Plan(ctx, "fresh", client.PlanRequest{Create: true, Replicas: fsm.ReplicasAll})
 	no(err)
 	if !fresh.CreateProject || fresh.Number != 1 || len(fresh.Nodes) != 2 {
 		t.Errorf("plan %+v", fresh)
@@ -158,7 +158,7 @@ func TestClusterRoutes(t *testing.T) {
 	if answer.ClusterID != "c1" || string(answer.Certificate) != "PEM" || answer.Nodes[0].ID != "n3" {
 		t.Errorf("join %+v", answer)
 	}
-	audit, err := c.Audit(ctx, client.AuditFilter{List: client.List{Limit: 2}})
+	audit, err := c.Audit(ctx, client.AuditFilter{Limit: 2})
 	no(err)
 	if len(audit.Items) != 2 || audit.Items[0].Action != "join_token.create" || audit.Items[0].Actor != "admin" || audit.NextCursor == "" {
 		t.Errorf("audit %+v", audit)

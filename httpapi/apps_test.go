@@ -136,7 +136,7 @@ func (g *group) run(t testing.TB, id string, nodes ...string) {
 			who = nodes[:1]
 		}
 		for _, node := range who {
-			r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: p, Attempt: 1, Node: node}}
+			r := fsm.StepReport{Deployment: id, Phase: p, Attempt: 1, Node: node}
 			if p == fsm.PhasePullingSource {
 				r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage, Bytes: 7, Image: &fsm.ImageRef{ID: digestOf("image"), Bytes: 7, Reference: "docker.io/library/nginx@" + digestOf("image")}}
 				if d.Source.Label == saved {

@@ -256,8 +256,7 @@ func TestRefusedChangesAreInTheAuditAndDoNotFillIt(t *testing.T) {
 // sleepFor advances virtual time and waits for all work that became due.
 func sleepFor(t *testing.T, seconds int) {
 	t.Helper()
-	time.Sleep(time.Duration(seconds) * time.Second)
-	synctest.Wait()
+	synctest.Sleep(time.Duration(seconds) * time.Second)
 }
 
 func TestAProjectsOperatorSeesItsAuditAndNotANamesakes(t *testing.T) {

@@ -69,7 +69,7 @@ func newGroup(t testing.TB, n int, change func(*httpapi.Deps)) *group {
 		r.leads.Store(&first)
 		g.replicas = append(g.replicas, r)
 		d := httpapi.Deps{Replica: r, Uploads: r, Members: r, Logs: r, Node: r, JoinToken: func(s string) string { return "kj1.fp." + s },
-			Apps:   httpapi.Apps{Secrets: r, ProjectLogs: r, NormalizeImage: normalizeImage, CheckGit: checkGit, LogPause: time.Millisecond},
+			Secrets: r, ProjectLogs: r, NormalizeImage: normalizeImage, CheckGit: checkGit, LogPause: time.Millisecond,
 			Logger: slog.New(slog.NewTextHandler(&r.logs, &slog.HandlerOptions{Level: slog.LevelDebug}))}
 		if change != nil {
 			change(&d)
@@ -193,7 +193,7 @@ func (r *replica) Status(context.Context) (api.ClusterStatus, error) {
 
 // peers returns the leader n1 and the follower n2, both reachable.
 func (r *replica) peers() []api.Peer {
-	return []api.Peer{{Node: fsm.Node{ID: "n1"}, Role: api.RoleLeader, Reachable: true}, {Node: fsm.Node{ID: "n2"}, Role: api.RoleFollower, Reachable: true}}
+	return []api.Peer{{ID: "n1", Role: api.RoleLeader, Reachable: true}, {ID: "n2", Role: api.RoleFollower, Reachable: true}}
 }
 
 func (r *replica) Hashes(context.Context) (api.Hashes, error) {
@@ -266,7 +266,7 @@ func archive(text string) []byte { return append([]byte{0x1f, 0x8b}, text...) }
 func deploySite(t testing.TB, c *client.Client, project, text string) fsm.Deployment {
 	t.Helper()
 	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: project, Archive: bytes.NewReader(archive(text)),
-		ContentType: "application/gzip", How: client.How{Create: true, Label: text}})
+		ContentType: "application/gzip", Create: true, Label: text})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -283,7 +283,7 @@ func (g *group) start(t testing.TB, id string) {
 
 func (g *group) report(t testing.TB, id string, p fsm.Phase) {
 	t.Helper()
-	g.must(t, fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: p, Attempt: 1, Node: "n1"}, Message: "did " + string(p)})
+	g.must(t, fsm.StepReport{Deployment: id, Phase: p, Attempt: 1, Node: "n1", Message: "did " + string(p)})
 }
 
 // bring makes a queued deployment active.

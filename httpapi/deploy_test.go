@@ -20,12 +20,13 @@ import (
 
 const canary = "canary-51f0c9-do-not-tell"
 
-func pointer[T any](v T) *T { return &v }
+//go:fix inline
+func pointer[T any](v T) *T { return new(v) }
 
 func TestGitDeploymentRequest(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 1)
-	spec := api.Spec{Port: pointer(8080), Env: map[string]string{"PASSWORD": canary}, Health: &api.HealthSpec{Path: pointer("/healthz")},
+	spec := api.Spec{Port: new(8080), Env: map[string]string{"PASSWORD": canary}, Health: &api.HealthSpec{Path: new("/healthz")},
 		Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
 	d, err := c.DeploySource(t.Context(), "app", api.Deploy{Create: true, Label: "v1", Environment: "staging",
 		Git: &fsm.Git{URL: "https://git.example.org/app.git", Ref: "main", Submodules: true}, Spec: spec})

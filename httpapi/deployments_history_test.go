@@ -84,7 +84,7 @@ func TestListsContinueInTheMirror(t *testing.T) {
 	for _, limit := range []int{7, 50, 200} {
 		var got []string
 		history := map[string]bool{}
-		f := client.Filter{List: client.List{Limit: limit}}
+		f := client.Filter{Limit: limit}
 		for first := true; first || f.Cursor != ""; first = false {
 			page, err := g.client(t, adminSecret, 0).Deployments(t.Context(), f)
 			if err != nil {
@@ -138,12 +138,12 @@ func TestFilteredListsContinueInTheMirror(t *testing.T) {
 	if len(cancelled) < 2*fsm.KeepDeployments {
 		t.Fatalf("only %d are cancelled", len(cancelled))
 	}
-	check(client.Filter{Project: "busy", Status: fsm.StatusCancelled, List: client.List{Limit: 30}}, cancelled)
-	check(client.Filter{Project: "quiet", List: client.List{Limit: 3}}, quiet)
-	check(client.Filter{List: client.List{Limit: 100}}, all)
+	check(client.Filter{Project: "busy", Status: fsm.StatusCancelled, Limit: 30}, cancelled)
+	check(client.Filter{Project: "quiet", Limit: 3}, quiet)
+	check(client.Filter{Limit: 100}, all)
 	g.must(t, create)
-	check(client.Filter{Project: "quiet", List: client.List{Limit: 3}}, []string{again})
-	check(client.Filter{List: client.List{Limit: 100}}, slices.Insert(slices.Clone(all), 0, again))
+	check(client.Filter{Project: "quiet", Limit: 3}, []string{again})
+	check(client.Filter{Limit: 100}, slices.Insert(slices.Clone(all), 0, again))
 }
 
 // walked pages through a whole list and returns the IDs.
@@ -203,7 +203,7 @@ func TestFullListStartsFromTheState(t *testing.T) {
 	list := func(limit int) (got []string, history *api.History) {
 		t.Helper()
 		m.asked = nil
-		page, err := g.client(t, adminSecret, 0).Deployments(t.Context(), client.Filter{List: client.List{Limit: limit}})
+		page, err := g.client(t, adminSecret, 0).Deployments(t.Context(), client.Filter{Limit: limit})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -57,7 +57,7 @@ func (caughtUp) PlanPromotion(context.Context, *fsm.DatabaseGroup) (fsm.Database
 func losingFirstResponse(t *testing.T, log *fsmtest.Log) (*client.Client, *atomic.Int32) {
 	var requests atomic.Int32
 	node := httpapi.New(httpapi.Deps{Replica: only{log}, Node: newGroup(t, 1, nil).replicas[0],
-		Operations: httpapi.Operations{VolumeArchives: acceptsArchives{}, Replication: caughtUp{}}})
+		VolumeArchives: acceptsArchives{}, Replication: caughtUp{}})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if requests.Add(1) == 1 {
 			node.ServeHTTP(httptest.NewRecorder(), r)

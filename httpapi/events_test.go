@@ -287,7 +287,7 @@ func TestResumeInsideAnEntry(t *testing.T) {
 		t.Errorf("the last message is %q", last)
 	}
 	rest := read(t, g.ask(t, "GET", "/api/deployments/"+d.ID+"/events?since=5", ""))
-	for _, m := range strings.Split(strings.TrimSpace(rest), "\n\n") {
+	for m := range strings.SplitSeq(strings.TrimSpace(rest), "\n\n") {
 		if id, ok := strings.CutPrefix(m, "id: "); ok && strings.HasPrefix(id, "4\n") {
 			t.Errorf("resumed after 5, told %q", m)
 		}

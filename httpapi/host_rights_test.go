@@ -47,7 +47,7 @@ func TestProjectTokenGainsNoHostRightFromRuntimeOptions(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.must(t, fsm.DeploymentStart{ID: d.ID, Builder: "n1", Targets: []string{"n1"}})
-	g.must(t, fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"},
+	g.must(t, fsm.StepReport{Deployment: d.ID, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1",
 		Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: digestOf("image")}}})
 	if f := g.State().Deployment(d.ID).Failure; f == nil || f.Code != errs.Policy {
 		t.Errorf("the failure is %+v", f)

@@ -29,7 +29,7 @@ func (g *group) readFile(t *testing.T, id string, file api.Spec) *fsm.Deployment
 			return d
 		}
 		pending := d.Steps[slices.IndexFunc(d.Steps, func(s fsm.Step) bool { return s.State == fsm.StepPending })]
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: d.Phase, Attempt: 1, Node: pending.Node}}
+		r := fsm.StepReport{Deployment: id, Phase: d.Phase, Attempt: 1, Node: pending.Node}
 		switch d.Phase {
 		case fsm.PhasePullingSource:
 			r.Resolved = &fsm.Resolved{Commit: strings.Repeat("c", 40), Digest: digestOf(id), Format: "tar"}

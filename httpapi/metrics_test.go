@@ -180,7 +180,7 @@ func TestMetricsOfUnhealthyProjects(t *testing.T) {
 	d := deploySite(t, g.client(t, adminSecret, 0), "hello", "one")
 	g.start(t, d.ID)
 	for _, p := range working {
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: p, Attempt: 1, Node: "n1"}}
+		r := fsm.StepReport{Deployment: d.ID, Phase: p, Attempt: 1, Node: "n1"}
 		if p == fsm.PhaseHealthCheck {
 			r.Instance = &fsm.Instance{Node: "n1", Container: "c1"}
 		}

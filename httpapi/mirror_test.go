@@ -16,7 +16,7 @@ import (
 // mirrored returns a leader with a healthy mirror.
 func mirrored() *leaderAccount {
 	l := twoNodesReport()
-	l.status.Mirror = &api.MirrorStatus{State: api.MirrorStreaming, Node: "n1", Applied: 5, MirrorNumbers: api.MirrorNumbers{Rows: 12, RowsPerSecond: 1.5, Transactions: 3},
+	l.status.Mirror = &api.MirrorStatus{State: api.MirrorStreaming, Node: "n1", Applied: 5, Rows: 12, RowsPerSecond: 1.5, Transactions: 3,
 		Verified: &api.MirrorVerified{Passes: 1, Rows: 9}}
 	return l
 }

@@ -87,7 +87,7 @@ func TestReplayOfADeletedObject(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
 	once := func() (fsm.Deployment, error) {
-		return c.Deploy(client.WithKey(t.Context(), "once"), client.DeployRequest{Project: "hello", Archive: bytes.NewReader(archive("x")), How: client.How{Create: true}})
+		return c.Deploy(client.WithKey(t.Context(), "once"), client.DeployRequest{Project: "hello", Archive: bytes.NewReader(archive("x")), Create: true})
 	}
 	if _, err := once(); err != nil {
 		t.Fatal(err)

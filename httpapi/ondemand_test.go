@@ -15,7 +15,7 @@ import (
 func TestReleasesOnDemandAreShown(t *testing.T) {
 	g := monitored(t, twoNodesReport())
 	c := g.client(t, adminSecret, 0)
-	volumes := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}, Overlap: pointer(true)}
+	volumes := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}, Overlap: new(true)}
 	first := g.image(t, c, api.Deploy{Spec: volumes}, "n1")
 	g.image(t, c, api.Deploy{}, "n1")
 	finishRepairs := func(node string) {
@@ -47,7 +47,7 @@ func TestReleasesOnDemandAreShown(t *testing.T) {
 	}
 	wantMetrics(t, g.scrape(t, 0), map[string]float64{`kontiki_deployments{phase="active",status="superseded"}`: 1})
 	g.must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
-	p, err := c.Plan(t.Context(), "app", client.PlanRequest{Source: fsm.SourceImage, Exclusive: true, How: client.How{Replicas: fsm.ReplicasAll}})
+	p, err := c.Plan(t.Context(), "app", client.PlanRequest{Source: fsm.SourceImage, Exclusive: true, Replicas: fsm.ReplicasAll})
 	if want := (api.PlanContainer{Node: "n2", Deployment: first.ID, Number: first.Number}); err != nil || !slices.Contains(p.Stops, want) {
 		t.Errorf("stops %+v, %v", p.Stops, err)
 	}

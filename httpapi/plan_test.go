@@ -172,13 +172,13 @@ func TestPlanNamesOnlyNodesThatAreUsed(t *testing.T) {
 		t.Errorf("only %v is ever used", used)
 	}
 	// A built image runs on its builder, which is chosen when the build starts.
-	for _, in := range []api.PlanRequest{{Deploy: api.Deploy{Create: true, Complete: true}, Kind: fsm.ArtifactImage}, {Deploy: api.Deploy{Create: true}}} {
+	for _, in := range []api.PlanRequest{{Create: true, Complete: true, Kind: fsm.ArtifactImage}, {Create: true}} {
 		if plan, err := c.PlanDeploy(t.Context(), "app", in); err != nil || !plan.NodesPending || len(plan.Nodes) > 0 {
 			t.Errorf("%+v is planned on %v: %v", in, plan.Nodes, err)
 		}
 	}
 	g.image(t, c, api.Deploy{}, "n2")
-	in := api.PlanRequest{Deploy: api.Deploy{Complete: true}, Kind: fsm.ArtifactImage}
+	in := api.PlanRequest{Complete: true, Kind: fsm.ArtifactImage}
 	if plan, err := c.PlanDeploy(t.Context(), "app", in); err != nil || plan.NodesPending || !slices.Equal(plan.Nodes, []string{"n2"}) {
 		t.Errorf("a redeploy is planned on %v: %v", plan.Nodes, err)
 	}
@@ -186,7 +186,7 @@ func TestPlanNamesOnlyNodesThatAreUsed(t *testing.T) {
 
 func TestPlanRefusesServicesUntilAllNodesAreUpgraded(t *testing.T) {
 	c := newGroup(t, 1, nil).client(t, adminSecret, 0)
-	_, err := c.PlanDeploy(t.Context(), "shop", api.PlanRequest{Deploy: api.Deploy{Create: true}, Kind: fsm.ArtifactImage, Services: []string{"web"}})
+	_, err := c.PlanDeploy(t.Context(), "shop", api.PlanRequest{Create: true, Kind: fsm.ArtifactImage, Services: []string{"web"}})
 	wantCode(t, err, errs.UpgradePending)
 }
 
@@ -200,7 +200,7 @@ func TestPlanListsOnlyChangedVariables(t *testing.T) {
 		t.Fatal(err)
 	}
 	spec := api.Spec{Env: map[string]string{"SAME": "1", "OTHER": "3"}}
-	byFlags := api.PlanRequest{Deploy: api.Deploy{Image: &fsm.Image{Reference: "nginx"}, Spec: spec}}
+	byFlags := api.PlanRequest{Image: &fsm.Image{Reference: "nginx"}, Spec: spec}
 	for name, tt := range map[string]struct {
 		token string
 		in    api.PlanRequest

@@ -21,7 +21,7 @@ func TestComposePlansWarnOfUnmountedVolumes(t *testing.T) {
 	g.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("db", "0"))
 	g.deployShop(t, "1", "db1")
 	const unmount = "! service db: unmount volume data from /data: its data stays on the node"
-	data := fsm.VolumeUse{Volume: fsm.Volume{Name: "data", Path: "/data"}, Service: "db", Kind: fsm.UsedByService}
+	data := fsm.VolumeUse{Name: "data", Path: "/data", Service: "db", Kind: fsm.UsedByService}
 	folder := data
 	folder.IfExists = true
 	for name, tt := range map[string]struct {

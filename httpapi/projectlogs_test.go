@@ -61,7 +61,7 @@ func TestProjectLogsInParts(t *testing.T) {
 	for limit := 1; limit <= 9; limit++ {
 		var lines []api.LogLine
 		f := client.LogFilter{Limit: limit}
-		for turn := 0; turn < 30; turn++ {
+		for turn := range 30 {
 			part, err := g.client(t, adminSecret, turn%2).ProjectLogs(ctx, "app", f)
 			if err != nil {
 				t.Fatal(err)

@@ -22,7 +22,7 @@ func TestOneHundredRequestsOneDeployment(t *testing.T) {
 	for i := range ids {
 		wg.Go(func() {
 			d, err := c.Deploy(client.WithKey(t.Context(), "the-key"), client.DeployRequest{Project: "hello",
-				Archive: bytes.NewReader(archive("same")), How: client.How{Create: true}})
+				Archive: bytes.NewReader(archive("same")), Create: true})
 			if err != nil {
 				t.Error(err)
 			}

@@ -111,7 +111,7 @@ func TestASwitchoverWaitsForAStandbyThatIsBrieflyBehind(t *testing.T) {
 	times := new(atomic.Int32)
 	times.Store(1)
 	c, _ := replicatedAPI(t, httpapi.Operations{})
-	node := httpapi.New(httpapi.Deps{Replica: only{c.Log}, Node: newGroup(t, 1, nil).replicas[0], Operations: httpapi.Operations{Replication: behind{times: times}}})
+	node := httpapi.New(httpapi.Deps{Replica: only{c.Log}, Node: newGroup(t, 1, nil).replicas[0], Replication: behind{times: times}})
 	c.Must(t, fsm.TokenCreate{Token: fsm.Token{ID: fsm.NewID(), Name: "operator", Hash: hashOf("kt_operator"), Role: fsm.TokenLimited, Grants: []fsm.Grant{in(fsm.Operator, "shop")}}})
 	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/api/projects/shop/databases/db/switchover", strings.NewReader("{}"))
 	r.Header.Set("Authorization", "Bearer kt_operator")

@@ -38,8 +38,8 @@ func TestRollback(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 1)
 	ctx := t.Context()
-	one := g.image(t, c, api.Deploy{Label: "one", Spec: api.Spec{Port: pointer(1111)}}, "n1")
-	two := g.image(t, c, api.Deploy{Label: "two", Spec: api.Spec{Port: pointer(2222)}}, "n1")
+	one := g.image(t, c, api.Deploy{Label: "one", Spec: api.Spec{Port: new(1111)}}, "n1")
+	two := g.image(t, c, api.Deploy{Label: "two", Spec: api.Spec{Port: new(2222)}}, "n1")
 	three := g.image(t, c, api.Deploy{Label: "three"}, "n1")
 	preview := g.image(t, c, api.Deploy{Preview: true}, "n2")
 	if three.Replaced != two.ID || preview.Status != fsm.StatusPreview {
@@ -195,7 +195,7 @@ func TestPlanOfContainers(t *testing.T) {
 		t.Errorf("a repository in place of a container: %+v", p)
 	}
 	health := fsm.Health{Interval: 2000, Timeout: 1000, Retries: 3, StartPeriod: 10_000}
-	exclusive := client.PlanRequest{How: client.How{Health: health}, Source: fsm.SourceImage, Exclusive: true}
+	exclusive := client.PlanRequest{Health: health, Source: fsm.SourceImage, Exclusive: true}
 	if p := plan(exclusive); !p.StopFirst || p.DownAtMost != 5000+10_000+3*(2000+1000) || !cmp.Equal(p.Stops, stop) {
 		t.Errorf("one that cannot overlap: %+v", p)
 	}
@@ -210,7 +210,7 @@ func TestPlanOfContainers(t *testing.T) {
 	if p := plan(exclusive); !p.StopFirst || p.DownAtMost != 0 || len(p.Stops) != 2 || p.Stops[1].Deployment != two.ID {
 		t.Errorf("one of two that cannot overlap: %+v", p)
 	}
-	if p := plan(client.PlanRequest{How: client.How{Replicas: fsm.ReplicasAll}, Kind: fsm.ArtifactStatic}); len(p.Nodes) != 2 || len(p.Stops) != 2 {
+	if p := plan(client.PlanRequest{Replicas: fsm.ReplicasAll, Kind: fsm.ArtifactStatic}); len(p.Nodes) != 2 || len(p.Stops) != 2 {
 		t.Errorf("a site in place of containers: %+v", p)
 	}
 	data := g.image(t, c, api.Deploy{Spec: api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}}, "n2")
@@ -321,7 +321,7 @@ func TestPlanNamesPreviewsWithVolumes(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 0)
 	g.image(t, c, api.Deploy{}, "n1")
-	volumes := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}, Overlap: pointer(true)}
+	volumes := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}, Overlap: new(true)}
 	preview := g.image(t, c, api.Deploy{Preview: true, Spec: volumes}, "n1")
 	g.image(t, c, api.Deploy{Preview: true, Spec: volumes}, "n2")
 	g.image(t, c, api.Deploy{Preview: true}, "n1")

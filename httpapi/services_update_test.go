@@ -75,9 +75,9 @@ func TestServicesAreUpdatedAsPlanned(t *testing.T) {
 func TestAPushOverwritesExactlyWhatThePlanWarnedOf(t *testing.T) {
 	g := hooked(t, 1)
 	g.must(t, fsm.ClusterLevel{Level: fsm.Level8})
-	c, ctx, file := g.client(t, adminSecret, 0), t.Context(), api.Spec{Port: pointer(8080)}
+	c, ctx, file := g.client(t, adminSecret, 0), t.Context(), api.Spec{Port: new(8080)}
 	g.readFile(t, g.push(t, strings.Repeat("1", 40)), file)
-	update := api.UpdateServices{Services: []fsm.ServiceUpdate{{Port: pointer(9000), Replicas: pointer(fsm.Replicas(2)), Resources: &fsm.Resources{Memory: 64 << 20}}}}
+	update := api.UpdateServices{Services: []fsm.ServiceUpdate{{Port: new(9000), Replicas: pointer(fsm.Replicas(2)), Resources: &fsm.Resources{Memory: 64 << 20}}}}
 	d, err := c.UpdateServices(ctx, "app", update)
 	if want := []string{"the next push or deployment resets port to the value in kontiki.yaml; update the file to keep this change"}; err != nil || !slices.Equal(d.Warnings, want) {
 		t.Fatalf("the warnings are %q, %v", d.Warnings, err)

@@ -23,16 +23,16 @@ func TestASlowBackupDeliversItsFileOrItsError(t *testing.T) {
 		t.Run(want, func(t *testing.T) {
 			deadlinetest.EachProtocol(t, func(t *testing.T, serve func(*http.Server) *http.Client) {
 				f := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "a:1"}).FSM
-				d := httpapi.Deps{Replica: &stuck{FSM: f}, Node: &replica{FSM: f, id: "n1"}}
-				d.Backup = func(ctx context.Context, _ api.Backup) (func(io.Writer) error, string, error) {
-					time.Sleep(time.Hour) // virtual
-					return func(w io.Writer) error {
-						_, _ = io.WriteString(w, "first ")
-						time.Sleep(time.Hour)
-						_, err := io.WriteString(w, "second")
-						return err
-					}, "", cmp.Or(ctx.Err(), failure)
-				}
+				d := httpapi.Deps{Replica: &stuck{FSM: f}, Node: &replica{FSM: f, id: "n1"},
+					Backup: func(ctx context.Context, _ api.Backup) (func(io.Writer) error, string, error) {
+						time.Sleep(time.Hour) // virtual
+						return func(w io.Writer) error {
+							_, _ = io.WriteString(w, "first ")
+							time.Sleep(time.Hour)
+							_, err := io.WriteString(w, "second")
+							return err
+						}, "", cmp.Or(ctx.Err(), failure)
+					}}
 				req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://node/api/backup", strings.NewReader(`{"passphrase":"a long enough one"}`))
 				if err != nil {
 					t.Fatal(err)

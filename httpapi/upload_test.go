@@ -37,7 +37,7 @@ func TestUploadsAtATimeAreLimited(t *testing.T) {
 	c := g.client(t, adminSecret, 0)
 	go func() {
 		_, err := c.Deploy(t.Context(), client.DeployRequest{Project: "hello", Archive: bytes.NewReader(archive("one")),
-			ContentType: "application/gzip", How: client.How{Create: true}})
+			ContentType: "application/gzip", Create: true})
 		first <- err
 	}()
 	select {

@@ -95,7 +95,7 @@ func FormerResources(ctx context.Context, cfg Config, m backup.Manifest) (map[st
 	defer cancel()
 	found := map[string]inventory.Belongings{}
 	for _, id := range m.Nodes {
-		c, err := OpenCleanup(ctx, CleanupOptions{Config: Config{DockerHost: cfg.DockerHost, Logger: cfg.Logger}, ClusterID: m.Cluster, NodeID: id})
+		c, err := OpenCleanup(ctx, CleanupOptions{DockerHost: cfg.DockerHost, Logger: cfg.Logger, ClusterID: m.Cluster, NodeID: id})
 		if err != nil {
 			return found, err
 		}

@@ -152,7 +152,7 @@ func site(t *testing.T, text string) *bytes.Reader {
 
 func deploy(t *testing.T, c *client.Client, project, text string) fsm.Deployment {
 	t.Helper()
-	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: project, Archive: site(t, text), How: client.How{Create: true}})
+	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: project, Archive: site(t, text), Create: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ func TestSystemRemovingTheOnlyNodeThatServesDropsNoRequest(t *testing.T) {
 		}
 		return nil
 	})
-	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: "hello", Archive: site(t, "first"), How: client.How{Create: true, Replicas: 1}})
+	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: "hello", Archive: site(t, "first"), Create: true, Replicas: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

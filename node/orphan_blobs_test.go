@@ -18,7 +18,7 @@ func TestOrphanBlobsAreReportedInOneBatch(t *testing.T) {
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	c := dial(t, created.Token, n1)
-	_, err := c.Deploy(t.Context(), client.DeployRequest{Project: "p", Archive: strings.NewReader("no archive"), How: client.How{Create: true}})
+	_, err := c.Deploy(t.Context(), client.DeployRequest{Project: "p", Archive: strings.NewReader("no archive"), Create: true})
 	if errs.CodeOf(err) != errs.InvalidArchive {
 		t.Fatal(err)
 	}

@@ -80,7 +80,7 @@ func TestACancelledMigrationNamesTheSnapshotFromBeforeIt(t *testing.T) {
 	spec.Container.Release = []fsm.ReleaseCommand{{Command: []string{"./migrate"}}}
 	log.Must(t, fsm.DeploymentCreate{ID: id, Project: "app", Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:2"}}},
 		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}},
-		fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"}, Resolved: &fsm.Resolved{ImageDigest: digest},
+		fsm.StepReport{Deployment: id, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1", Resolved: &fsm.Resolved{ImageDigest: digest},
 			Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: digest, Reference: "registry.example.org/app@" + digest}}},
 		fsm.SecretKey{Key: "0123456789abcdef"}, fsm.SnapshotKey{Project: "app", Key: fsm.Sealed{Key: "0123456789abcdef", Box: make([]byte, 64)}},
 		fsm.SnapshotOrder{Project: "app", Deployment: id, Node: "n1"})

@@ -265,7 +265,7 @@ func (c *randomCluster) deploy(t *testing.T, project string, spec fsm.Spec) {
 	c.Must(t, fsm.DeploymentCreate{ID: id, Project: project, Create: true, Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:1"}}},
 		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
 	for d := c.State().Deployment(id); d.Status == fsm.StatusRunning; d = c.State().Deployment(id) {
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: d.Phase, Attempt: 1, Node: "n1"}}
+		r := fsm.StepReport{Deployment: id, Phase: d.Phase, Attempt: 1, Node: "n1"}
 		switch d.Phase {
 		case fsm.PhasePullingSource:
 			r.Resolved = &fsm.Resolved{ImageDigest: image}

@@ -28,7 +28,7 @@ func TestDeployedSiteAppliesItsRules(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n := start(t, cfg)
 	c := dial(t, made.Token, n)
-	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: "shop", Archive: treeOf(t, ruledSite), How: client.How{Create: true}})
+	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: "shop", Archive: treeOf(t, ruledSite), Create: true})
 	if err != nil {
 		t.Fatal(err)
 	}

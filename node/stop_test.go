@@ -41,7 +41,7 @@ func threeVoters(t *testing.T, stopWithin time.Duration) (*client.Client, []*sta
 // placed deploys a site on some of the nodes and returns all nodes, starting with those that lack the site.
 func placed(t *testing.T, c *client.Client, nodes []*started, archive io.ReadSeeker, replicas int) []*started {
 	t.Helper()
-	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: "hello", Archive: archive, How: client.How{Create: true, Replicas: fsm.Replicas(replicas)}})
+	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: "hello", Archive: archive, Create: true, Replicas: fsm.Replicas(replicas)})
 	if err != nil {
 		t.Fatal(err)
 	}

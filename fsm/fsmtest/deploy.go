@@ -29,7 +29,7 @@ func (l *Log) FinishImage(t testing.TB, id, node string) {
 	t.Helper()
 	image := "sha256:" + strings.Repeat("a", 64)
 	for d := l.State().Deployment(id); d.Status == fsm.StatusRunning; d = l.State().Deployment(id) {
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: d.Phase, Attempt: 1, Node: node}}
+		r := fsm.StepReport{Deployment: id, Phase: d.Phase, Attempt: 1, Node: node}
 		for _, step := range d.Steps {
 			if step.Phase == d.Phase && step.State == fsm.StepPending {
 				r.Node = step.Node
@@ -48,7 +48,7 @@ func (l *Log) FinishImage(t testing.TB, id, node string) {
 
 // Service returns a service that is built from the source, with the given input and routes.
 func Service(name, input string, routes ...fsm.Route) fsm.Service {
-	return fsm.Service{ServiceConfig: fsm.ServiceConfig{Name: name, Routes: routes}, Spec: fsm.DefaultSpec(), Input: input}
+	return fsm.Service{Name: name, Routes: routes, Spec: fsm.DefaultSpec(), Input: input}
 }
 
 // Job returns a job of a compose file that mounts each volume at /<name>.
@@ -142,7 +142,7 @@ func ServiceReports(d *fsm.Deployment, services []fsm.Service) (out []fsm.StepRe
 		if d.Status != fsm.StatusRunning || step.Phase != d.Phase || step.State != fsm.StepPending {
 			continue
 		}
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: step.Attempt, Node: step.Node}}
+		r := fsm.StepReport{Deployment: d.ID, Phase: d.Phase, Attempt: step.Attempt, Node: step.Node}
 		switch {
 		case !d.IsChild() && d.Phase == fsm.PhaseBuilding:
 			r.Services = services

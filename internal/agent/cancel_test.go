@@ -213,7 +213,7 @@ func (s *stage) queueElsewhere(n int) {
 	s.must(fsm.DeploymentStart{ID: id(n), Builder: "n2", Targets: []string{"n2"}})
 	for d := s.get(n); d.Status == fsm.StatusRunning; d = s.get(n) {
 		node := "n2"
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: node}}
+		r := fsm.StepReport{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: node}
 		if d.Phase == fsm.PhasePullingSource {
 			r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &ref}
 			_, digest, _ := strings.Cut(ref.Reference, "@")

@@ -312,7 +312,7 @@ func (a apps) StartTask(ctx context.Context, dep *fsm.Deployment, n int, _ map[s
 	return a.d.call(ctx, "Containers.StartTask", func() {
 		key, name := dep.Project+"/"+dep.ID, fmt.Sprintf("#%d %s %d", dep.Number, dep.Service, n)
 		if c := a.d.containers[key]; c == nil || c.Name != name {
-			a.d.containers[key] = &appContainer{ContainerState: inventory.ContainerState{Project: dep.Project, Deployment: dep.ID, Name: name, Running: true}}
+			a.d.containers[key] = &appContainer{Project: dep.Project, Deployment: dep.ID, Name: name, Running: true}
 			a.d.tasks = append(a.d.tasks, name)
 		}
 	})

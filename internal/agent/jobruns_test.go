@@ -78,7 +78,7 @@ func (s *stage) startJob(retries int, failure string) *jobEngine {
 	s.run(1, withEnv, func(spec *fsm.Spec) {
 		spec.Jobs = []fsm.JobSpec{{Name: "report", Command: []string{"report"}, Retries: retries}}
 	})
-	s.must(fsm.JobStart{JobRef: fsm.JobRef{Project: "shop", Job: "report"}, ID: id(100)})
+	s.must(fsm.JobStart{Project: "shop", Job: "report", ID: id(100)})
 	return e
 }
 
@@ -136,7 +136,7 @@ func TestALostNodeReportsItsRunWhenItReturns(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		e := s.startJob(1, "")
 		s.stop()
-		update := fsm.JobUpdate{JobRef: fsm.JobRef{Project: "shop", Job: "report"}}
+		update := fsm.JobUpdate{Project: "shop", Job: "report"}
 		s.mustAtOnce(fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost}, update, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady}, update)
 		s.start()
 		pass(5 * time.Minute)

@@ -105,7 +105,7 @@ func (s *stage) imageElsewhere(n int) {
 		Source: ofImage(reference)})
 	s.must(fsm.DeploymentStart{ID: id(n), Builder: "n2", Targets: []string{"n2"}})
 	for d := s.get(n); d.Status == fsm.StatusRunning; d = s.get(n) {
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: "n2"}}
+		r := fsm.StepReport{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: "n2"}
 		if d.Phase == fsm.PhasePullingSource {
 			r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage, Bytes: ref.Bytes, Image: &ref}
 		}

@@ -29,7 +29,7 @@ func (s *stage) elsewhere(n int, project string) {
 	manifest := digestOf([]byte("manifest"))
 	s.disk.set(func() { s.disk.remote[manifest] = true })
 	for d := s.get(n); d.Status == fsm.StatusRunning; d = s.get(n) {
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: "n2"}}
+		r := fsm.StepReport{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: "n2"}
 		if d.Phase == fsm.PhaseBuilding {
 			r.Artifact = &fsm.Artifact{Content: d.Source.Digest, Format: "tar", Manifest: manifest}
 		}

@@ -133,7 +133,7 @@ func TestRunAheadWaitsForOtherTargets(t *testing.T) {
 			if d.Phase != p || d.Step(p, "n1").State != fsm.StepDone {
 				t.Fatalf("it is in %s: %+v", d.Phase, d.Steps)
 			}
-			s.must(fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: p, Attempt: 1, Node: "n2"}})
+			s.must(fsm.StepReport{Deployment: d.ID, Phase: p, Attempt: 1, Node: "n2"})
 		}
 		s.want(1, fsm.StatusActive)
 	})

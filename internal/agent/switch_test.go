@@ -73,7 +73,7 @@ func TestSwitchesOfOneEntry(t *testing.T) {
 // reportOfN2 returns n2's report for its current step.
 func (s *stage) reportOfN2(n int) fsm.StepReport {
 	d := s.get(n)
-	return fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: "n2"}, Instance: &fsm.Instance{Node: "n2"}}
+	return fsm.StepReport{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: "n2", Instance: &fsm.Instance{Node: "n2"}}
 }
 
 // A failing switch of a project that has since been redeployed does not block other projects. It is reported to the

@@ -134,7 +134,7 @@ func TestReleaseCommandWaitsForAnotherNodesTask(t *testing.T) {
 		reference, ref := s.version(1, false)
 		s.must(fsm.DeploymentCreate{ID: id(1), Project: "shop", Create: true, Source: ofImage(reference), Spec: appSpec(withRelease(1))})
 		s.must(fsm.DeploymentStart{ID: id(1), Builder: "n2", Targets: []string{"n2"}})
-		s.must(fsm.StepReport{StepKey: fsm.StepKey{Deployment: id(1), Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n2"},
+		s.must(fsm.StepReport{Deployment: id(1), Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n2",
 			Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &ref}})
 		s.must(fsm.TaskReport{Deployment: id(1), Node: "n2", Running: true})
 		s.must(fsm.DeploymentCancel{ID: id(1)})
@@ -173,7 +173,7 @@ func TestReassignedTaskFinishesBeforeItsLockIsReleased(t *testing.T) {
 // service returns version v of a service of the shop that starts after the given services.
 func (s *stage) service(name string, v int, after []string, adjust ...func(*fsm.Spec)) fsm.Service {
 	reference, _ := s.version(v, false)
-	out := fsm.Service{ServiceConfig: fsm.ServiceConfig{Name: name, OneShot: name == "migrate"}, Image: ofImage(reference).Image,
+	out := fsm.Service{Name: name, OneShot: name == "migrate", Image: ofImage(reference).Image,
 		Spec: appSpec(adjust...), Input: fmt.Sprint(v)}
 	for _, other := range after {
 		condition := fsm.ServiceHealthy

@@ -21,7 +21,7 @@ func TestAHashIsArgon2idWithItsCost(t *testing.T) {
 }
 
 func TestHashesOfAnotherCostStayValid(t *testing.T) {
-	old := stored{cost: cost{memory: 64, passes: 3, lanes: 2}, salt: []byte("12345678")}
+	old := stored{memory: 64, passes: 3, lanes: 2, salt: []byte("12345678")}
 	old.key = argon2.IDKey([]byte("p"), old.salt, 3, 64, 2, 32)
 	if s, ok := parse(old.String()); !ok || !s.is("p") || s.is("q") {
 		t.Errorf("%s is read as %+v, %v", old, s, ok)

@@ -28,7 +28,7 @@ func made(t *testing.T) ([]byte, []age.Identity) {
 		t.Fatal(err)
 	}
 	blobs := map[string]string{digest("one"): "one", digest("two"): "two"}
-	c := backup.Content{Manifest: backup.Manifest{Cluster: "cluster-1", Index: 7, Blobs: []backup.Blob{{digest("one"), 3}, {digest("two"), 3}}},
+	c := backup.Content{Cluster: "cluster-1", Index: 7, Blobs: []backup.Blob{{digest("one"), 3}, {digest("two"), 3}},
 		Keys: backup.Keys{CAKey: []byte("ca"), Secrets: map[string][]byte{"k1": {1}}}, State: strings.NewReader("state"), StateSize: 5,
 		Blob: func(b backup.Blob) (io.ReadCloser, error) {
 			return io.NopCloser(strings.NewReader(blobs[b.Digest])), nil
@@ -71,7 +71,7 @@ func TestVolumeDataIsRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	data := backup.VolumeData{Project: "shop", Node: "n1", Names: []string{"data"}, Digest: digest("data"), Size: 4}
-	c := backup.Content{Manifest: backup.Manifest{Data: []backup.VolumeData{data}}, State: strings.NewReader(""),
+	c := backup.Content{Data: []backup.VolumeData{data}, State: strings.NewReader(""),
 		Blob: func(backup.Blob) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("data")), nil }}
 	var out bytes.Buffer
 	if err := backup.Write(&out, []age.Recipient{id.Recipient()}, c); err != nil {
@@ -119,7 +119,7 @@ func TestCorruptBlobIsNotWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, content := range []string{"two", "o", "much more"} {
-		c := backup.Content{Manifest: backup.Manifest{Blobs: []backup.Blob{{Digest: digest("one"), Size: 3}}}, State: strings.NewReader(""),
+		c := backup.Content{Blobs: []backup.Blob{{Digest: digest("one"), Size: 3}}, State: strings.NewReader(""),
 			Blob: func(backup.Blob) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(content)), nil }}
 		var out bytes.Buffer
 		if err := backup.Write(&out, []age.Recipient{id.Recipient()}, c); err == nil {
@@ -164,7 +164,7 @@ func TestBackupIsCompressedFromLevel8(t *testing.T) {
 	}
 	text, with := strings.Repeat("a line of text\n", 10_000), []age.Identity{id}
 	for level, format := range map[fsm.Level]int{fsm.Level7: 1, fsm.Level8: backup.Format} {
-		c := backup.Content{Manifest: backup.Manifest{Level: level, Blobs: []backup.Blob{{digest(text), int64(len(text))}}}, State: strings.NewReader(""),
+		c := backup.Content{Level: level, Blobs: []backup.Blob{{digest(text), int64(len(text))}}, State: strings.NewReader(""),
 			Blob: func(backup.Blob) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(text)), nil }}
 		var out bytes.Buffer
 		if err := backup.Write(&out, []age.Recipient{id.Recipient()}, c); err != nil {

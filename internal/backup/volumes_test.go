@@ -40,7 +40,7 @@ func TestVolumeReaderRestarts(t *testing.T) {
 	}
 	parts := map[string]string{digest("first"): "first", digest("other"): "other"}
 	data := []backup.VolumeData{{Project: "a", Digest: digest("first"), Size: 5}, {Project: "b", Digest: digest("other"), Size: 5}}
-	c := backup.Content{Manifest: backup.Manifest{Data: data}, State: strings.NewReader(""),
+	c := backup.Content{Data: data, State: strings.NewReader(""),
 		Blob: func(b backup.Blob) (io.ReadCloser, error) {
 			return io.NopCloser(strings.NewReader(parts[b.Digest])), nil
 		}}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -225,9 +226,7 @@ func metered(t *testing.T, h http.Handler) (string, *atomic.Int64) {
 		res := httptest.NewRecorder()
 		h.ServeHTTP(res, r)
 		total.Add(int64(len(body) + res.Body.Len()))
-		for name, values := range res.Header() {
-			w.Header()[name] = values
-		}
+		maps.Copy(w.Header(), res.Header())
 		w.WriteHeader(res.Code)
 		_, _ = res.Body.WriteTo(w) // the client reports a failure
 	}))

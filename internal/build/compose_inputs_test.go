@@ -1,6 +1,7 @@
 package build
 
 import (
+	"maps"
 	"strings"
 	"testing"
 
@@ -42,9 +43,7 @@ func TestADeploymentFromAnotherCheckoutNoticesItsMissingFiles(t *testing.T) {
 			log, d := composeCluster(t), uploadOf(t, "", nil)
 			declare := func(files, variables map[string]string) (agent.Declaration, error) {
 				tree := map[string]string{"compose.yaml": file}
-				for name, content := range files {
-					tree[name] = content
-				}
+				maps.Copy(tree, files)
 				found, err := NewSources(t.TempDir(), log.State).Inspect(t.Context(), treeOf(t, tree), d)
 				if err != nil {
 					t.Fatal(err)

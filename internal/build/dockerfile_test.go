@@ -43,7 +43,7 @@ func TestFirstDeploymentOfADockerfileGetsWarnings(t *testing.T) {
 
 func TestAPanicInTheDockerfileChecksIsLoggedAndReported(t *testing.T) {
 	var log strings.Builder
-	a := application{Sources: Sources{Logger: slog.New(slog.NewTextHandler(&log, nil))}, d: &fsm.Deployment{ID: "D1", Project: "shop"}}
+	a := application{Logger: slog.New(slog.NewTextHandler(&log, nil)), d: &fsm.Deployment{ID: "D1", Project: "shop"}}
 	warnings := a.runChecks(func() []string { panic("bad pattern") })
 	if len(warnings) != 1 || !strings.HasPrefix(warnings[0], "the Dockerfile check did not finish") {
 		t.Errorf("got the warnings %q", warnings)

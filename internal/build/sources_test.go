@@ -64,7 +64,8 @@ func uploadOf(t *testing.T, environment string, requested *api.Spec) *fsm.Deploy
 	return d
 }
 
-func ptr[T any](v T) *T { return &v }
+//go:fix inline
+func ptr[T any](v T) *T { return new(v) }
 
 func TestRequestOverridesProjectFileAndDefaults(t *testing.T) {
 	tree := treeOf(t, map[string]string{"Dockerfile": "FROM scratch", "kontiki.yaml": `
@@ -75,7 +76,7 @@ health: {path: /file, retries: 9}
 environments:
   live: {replicas: 3, env: {B: live}, health: {retries: 8}}
 `})
-	requested := &api.Spec{Port: ptr(9000), Health: &api.HealthSpec{Timeout: ptr(fsm.Millis(1000))}}
+	requested := &api.Spec{Port: new(9000), Health: &api.HealthSpec{Timeout: ptr(fsm.Millis(1000))}}
 	found, err := Sources{}.Inspect(t.Context(), tree, uploadOf(t, "live", requested))
 	if err != nil {
 		t.Fatal(err)

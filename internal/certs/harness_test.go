@@ -134,7 +134,7 @@ func (r *rig) project(name string, edge fsm.Edge, domains ...string) {
 			if s.State != fsm.StepPending {
 				continue
 			}
-			report := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: s.Phase, Attempt: s.Attempt, Node: s.Node}}
+			report := fsm.StepReport{Deployment: id, Phase: s.Phase, Attempt: s.Attempt, Node: s.Node}
 			switch s.Phase {
 			case fsm.PhaseBuilding:
 				report.Artifact = &fsm.Artifact{Content: digest, Manifest: digest}

@@ -43,7 +43,7 @@ func TestWhyThereIsNoCertificate(t *testing.T) {
 		{"CAA records", 0, &refusal{error: problem("caa", "no"), directory: ca, caaIdentity: "example.org"}, "", "add a CAA record for shop.example.org that allows example.org", 5 * time.Minute, 0},
 		{"an order that became invalid", 0, &refusal{error: fmt.Errorf("final order is invalid: %w", error(&acme.Problem{Type: acme.ProblemTypeCAA, Detail: "rechecking caa"}))}, "rechecking caa", "that allows this CA", 5 * time.Minute, 0},
 		{"an invalid order without a problem", 0, &refusal{error: fmt.Errorf("final order is invalid: %w", error((*acme.Problem)(nil)))}, "final order is invalid", "", 30 * time.Second, 0},
-		{"a compound problem", 0, &refusal{error: acme.Problem{Type: acme.ProblemTypeCompound, Subproblems: []acme.Subproblem{{Problem: acme.Problem{Type: acme.ProblemTypeRejectedIdentifier, Detail: "forbidden"}}}}}, "forbidden", "upload your own", 12 * time.Hour, 0},
+		{"a compound problem", 0, &refusal{error: acme.Problem{Type: acme.ProblemTypeCompound, Subproblems: []acme.Subproblem{{Type: acme.ProblemTypeRejectedIdentifier, Detail: "forbidden"}}}}, "forbidden", "upload your own", 12 * time.Hour, 0},
 		{"a deactivated account", 0, &refusal{error: accountError{problem("unauthorized", `Account is not valid, has status "deactivated"`)}}, "rejected the cluster's account", "acme_email", 5 * time.Minute, 0},
 		{"new terms of service", 0, &refusal{error: acme.Problem{Type: acme.ProblemTypeUserActionRequired, Instance: "https://ca.example.org/terms"}}, "", "https://ca.example.org/terms", 5 * time.Minute, 0},
 		{"a limit on failed validations", 0, &refusal{error: problem("rateLimited", `too many failed authorizations (5) for "shop.example.org"`), wait: time.Minute}, "", "DNS records", time.Minute, 0},

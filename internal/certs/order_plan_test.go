@@ -60,7 +60,7 @@ func (p planned) vouched(count int) {
 		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
 	for d := p.State().Deployment(id); d.Phase != fsm.PhaseActive; d = p.State().Deployment(id) {
 		for _, s := range d.Steps {
-			r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: s.Phase, Attempt: s.Attempt, Node: s.Node}}
+			r := fsm.StepReport{Deployment: id, Phase: s.Phase, Attempt: s.Attempt, Node: s.Node}
 			switch s.Phase {
 			case fsm.PhaseBuilding:
 				r.Artifact = &fsm.Artifact{Content: digest, Manifest: digest}

@@ -30,8 +30,8 @@ func newRoute53(ctx context.Context, keyID, secret string) (*route53Provider, er
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "failed to load the AWS configuration: %w", err).WithHint("fix or remove the node's AWS_* environment variables and ~/.aws/config")
 	}
-	return &route53Provider{client: awsroute53.NewFromConfig(cfg), Provider: route53.Provider{Region: route53Region, AccessKeyId: keyID, SecretAccessKey: secret,
-		WaitForRoute53Sync: true, SkipRoute53SyncOnDelete: true, Route53MaxWait: propagationTimeout}}, nil
+	return &route53Provider{client: awsroute53.NewFromConfig(cfg), Region: route53Region, AccessKeyId: keyID, SecretAccessKey: secret,
+		WaitForRoute53Sync: true, SkipRoute53SyncOnDelete: true, Route53MaxWait: propagationTimeout}, nil
 }
 
 // findZone implements provider. A public CA cannot see private zones, so a private zone is used only if no public zone

@@ -57,8 +57,7 @@ func (f Flag) Put(p *Project, texts ...string) error {
 	}
 	err := f.set(&decoder{p: p, flag: true}, it)
 	p.Spec.Normalize()
-	var e *errs.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*errs.Error](err); ok {
 		return invalid(e.Hint, "--%s: %s", f.Name, e.Message)
 	}
 	return err

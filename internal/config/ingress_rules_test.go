@@ -20,7 +20,7 @@ func TestRulesInCommonForms(t *testing.T) {
 		"https: off":    {HTTPS: ptr(fsm.HTTPSOff)},
 		"https: false":  {HTTPS: ptr(fsm.HTTPSOff)},
 		"https: only":   {HTTPS: ptr(fsm.HTTPSOnly)},
-		"spa: true":     {SPA: ptr(true)},
+		"spa: true":     {SPA: new(true)},
 		"redirects: []": {Redirects: []fsm.Redirect{}},
 		"redirects:\n  /b/*: /c/:splat\n  www.example.org: https://example.org\n  /a: /d\n  x-note: x\n  x-y.example.org: /e": {Redirects: []fsm.Redirect{
 			{From: "/b/*", To: "/c/:splat"}, {From: "www.example.org", To: "https://example.org"}, {From: "/a", To: "/d"}, {From: "x-y.example.org", To: "/e"}}},

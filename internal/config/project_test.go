@@ -19,7 +19,8 @@ import (
 	"kontiki/internal/base/testtier"
 )
 
-func ptr[T any](v T) *T { return &v }
+//go:fix inline
+func ptr[T any](v T) *T { return new(v) }
 
 // here returns the Reading that kontiki deploy uses.
 func here(environment string, env map[string]string) Reading {
@@ -51,31 +52,31 @@ func TestExampleIsValidAndComplete(t *testing.T) {
 	r.EnvFile = func(string) ([]byte, error) { return []byte("FROM_FILE=1\nLOG_LEVEL=none\n"), nil }
 	p := read(t, string(content), r)
 	want := Project{Name: "shop", Spec: api.Spec{
-		Replicas: ptr(fsm.Replicas(2)), Port: ptr(8080), Command: []string{"/app/server", "--listen", ":8080"}, Release: []string{"/app/server", "migrate"},
+		Replicas: ptr(fsm.Replicas(2)), Port: new(8080), Command: []string{"/app/server", "--listen", ":8080"}, Release: []string{"/app/server", "migrate"},
 		Env: map[string]string{"LOG_LEVEL": "info", "GREETING": "hello", "PRICE": "5 ${not a variable}", "FROM_FILE": "1"},
-		Health: &api.HealthSpec{Type: ptr(fsm.HealthHTTP), Path: ptr("/healthz"), Interval: ptr(fsm.Millis(10_000)), Timeout: ptr(fsm.Millis(2_000)),
-			Retries: ptr(3), StartPeriod: ptr(fsm.Millis(20_000)), Host: ptr("shop.example.org")},
+		Health: &api.HealthSpec{Type: ptr(fsm.HealthHTTP), Path: new("/healthz"), Interval: ptr(fsm.Millis(10_000)), Timeout: ptr(fsm.Millis(2_000)),
+			Retries: new(3), StartPeriod: ptr(fsm.Millis(20_000)), Host: new("shop.example.org")},
 		Resources:    &fsm.Resources{Memory: 512 << 20, MilliCPU: 1500, Pids: 200},
 		Volumes:      []fsm.Volume{{Name: "data", Path: "/var/lib/shop"}, {Name: "assets", Path: "/srv/assets", ReadOnly: true}},
 		ImageVolumes: ptr(fsm.ImageVolumesFresh),
-		Domains:      []string{"shop.example.org", "www.shop.example.org"}, StopGrace: ptr(fsm.Millis(15_000)), ResponseTimeout: ptr(fsm.Millis(120_000)), Drain: ptr(fsm.Millis(600_000)), Overlap: ptr(true),
-		Runtime: &api.RuntimeSpec{Entrypoint: []string{"/usr/bin/shop"}, User: ptr("1000:1000"), Init: ptr(true), ReadOnly: ptr(true), Tmpfs: []string{"/tmp"}, ShmSize: ptr(int64(256 << 20)), CapAdd: []string{"FSETID"},
+		Domains:      []string{"shop.example.org", "www.shop.example.org"}, StopGrace: ptr(fsm.Millis(15_000)), ResponseTimeout: ptr(fsm.Millis(120_000)), Drain: ptr(fsm.Millis(600_000)), Overlap: new(true),
+		Runtime: &api.RuntimeSpec{Entrypoint: []string{"/usr/bin/shop"}, User: new("1000:1000"), Init: new(true), ReadOnly: new(true), Tmpfs: []string{"/tmp"}, ShmSize: new(int64(256 << 20)), CapAdd: []string{"FSETID"},
 			Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 65536, Hard: 65536}, "core": {}}},
 		Build:          &fsm.Build{Dockerfile: "deploy/Dockerfile", Target: "release", Args: map[string]string{"EDITION": "full"}, Credential: "base-images", SSH: "deploy-key"},
-		RollbackWindow: ptr(fsm.Millis(300_000)), RollbackOnErrors: ptr(true),
+		RollbackWindow: ptr(fsm.Millis(300_000)), RollbackOnErrors: new(true),
 		Snapshots: &fsm.SnapshotPolicy{Every: 3_600_000, MaxPause: 10_000, KeepHourly: 24, KeepDaily: 7, KeepWeekly: 4},
 		Failover:  &fsm.FailoverPolicy{MaxLoss: 7_200_000, Lease: 45_000},
 		Jobs: []fsm.JobSpec{{Name: "report", Command: []string{"/app/server", "report"}, Timeout: 1_800_000, Retries: 2,
 			Schedules: []fsm.JobSchedule{{Cron: "0 3 * * *", Timezone: "Europe/Berlin", Concurrency: fsm.ConcurrencyForbid, MissedFires: fsm.MissedFiresOne}}}},
 		Network: &fsm.Network{Private: true, Links: []string{"billing"},
 			Ports: []fsm.PublishedPort{{Port: 2222, Target: 22, Protocol: fsm.TCP}, {Port: 5353, Target: 5353, Protocol: fsm.UDP}}},
-		Edge: &api.EdgeSpec{HTTPS: ptr(fsm.HTTPSOn), HSTS: ptr(fsm.Millis(8760 * 3600 * 1000)), SPA: ptr(false), NotFound: ptr("/errors/404.html"),
+		Edge: &api.EdgeSpec{HTTPS: ptr(fsm.HTTPSOn), HSTS: ptr(fsm.Millis(8760 * 3600 * 1000)), SPA: new(false), NotFound: new("/errors/404.html"),
 			Redirects: []fsm.Redirect{{From: "www.shop.example.org", To: "https://shop.example.org"}, {From: "/catalogue/*", To: "/products/:splat", Status: 301},
 				{From: "/sale", To: "/offers", Status: 302}},
 			Headers: []fsm.HeaderRule{{Path: "/*", Set: map[string]string{"X-Frame-Options": "DENY", "X-Powered-By": ""}},
 				{Path: "/assets/*", Set: map[string]string{"Cache-Control": "public, max-age=31536000, immutable"}}},
 			Access: &fsm.Access{Users: map[string]string{"team": "$2a$10$Xl0yhvzLIaJCDdKBS0Lld.ksK7c2Zytg/ZKFdtIYYQUv8rUfvCR4W"}, Networks: []string{"10.0.0.0/8", "2001:db8::/32"}},
-			Limits: &fsm.EdgeLimits{Body: 100 << 20, Time: 3_600_000}, Protocol: ptr(fsm.ProtocolHTTP1), DomainCheck: ptr("/internal/domains")}}, EnvFiles: []string{"shop.env"}}
+			Limits: &fsm.EdgeLimits{Body: 100 << 20, Time: 3_600_000}, Protocol: ptr(fsm.ProtocolHTTP1), DomainCheck: new("/internal/domains")}}, EnvFiles: []string{"shop.env"}}
 	if diff := cmp.Diff(want, p); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
@@ -159,7 +160,7 @@ func TestForms(t *testing.T) {
 		"env: {A: 0644, B: yes, C: 1.10, D: \"\"}":      {Spec: api.Spec{Env: map[string]string{"A": "0644", "B": "yes", "C": "1.10", "D": ""}}},
 		"env: {A: \"${D}/${NONE:-x}-${EMPTY:-y}$$D\"}":  {Spec: api.Spec{Env: map[string]string{"A": "from here/x-y$$D"}}},
 		"env: {A: \"$${D}\", B: $D}":                    {Spec: api.Spec{Env: map[string]string{"A": "${D}", "B": "$D"}}},
-		"port: ${PORT}":                                 {Spec: api.Spec{Port: ptr(9000)}},
+		"port: ${PORT}":                                 {Spec: api.Spec{Port: new(9000)}},
 		"domains: a.example.org":                        {Spec: api.Spec{Domains: []string{"a.example.org"}}},
 		"domains: []":                                   {Spec: api.Spec{Domains: []string{}}},
 		"resources: {cpus: 0.25, memory: 1GiB}":         {Spec: api.Spec{Resources: &fsm.Resources{Memory: 1 << 30, MilliCPU: 250}}},
@@ -174,7 +175,7 @@ func TestForms(t *testing.T) {
 		"env_file: [a.env, b.env]\nenv: {GREETING: hi}": {Spec: api.Spec{Env: map[string]string{"FROM": "b.env", "ONLY_A": "1", "ONLY_B": "1", "GREETING": "hi"}}, EnvFiles: []string{"a.env", "b.env"}},
 		"environments: {a: {env_file: [\"${N}\", x]}}":  {EnvFiles: []string{"x"}},
 		"x-base: &b {A: 1, B: 2}\nenv: {<<: *b, B: 3}":  {Spec: api.Spec{Env: map[string]string{"A": "1", "B": "3"}}},
-		"x-port: &p 80\nport: *p":                       {Spec: api.Spec{Port: ptr(80)}},
+		"x-port: &p 80\nport: *p":                       {Spec: api.Spec{Port: new(80)}},
 		"environments: {a: , b: {port: \"${UNSET}\"}}":  {},
 	} {
 		got := read(t, content, here("", map[string]string{"D": "from here", "PORT": "9000", "EMPTY": ""}))
@@ -205,7 +206,7 @@ environments:
 `
 	got := read(t, content, here("staging", nil))
 	want := Project{Name: "other", Image: &fsm.Image{Reference: "over", Credential: "c"}, Spec: api.Spec{Env: map[string]string{"A": "1", "B": "3", "C": "4"},
-		Health: &api.HealthSpec{Path: ptr("/a"), Retries: ptr(7)}, Domains: []string{"c.example.org"},
+		Health: &api.HealthSpec{Path: new("/a"), Retries: new(7)}, Domains: []string{"c.example.org"},
 		Build: &fsm.Build{Args: map[string]string{"X": "1", "Y": "9"}}}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

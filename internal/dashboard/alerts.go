@@ -53,7 +53,7 @@ func alerts(v *request) (view, error) {
 	if err := p.list(v, h.Alerts); err != nil {
 		return view{}, err
 	}
-	repairs, err := v.api.Repairs(v.Context(), client.RepairFilter{List: client.List{Limit: 30, Cursor: v.URL.Query().Get("cursor")}})
+	repairs, err := v.api.Repairs(v.Context(), client.RepairFilter{Limit: 30, Cursor: v.URL.Query().Get("cursor")})
 	if err != nil {
 		return view{}, err
 	}
@@ -94,7 +94,7 @@ func alerts(v *request) (view, error) {
 // list fills in the active alerts and the alerts resolved in the last 24 hours. Clusters below level 6 keep no alert
 // history.
 func (p *alertsPage) list(v *request, now []api.Alert) error {
-	past, err := v.api.Alerts(v.Context(), client.AlertFilter{State: api.AlertOver, Since: "24h", List: client.List{Limit: 20}})
+	past, err := v.api.Alerts(v.Context(), client.AlertFilter{State: api.AlertOver, Since: "24h", Limit: 20})
 	if err != nil && errs.CodeOf(err) != errs.UpgradePending {
 		return err
 	}

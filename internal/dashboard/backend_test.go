@@ -45,7 +45,7 @@ func newCluster(t *testing.T) *cluster {
 	t.Helper()
 	c := &cluster{Log: fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "10.0.0.1:7401", IngressAddr: "10.0.0.1:7480", Engine: fsm.EngineDocker},
 		fsm.Node{ID: "n2", ClusterAddr: "10.0.0.2:7401", IngressAddr: "10.0.0.2:7480", Engine: fsm.EngineDocker})}
-	d := httpapi.Deps{Replica: c, Members: c, Logs: c, Node: c, Apps: httpapi.Apps{ProjectLogs: c, LogPause: time.Millisecond, Secrets: sealer{}, CheckGit: anyGit}}
+	d := httpapi.Deps{Replica: c, Members: c, Logs: c, Node: c, ProjectLogs: c, LogPause: time.Millisecond, Secrets: sealer{}, CheckGit: anyGit}
 	d.Monitor, d.Usage = leaderStatus{c}, c.usage
 	c.requests, d.Traffic, d.CheckDNS = monitor.NewTrafficHistory(c.State), c.traffic, c.checkDNS
 	c.takeUploads(t, &d)

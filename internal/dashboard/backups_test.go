@@ -99,19 +99,19 @@ func newClusterWithKeys(t *testing.T) *cluster {
 	t.Helper()
 	c := newCluster(t)
 	c.useNewestLevel(t)
-	d := httpapi.Deps{Replica: c, Members: c, Node: c}
-	d.Monitor = leaderStatus{c}
-	d.JoinToken = func(secret string) string { return "join-" + secret }
-	d.Backup = func(_ context.Context, in api.Backup) (func(io.Writer) error, string, error) {
-		if c.unreachable != "" {
-			return nil, "", api.IncompleteBackup("the volumes of shop")
-		}
-		_, err := backup.For(in.Passphrase, in.Recipients)
-		return func(w io.Writer) error {
-			_, err := fmt.Fprintf(w, "backup with volumes: %t", in.Volumes)
-			return err
-		}, "", err
-	}
+	d := httpapi.Deps{Replica: c, Members: c, Node: c,
+		Monitor:   leaderStatus{c},
+		JoinToken: func(secret string) string { return "join-" + secret },
+		Backup: func(_ context.Context, in api.Backup) (func(io.Writer) error, string, error) {
+			if c.unreachable != "" {
+				return nil, "", api.IncompleteBackup("the volumes of shop")
+			}
+			_, err := backup.For(in.Passphrase, in.Recipients)
+			return func(w io.Writer) error {
+				_, err := fmt.Fprintf(w, "backup with volumes: %t", in.Volumes)
+				return err
+			}, "", err
+		}}
 	c.site = dashboard.New(httpapi.New(d))
 	return c
 }

@@ -37,7 +37,7 @@ func TestDurationDoesNotGrowWhenADeploymentIsReplaced(t *testing.T) {
 	}
 	hoursLater(fsm.DeploymentStart{ID: second, Builder: "n1", Targets: []string{"n1"}})
 	for _, p := range fsm.Phases[fsm.PhasePullingSource.Order():fsm.PhaseActive.Order()] {
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: second, Phase: p, Attempt: 1, Node: "n1"}}
+		r := fsm.StepReport{Deployment: second, Phase: p, Attempt: 1, Node: "n1"}
 		if p == fsm.PhaseBuilding {
 			r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactStatic, Content: digest, Manifest: digest}
 		}

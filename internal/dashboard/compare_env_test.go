@@ -10,7 +10,7 @@ import (
 // deployment that it restores.
 func TestVariableResetBetweenTwoDeployments(t *testing.T) {
 	version := func(made, env uint64) fsm.Deployment {
-		d := fsm.Deployment{Indexes: fsm.Indexes{CreateIndex: made}}
+		d := fsm.Deployment{CreateIndex: made}
 		d.EnvIndex, d.Spec.Env = env, map[string]fsm.Sealed{"A": {Key: "k"}}
 		return d
 	}

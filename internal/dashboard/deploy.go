@@ -224,7 +224,7 @@ func deploy(v *request) (view, error) {
 
 // prefill sets the form to the source of the live deployment or, without one, of the newest deployment that is not a preview.
 func (v *request) prefill(form *deployForm, project fsm.Project) error {
-	recent, err := v.api.Deployments(v.Context(), client.Filter{Project: project.Name, List: client.List{Limit: 100}})
+	recent, err := v.api.Deployments(v.Context(), client.Filter{Project: project.Name, Limit: 100})
 	if err != nil {
 		return err
 	}

@@ -62,7 +62,7 @@ func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
 		c.volumes = append(c.volumes, volume.Name)
 	}
 	if project.Active != "" {
-		plan, err := v.api.PlanDeploy(v.Context(), f.Project, api.PlanRequest{Deploy: api.Deploy{ReplaceEnvironment: true}})
+		plan, err := v.api.PlanDeploy(v.Context(), f.Project, api.PlanRequest{ReplaceEnvironment: true})
 		if err != nil {
 			return c, err
 		}

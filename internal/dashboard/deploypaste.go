@@ -59,7 +59,7 @@ func (v *request) checkBase(f deployForm) error {
 	if f.From != fromCompose || f.Preview || project != f.Project || source == "" {
 		return nil
 	}
-	recent, err := v.api.Deployments(client.WithConsistentReads(v.Context()), client.Filter{Project: project, List: client.List{Limit: 100}})
+	recent, err := v.api.Deployments(client.WithConsistentReads(v.Context()), client.Filter{Project: project, Limit: 100})
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/logs"
 )
@@ -25,7 +24,7 @@ func (c *cluster) finishRun(t *testing.T, status fsm.JobRunStatus, message, outp
 	ref, r := fsm.JobRef{Project: "shop", Job: "report"}, c.State().Job("shop", "report").Unfinished()
 	c.Must(t, fsm.JobClaim{JobRef: ref, ID: r.ID, Node: r.Node, Deployment: r.Deployment, Container: "c1"},
 		fsm.JobReport{JobRef: ref, ID: r.ID, Node: r.Node, Container: "c1", Status: status, Message: message})
-	c.lines = append(c.lines, logs.NodeLine{LogLine: api.LogLine{At: fsm.Now(), Node: r.Node, Line: output}, Stream: r.ID, Place: "1"})
+	c.lines = append(c.lines, logs.NodeLine{At: fsm.Now(), Node: r.Node, Line: output, Stream: r.ID, Place: "1"})
 }
 
 func TestJobsOnTheProjectPage(t *testing.T) {

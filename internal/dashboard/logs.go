@@ -193,7 +193,7 @@ func projectLogs(v *request) (view, error) {
 
 // recentDeployments returns a project's latest deployments, newest first.
 func (v *request) recentDeployments(project string) ([]fsm.Deployment, error) {
-	newest, err := v.api.Deployments(v.Context(), client.Filter{Project: project, List: client.List{Limit: 50}})
+	newest, err := v.api.Deployments(v.Context(), client.Filter{Project: project, Limit: 50})
 	return newest.Items, err
 }
 

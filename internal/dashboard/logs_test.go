@@ -54,7 +54,7 @@ func TestLogsOfAnUnreachableNodeArriveLater(t *testing.T) {
 	c := newCluster(t)
 	c.image(t, "shop")
 	c.write("n1", "of n1")
-	c.lines = append(c.lines, logs.NodeLine{LogLine: api.LogLine{At: fsm.Now(), Node: "n2", Line: "of n2"}, Stream: "b", Place: "1"})
+	c.lines = append(c.lines, logs.NodeLine{At: fsm.Now(), Node: "n2", Line: "of n2", Stream: "b", Place: "1"})
 	_, body := c.get(t, "/projects/shop/logs")
 	cursor := regexp.MustCompile(`data-cursor="([^"]+)"`).FindStringSubmatch(body)
 	if cursor == nil || !strings.Contains(body, "of n1") || strings.Contains(body, "of n2") || !strings.Contains(body, "n2 is unreachable") {

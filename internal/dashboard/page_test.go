@@ -50,7 +50,7 @@ func (c *cluster) activate(t *testing.T, id string) {
 func (c *cluster) finish(t *testing.T, id string) {
 	t.Helper()
 	for _, p := range []fsm.Phase{fsm.PhasePullingSource, fsm.PhaseBuilding, fsm.PhaseCopyingFiles, fsm.PhaseCreatingSymlinks, fsm.PhaseUpdatingRoutes, fsm.PhaseHealthCheck} {
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: p, Attempt: 1, Node: "n1"}, Message: hostile}
+		r := fsm.StepReport{Deployment: id, Phase: p, Attempt: 1, Node: "n1", Message: hostile}
 		if p == fsm.PhaseBuilding {
 			r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactStatic, Content: digest, Manifest: digest}
 		}

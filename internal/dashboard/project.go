@@ -89,7 +89,7 @@ func readProject(v *request) (*projectPage, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &projectPage{Tab: "overview", projectRow: projectRow{Project: found.Project, State: stateOf(found.Project)}}
+	p := &projectPage{Tab: "overview", Project: found.Project, State: stateOf(found.Project)}
 	p.Alerts = api.DataAlerts(v.layout.health.Alerts, found.Name)
 	awaitTraffic := v.loadTraffic()
 	if err := v.readLive(p); err != nil {
@@ -166,7 +166,7 @@ func (v *request) readDeployments(p *projectPage) error {
 	if cursor != "" {
 		p.Newest, p.Tab = projectURL(v)+"#tab-deployments", "deployments"
 	}
-	deployments, err := v.api.Deployments(v.Context(), client.Filter{Project: v.project(), List: client.List{Limit: 20, Cursor: cursor}})
+	deployments, err := v.api.Deployments(v.Context(), client.Filter{Project: v.project(), Limit: 20, Cursor: cursor})
 	if err != nil {
 		return err
 	}
@@ -216,7 +216,7 @@ func (v *request) node(id string) api.Peer {
 			return n
 		}
 	}
-	return api.Peer{Node: fsm.Node{ID: id}}
+	return api.Peer{ID: id}
 }
 
 // projectActions registers the forms and subpages of the project page.

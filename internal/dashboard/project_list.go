@@ -161,7 +161,7 @@ func readProjectIndex(a *apiClient, ctx context.Context) (projectIndex, error) {
 
 // lastFailed returns the project's newest deployment if it has failed, otherwise nil.
 func lastFailed(ctx context.Context, a *apiClient, project string) (*fsm.Deployment, error) {
-	newest, err := a.Deployments(ctx, client.Filter{Project: project, List: client.List{Limit: 1}})
+	newest, err := a.Deployments(ctx, client.Filter{Project: project, Limit: 1})
 	switch {
 	case errs.CodeOf(err) == errs.NotFound: // the project was deleted meanwhile
 		return nil, nil

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"html"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -41,9 +42,7 @@ func (c *cluster) submit(t *testing.T, cookie *http.Cookie, page, action string,
 			sent.Set(attribute("name"), attribute("value"))
 		}
 	}
-	for name, values := range fields {
-		sent[name] = values
-	}
+	maps.Copy(sent, fields)
 	return c.postForm(t, cookie, action, sent)
 }
 
@@ -78,7 +77,7 @@ func (c *cluster) run(t *testing.T, id string) {
 		if d.Status != fsm.StatusRunning {
 			break
 		}
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: d.Phase, Attempt: 1, Node: "n1"}}
+		r := fsm.StepReport{Deployment: id, Phase: d.Phase, Attempt: 1, Node: "n1"}
 		switch d.Phase {
 		case fsm.PhasePullingSource:
 			r.Resolved = &fsm.Resolved{ImageDigest: digest}

@@ -21,7 +21,7 @@ import (
 // shopServices returns a web service with two replicas, a migration and a database, in the given versions.
 func shopServices(web, db int) []fsm.Service {
 	service := func(name string, version int, after ...fsm.Dependency) fsm.Service {
-		s := fsm.Service{ServiceConfig: fsm.ServiceConfig{Name: name, DependsOn: after}, Spec: fsm.DefaultSpec(), Input: fmt.Sprint(name, version),
+		s := fsm.Service{Name: name, DependsOn: after, Spec: fsm.DefaultSpec(), Input: fmt.Sprint(name, version),
 			Image: &fsm.Image{Reference: fmt.Sprintf("registry.example.org/%s:%d", name, version)}}
 		s.Spec.Replicas, s.Spec.Container.Compose, s.Spec.Network.Private = 1, &fsm.Compose{}, true
 		return s

@@ -22,7 +22,7 @@ func (v *request) markSlowPhase(p *deploymentPage) error {
 	if at < 0 || p.Steps[at].Took < slowMargin {
 		return nil
 	}
-	succeeded, err := v.api.Deployments(v.Context(), client.Filter{Project: p.Project, Status: fsm.StatusSuperseded, List: client.List{Limit: sampleSize}})
+	succeeded, err := v.api.Deployments(v.Context(), client.Filter{Project: p.Project, Status: fsm.StatusSuperseded, Limit: sampleSize})
 	if err != nil {
 		return err
 	}

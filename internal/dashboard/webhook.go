@@ -102,7 +102,7 @@ func setHook(v *request) (string, error) {
 
 // checkHookEnvironment refuses a webhook whose pushes would replace another environment, with its access rules and variables.
 func (v *request) checkHookEnvironment(environment string) error {
-	_, err := v.api.PlanDeploy(v.Context(), v.project(), api.PlanRequest{Deploy: api.Deploy{Environment: environment}})
+	_, err := v.api.PlanDeploy(v.Context(), v.project(), api.PlanRequest{Environment: environment})
 	if errs.CodeOf(err) != errs.Conflict || errs.From(err).Field != "environment" {
 		return nil // the request that follows reports other errors
 	}

@@ -19,7 +19,7 @@ func (in Draft) Plan(state *fsm.State, hosts map[string]placement.Host) api.Plan
 	live := state.ActiveOf(project)
 	plan := api.Plan{Project: d.Project, CreateProject: project == nil, Number: 1, Replicas: d.Spec.Replicas, Compared: true, Changes: in.Changes(state),
 		Host: d.Project + "." + state.Settings().BaseDomain, Live: new(state.LiveShape(d.Project)),
-		PlanSource: api.PlanSource{Source: d.Source.Type, Kind: in.Kind, Preview: d.Preview, Unread: in.Unread != nil}}
+		Source: d.Source.Type, Kind: in.Kind, Preview: d.Preview, Unread: in.Unread != nil}
 	if project != nil && !d.Preview {
 		plan.Variables, plan.UnmountedData = slices.Sorted(maps.Keys(project.Env)), state.UnmountedImageData(project)
 		for _, db := range state.AttachedDatabases(d.Project) {

@@ -13,7 +13,7 @@ import (
 func TestThePlanOfAPreviewSaysWhatHappensToMigrations(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
 	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
-	preview := &fsm.Deployment{Project: "shop", Source: fsm.Source{Type: fsm.SourceUpload}, Spec: fsm.DefaultSpec(), Origin: fsm.Origin{Preview: true}}
+	preview := &fsm.Deployment{Project: "shop", Source: fsm.Source{Type: fsm.SourceUpload}, Spec: fsm.DefaultSpec(), Preview: true}
 	want := []api.PlanChange{isolateTasks}
 	if got := WithPreviewServices(Changes(log.State(), preview), []string{"web"}); !slices.Equal(got, want) {
 		t.Errorf("a new project: %+v", got)

@@ -20,7 +20,7 @@ func TestAnInterruptedInitializationIsAWarning(t *testing.T) {
 		return id
 	}
 	id := start()
-	log.Must(t, fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"},
+	log.Must(t, fsm.StepReport{Deployment: id, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1",
 		Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: "sha256:" + strings.Repeat("a", 64), Reference: "docker.io/library/mariadb@sha256:" + strings.Repeat("b", 64)}}},
 		fsm.DeploymentCancel{ID: id}, fsm.VolumeKeep{Project: "db", Deployment: id, Name: "data", Node: "n1"})
 	if got := unfinishedDatabases(log.State(), log.State().Project("db")); len(got) != 1 || !strings.HasSuffix(got[0].Message, "kontiki volume delete db data") {

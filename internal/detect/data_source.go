@@ -496,7 +496,7 @@ func (p *project) reportUnkept(what string, files []string, add, more string) {
 
 // manifestText returns the files that list the direct dependencies.
 func (p *project) manifestText() (text string) {
-	for _, name := range strings.Fields("package.json go.mod Cargo.toml Gemfile composer.json requirements.txt pyproject.toml pom.xml build.gradle build.gradle.kts") {
+	for name := range strings.FieldsSeq("package.json go.mod Cargo.toml Gemfile composer.json requirements.txt pyproject.toml pom.xml build.gradle build.gradle.kts") {
 		text += p.read(name) + "\n"
 	}
 	return text

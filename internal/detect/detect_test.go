@@ -195,7 +195,7 @@ func TestLinksCannotLeaveTheTreeOrMakeItEndless(t *testing.T) {
 		t.Errorf("got %+v, %v", plan, err)
 	}
 	tree = fstest.MapFS{"package.json": {Data: []byte(`{"workspaces": ["*/*/*/*/*/*/*/*/*/*/*/*"]}`)}}
-	for _, name := range strings.Split("abcdefghij", "") {
+	for name := range strings.SplitSeq("abcdefghij", "") {
 		tree[name] = &fstest.MapFile{Mode: fs.ModeSymlink, Data: []byte(".")}
 	}
 	dir = t.TempDir()

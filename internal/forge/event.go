@@ -110,8 +110,8 @@ func parseGitHub(body []byte) (PullRequestEvent, error) {
 	fork := r.Head.Repo.ID == 0 || r.Head.Repo.ID != r.Base.Repo.ID || r.Head.Ref == "" || strings.HasPrefix(r.Head.Ref, "refs/")
 	return PullRequestEvent{Action: in.Action, Closed: r.State == "closed" || in.Action == "closed", Before: in.Before,
 		Repository: in.Repository.FullName, Target: r.Base.Ref, DefaultBranch: in.Repository.DefaultBranch,
-		PullRequestInfo: fsm.PullRequestInfo{Number: r.Number, Title: r.Title, Author: r.User.Login, URL: r.URL, Branch: r.Head.Ref, Commit: r.Head.SHA,
-			Fork: fork, UpdatedAt: fsm.TimeOf(r.UpdatedAt)}}, err
+		Number: r.Number, Title: r.Title, Author: r.User.Login, URL: r.URL, Branch: r.Head.Ref, Commit: r.Head.SHA,
+		Fork: fork, UpdatedAt: fsm.TimeOf(r.UpdatedAt)}, err
 }
 
 func parseGitLab(body []byte) (PullRequestEvent, error) {
@@ -142,8 +142,8 @@ func parseGitLab(body []byte) (PullRequestEvent, error) {
 	r := in.Attributes
 	e := PullRequestEvent{Action: r.Action, Closed: r.State == "closed" || r.State == "merged", Before: r.Oldrev,
 		Repository: in.Project.Path, Target: r.TargetBranch, DefaultBranch: in.Project.DefaultBranch,
-		PullRequestInfo: fsm.PullRequestInfo{Number: r.IID, Title: r.Title, URL: r.URL, Branch: r.SourceBranch, Commit: r.LastCommit.ID,
-			Fork: r.SourceProject == 0 || r.SourceProject != r.TargetProject}}
+		Number: r.IID, Title: r.Title, URL: r.URL, Branch: r.SourceBranch, Commit: r.LastCommit.ID,
+		Fork: r.SourceProject == 0 || r.SourceProject != r.TargetProject}
 	if in.User.ID == r.AuthorID { // the event names only the user who caused it
 		e.Author = in.User.Username
 	}

@@ -70,7 +70,7 @@ func (d Delivery) Push(hook *fsm.Hook) (push Push, ignored string, err error) {
 		return push, "", errs.New(errs.Invalid, "invalid webhook delivery ID: must be at most %d bytes of printable text", maxDeliveryID).
 			WithField("delivery").WithHint("send at most %d printable bytes", maxDeliveryID)
 	}
-	push = Push{HookPush: fsm.HookPush{Delivery: string(d.provider) + ":" + d.id, Ref: branch, Commit: p.After}, Before: p.Before,
+	push = Push{Delivery: string(d.provider) + ":" + d.id, Ref: branch, Commit: p.After, Before: p.Before,
 		Repository: cmp.Or(p.Repository.FullName, p.Project.Path)}
 	if hook.StatusCredential != "" && d.provider != azure {
 		push.Provider = d.provider

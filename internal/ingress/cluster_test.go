@@ -70,7 +70,7 @@ func (w *world) runUntil(id string, until fsm.Phase) string {
 			if s.State != fsm.StepPending {
 				continue
 			}
-			r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: s.Phase, Attempt: s.Attempt, Node: s.Node}, Instance: instanceIn(s.Phase, s.Node)}
+			r := fsm.StepReport{Deployment: id, Phase: s.Phase, Attempt: s.Attempt, Node: s.Node, Instance: instanceIn(s.Phase, s.Node)}
 			if s.Phase == fsm.PhaseBuilding {
 				r.Artifact = &fsm.Artifact{Content: d.Source.Digest, Manifest: fmt.Sprintf("sha256:%064d", 1)}
 			}

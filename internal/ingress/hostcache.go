@@ -48,7 +48,7 @@ func (g *Ingress) placeOf(r *http.Request) (*hostEntry, <-chan struct{}) {
 		return p.services[i], changed
 	}
 	if len(p.Services) > 0 || p.Private && !g.isProbe(r) {
-		return &hostEntry{Route: Route{Project: p.Project}, name: p.name}, changed
+		return &hostEntry{Project: p.Project, name: p.name}, changed
 	}
 	return p, changed
 }
@@ -132,7 +132,7 @@ func (g *Ingress) redirecting(to *hostEntry, noRoute error) *hostEntry {
 	if live == nil || !own || len(live.Spec.Edge.Redirects) == 0 {
 		return nil
 	}
-	return g.withRules(s, &hostEntry{Route: Route{Project: live.Project, Deployment: live.ID}, found: true, name: to.name, unrouted: noRoute})
+	return g.withRules(s, &hostEntry{Project: live.Project, Deployment: live.ID, found: true, name: to.name, unrouted: noRoute})
 }
 
 // withRules adds the rules of its deployment and project to an entry that has a route.

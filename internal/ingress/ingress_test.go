@@ -301,7 +301,7 @@ func TestNoRequestFailsWhileTheActiveDeploymentSwitches(t *testing.T) {
 		add(id, targets...)
 		known.Store(id, true)
 		for _, node := range targets {
-			w.apply(fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: fsm.PhaseHealthCheck, Attempt: 1, Node: node}})
+			w.apply(fsm.StepReport{Deployment: id, Phase: fsm.PhaseHealthCheck, Attempt: 1, Node: node})
 		}
 		for range 50 {
 			<-served

@@ -165,8 +165,7 @@ func (g *Ingress) awaitStart(r *http.Request, route Route, changed <-chan struct
 
 // wasNotStarted returns the response for a notStarted error, or nil for other errors.
 func wasNotStarted(err error) *errs.Error {
-	var e notStarted
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[notStarted](err); ok {
 		return e.response
 	}
 	return nil

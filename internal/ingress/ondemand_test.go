@@ -77,7 +77,7 @@ func (w *world) replace(project string, change ...func(*fsm.DeploymentCreate)) s
 			if s.State != fsm.StepPending {
 				continue
 			}
-			r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: b.ID, Phase: s.Phase, Attempt: s.Attempt, Node: s.Node}, Instance: instanceIn(s.Phase, s.Node)}
+			r := fsm.StepReport{Deployment: b.ID, Phase: s.Phase, Attempt: s.Attempt, Node: s.Node, Instance: instanceIn(s.Phase, s.Node)}
 			if s.Phase == fsm.PhasePullingSource {
 				r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: "sha256:" + strings.Repeat("1", 64),
 					Reference: "docker.io/library/app@sha256:" + strings.Repeat("2", 64)}}
@@ -297,8 +297,7 @@ func TestStartsAreRateLimited(t *testing.T) {
 			t.Errorf("it was said %d times in 21 seconds", got)
 		}
 		d.set(nil)
-		time.Sleep(3 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(3 * time.Second)
 		requested := d.count()
 		time.Sleep(3 * time.Second)
 		w.place(old, "n1")

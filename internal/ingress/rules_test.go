@@ -130,7 +130,7 @@ func TestAccessRulesApplyToPullRequestPreviews(t *testing.T) {
 		fsm.PreviewsEnable{Project: "shop"},
 		fsm.PullRequestUpdate{ID: id, Project: "shop", Info: fsm.PullRequestInfo{Provider: fsm.GitHub, Number: 7, Commit: strings.Repeat("a", 40), UpdatedAt: 1}},
 		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}},
-		fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"},
+		fsm.StepReport{Deployment: id, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1",
 			Resolved: &fsm.Resolved{Commit: strings.Repeat("a", 40), Digest: digest, Format: "tar"}})
 	w.runUntil(id, fsm.PhaseActive)
 	n := w.nodes("n1")["n1"]

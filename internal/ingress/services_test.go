@@ -89,7 +89,7 @@ func TestReplicasOfASingleContainerOnOneNodeShareLoad(t *testing.T) {
 	spec.Replicas = 2
 	w.fsm.Must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Create: true, Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:1"}}},
 		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}, PlaceLater: true},
-		fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"}, Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: image}}},
+		fsm.StepReport{Deployment: id, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1", Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: image}}},
 		fsm.DeploymentPlace{ID: id, Workloads: map[string]fsm.Assignment{id: {Nodes: []string{"n1", "n1"}, Reason: "the only node"}}})
 	w.fsm.FinishServices(t, id)
 	n, replicas, served := w.nodes("n1")["n1"], w.fsm.State().Deployment(id).Member("").Children(), map[string]int{}

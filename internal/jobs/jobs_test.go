@@ -562,7 +562,7 @@ func TestARestoredProjectKeepsItsJobsStopped(t *testing.T) {
 			b.Stop()
 		}
 		c.Must(t, b)
-		if err := c.Try(fsm.JobStart{JobRef: fsm.JobRef{Project: "copy", Job: ref.Job}, ID: fsm.NewID()}); (err != nil) != (stop.job || stop.project) {
+		if err := c.Try(fsm.JobStart{Project: "copy", Job: ref.Job, ID: fsm.NewID()}); (err != nil) != (stop.job || stop.project) {
 			t.Errorf("%s stopped: starting the job returns %v", name, err)
 		}
 	}

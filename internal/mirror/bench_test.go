@@ -36,7 +36,7 @@ func quick(n int, project string) (begin, end []fsm.Body) {
 	c := creation(n, project)
 	c.Spec.Replicas = 1
 	key := func(phase fsm.Phase) fsm.StepReport {
-		return fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: phase, Attempt: 1, Node: "n1"}, Message: "done by n1"}
+		return fsm.StepReport{Deployment: id, Phase: phase, Attempt: 1, Node: "n1", Message: "done by n1"}
 	}
 	then := func(phases ...fsm.Phase) *fsm.StepReport {
 		first := key(phases[0])

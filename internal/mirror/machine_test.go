@@ -82,7 +82,7 @@ func (m *machine) step(id string) fsm.Body {
 		if s.Phase != d.Phase || s.State != fsm.StepPending {
 			continue
 		}
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: d.Phase, Attempt: s.Attempt, Node: s.Node}, Message: "done by " + s.Node,
+		r := fsm.StepReport{Deployment: id, Phase: d.Phase, Attempt: s.Attempt, Node: s.Node, Message: "done by " + s.Node,
 			Metadata: map[string]string{"files": fmt.Sprint(m.n)}}
 		switch d.Phase {
 		case fsm.PhaseBuilding:

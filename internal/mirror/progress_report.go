@@ -109,8 +109,8 @@ func (r *Reporter) Status() *api.MirrorStatus {
 	repairedAt := r.repairedAt
 	r.mu.Unlock()
 	out := &api.MirrorStatus{State: string(s.State), Node: r.Node, Life: s.Life, Applied: s.Applied, HistoryFrom: s.HistoryFrom,
-		MirrorNumbers: api.MirrorNumbers{LagEntries: s.LagEntries, LagSeconds: s.LagSeconds, Rows: s.Rows, RowsPerSecond: s.PerSecond,
-			Transactions: s.Transactions, Failures: s.Failures},
+		LagEntries: s.LagEntries, LagSeconds: s.LagSeconds, Rows: s.Rows, RowsPerSecond: s.PerSecond,
+		Transactions: s.Transactions, Failures: s.Failures,
 		Verified: &api.MirrorVerified{Passes: s.Verified.Passes, At: fsm.TimeOf(s.Verified.At), Took: fsm.Millis(s.Verified.Took * 1000), Rows: s.Verified.Rows,
 			Found: fsm.TimeOf(repairedAt), MirrorVerification: api.MirrorVerification(s.Verified.Verification)}}
 	if e := s.LastError; e != nil {

@@ -13,7 +13,7 @@ func TestNextReport(t *testing.T) {
 		return Status{State: StateStreaming, Applied: applied}
 	}
 	known := func(applied, at uint64) *fsm.Mirrored {
-		return &fsm.Mirrored{Applied: applied, Indexes: fsm.Indexes{ModifyIndex: at}}
+		return &fsm.Mirrored{Applied: applied, ModifyIndex: at}
 	}
 	for name, tt := range map[string]struct {
 		known  *fsm.Mirrored

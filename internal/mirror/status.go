@@ -110,7 +110,7 @@ func (m *Mirror) update(change func(*progress)) {
 // begin resets the counters when this node becomes leader.
 func (m *Mirror) begin(term uint64) {
 	m.update(func(p *progress) {
-		*p = progress{Status: Status{State: StateConnecting, Term: term}, behind: time.Now(), over: make(chan struct{})}
+		*p = progress{State: StateConnecting, Term: term, behind: time.Now(), over: make(chan struct{})}
 	})
 }
 
@@ -118,7 +118,7 @@ func (m *Mirror) begin(term uint64) {
 func (m *Mirror) end() {
 	m.update(func(p *progress) {
 		close(p.over)
-		*p = progress{Status: Status{State: StateIdle}}
+		*p = progress{State: StateIdle}
 	})
 }
 

@@ -48,7 +48,7 @@ func (l *log) active(project string, holders ...string) string {
 		Source: fsm.Source{Type: fsm.SourceUpload, Digest: digest, Format: "tar.gz", Size: 1}})
 	l.Must(l.t, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
 	for _, p := range fsm.Phases[fsm.PhasePullingSource.Order():fsm.PhaseActive.Order()] {
-		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: p, Attempt: 1, Node: "n1"}}
+		r := fsm.StepReport{Deployment: id, Phase: p, Attempt: 1, Node: "n1"}
 		if p == fsm.PhaseBuilding {
 			r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactStatic, Content: digest, Manifest: digest, Format: "tar.gz"}
 		}
@@ -253,13 +253,13 @@ func TestTheConditionOfANode(t *testing.T) {
 		told *api.NodeSummary
 		want fsm.HealthStatus
 	}{
-		{"ready", api.Peer{Node: fsm.Node{State: fsm.NodeReady}, Reachable: true}, nil, fsm.HealthHealthy},
-		{"lost", api.Peer{Node: fsm.Node{State: fsm.NodeLost}}, nil, fsm.HealthUnhealthy},
-		{"away", api.Peer{Node: fsm.Node{State: fsm.NodeAway}}, nil, fsm.HealthDegraded},
-		{"not reached", api.Peer{Node: fsm.Node{State: fsm.NodeReady}}, nil, fsm.HealthUnknown},
-		{"engine down", api.Peer{Node: fsm.Node{State: fsm.NodeReady}, Reachable: true}, &api.NodeSummary{Engine: "no answer"}, fsm.HealthDegraded},
-		{"disk low", api.Peer{Node: fsm.Node{State: fsm.NodeReady}, Reachable: true}, &api.NodeSummary{Disk: inventory.Disk{Free: 1, Total: 1 << 40}}, fsm.HealthDegraded},
-		{"drained", api.Peer{Node: fsm.Node{State: fsm.NodeReady, Drain: fsm.NodeDrained}, Reachable: true}, &api.NodeSummary{}, fsm.HealthHealthy},
+		{"ready", api.Peer{State: fsm.NodeReady, Reachable: true}, nil, fsm.HealthHealthy},
+		{"lost", api.Peer{State: fsm.NodeLost}, nil, fsm.HealthUnhealthy},
+		{"away", api.Peer{State: fsm.NodeAway}, nil, fsm.HealthDegraded},
+		{"not reached", api.Peer{State: fsm.NodeReady}, nil, fsm.HealthUnknown},
+		{"engine down", api.Peer{State: fsm.NodeReady, Reachable: true}, &api.NodeSummary{Engine: "no answer"}, fsm.HealthDegraded},
+		{"disk low", api.Peer{State: fsm.NodeReady, Reachable: true}, &api.NodeSummary{Disk: inventory.Disk{Free: 1, Total: 1 << 40}}, fsm.HealthDegraded},
+		{"drained", api.Peer{State: fsm.NodeReady, Drain: fsm.NodeDrained, Reachable: true}, &api.NodeSummary{}, fsm.HealthHealthy},
 	} {
 		if got := condition(&tt.peer, tt.told, rules); got.Status != tt.want {
 			t.Errorf("%s: %+v", tt.name, got)

@@ -313,7 +313,7 @@ func (m *Manager) start(ctx context.Context) (*running, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &running{RouterConfig: RouterConfig{Dir: m.cfg.Dir}}
+	r := &running{Dir: m.cfg.Dir}
 	if r.pool, err = m.pool(ctx, routes); err != nil {
 		return nil, err
 	}

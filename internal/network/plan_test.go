@@ -208,9 +208,9 @@ func TestBackendsPreferHealthyReplicasOnReachableNodes(t *testing.T) {
 		all := topology{byID: map[string]*group{}}
 		var replicas []*fsm.Deployment
 		for i, r := range c.replicas {
-			d := &fsm.Deployment{ID: fmt.Sprint(i), Progress: fsm.Progress{Status: fsm.StatusActive}}
+			d := &fsm.Deployment{ID: fmt.Sprint(i), Status: fsm.StatusActive}
 			if r.status != starting {
-				d.Instances = []fsm.Instance{{Node: r.node.ID, Condition: fsm.Condition{Status: r.status}}}
+				d.Instances = []fsm.Instance{{Node: r.node.ID, Status: r.status}}
 			}
 			all.byID[d.ID], replicas = &group{d, "", []endpoint{{r.node, netip.AddrFrom4([4]byte{3: byte(i)}), false}, {r.node, netip.AddrFrom4([4]byte{2: 1, 3: byte(100 + i)}), true}}}, append(replicas, d)
 		}

@@ -76,7 +76,7 @@ func TestForwardUDPRespondsToEachClientFromTheAddressItUsed(t *testing.T) {
 func TestPublisherTakesAPortOnlyOnceItHasStayedFree(t *testing.T) {
 	other := must(net.Listen("tcp", must(loopback.Address())))
 	plan := &Plan{Pool: must(fsm.ParsePool(defaultPools[0])), Subnet: 1,
-		Ports: []Port{{PublishedPort: fsm.PublishedPort{Port: other.Addr().(*net.TCPAddr).Port, Protocol: fsm.TCP}, Project: "shop"}}}
+		Ports: []Port{{Port: other.Addr().(*net.TCPAddr).Port, Protocol: fsm.TCP, Project: "shop"}}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // nothing is forwarded
 	p := publisher{host: "127.0.0.1"}

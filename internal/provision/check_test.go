@@ -10,19 +10,18 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
-	"kontiki/fsm"
 )
 
 func machines() []*Host {
 	var hosts []*Host
 	for i, name := range []string{"a", "b", "c"} {
-		hosts = append(hosts, &Host{Target: "root@" + name, Facts: Facts{Name: name, Address: fmt.Sprint("10.0.0.", i+1), Arch: "amd64", Docker: DockerRunning, DockerVersion: "27.1.0"}})
+		hosts = append(hosts, &Host{Target: "root@" + name, Name: name, Address: fmt.Sprint("10.0.0.", i+1), Arch: "amd64", Docker: DockerRunning, DockerVersion: "27.1.0"})
 	}
 	return hosts
 }
 
 func creation(hosts []*Host) *Creation {
-	return &Creation{Setup: Setup{Hosts: hosts, Packages: Packages{{Version: "1.0.0", Arch: "amd64"}}}}
+	return &Creation{Hosts: hosts, Packages: Packages{{Version: "1.0.0", Arch: "amd64"}}}
 }
 
 func TestUnfitMachinesAreRefusedBeforeAnyStep(t *testing.T) {
@@ -54,7 +53,7 @@ func TestAWipedMachineNeverStartsASecondCluster(t *testing.T) {
 	if err != nil || len(steps) == 0 || slices.ContainsFunc(steps, func(s Step) bool { return strings.Contains(s.Text, "create the cluster") }) {
 		t.Errorf("steps %v, error %v", steps, err)
 	}
-	if err := checkNotMember(hosts[0], []api.Peer{{Node: fsm.Node{ID: "a"}}}); err == nil {
+	if err := checkNotMember(hosts[0], []api.Peer{{ID: "a"}}); err == nil {
 		t.Error("a wiped machine may join under its old name")
 	}
 	all := creation(machines())

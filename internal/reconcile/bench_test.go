@@ -52,7 +52,7 @@ func (w *world) reports() (out []fsm.Body) {
 	for d := range w.f.State().DeploymentsIn(fsm.StatusRunning) {
 		for _, x := range d.Steps {
 			if x.Phase == d.Phase && x.State == fsm.StepPending {
-				r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: x.Attempt, Node: x.Node}}
+				r := fsm.StepReport{Deployment: d.ID, Phase: d.Phase, Attempt: x.Attempt, Node: x.Node}
 				w.fill(w.named[d.ID], d, &r)
 				out = append(out, r)
 			}

@@ -15,7 +15,7 @@ import (
 func healthWithout(t *testing.T, r *fsmtest.Replicated, nodes ...string) fsm.HealthStatus {
 	t.Helper()
 	live := r.Workload("db").ID
-	o := Observation{Silent: map[string]time.Duration{"n1": 0, "n2": 0, "n3": 0}, Known: Known{Interrupted: map[InstanceID]bool{}}}
+	o := Observation{Silent: map[string]time.Duration{"n1": 0, "n2": 0, "n3": 0}, Interrupted: map[InstanceID]bool{}}
 	for _, node := range nodes {
 		o.Interrupted[InstanceID{node, live}] = true
 	}

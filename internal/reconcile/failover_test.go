@@ -82,7 +82,7 @@ func TestFailoverIsUndoneAfterAPartition(t *testing.T) {
 		t.Fatalf("the instances are %+v, want the unreachable one and its replacement", d.Instances)
 	}
 	replacement := d.Instances[slices.IndexFunc(d.Instances, func(i fsm.Instance) bool { return i.Node != original })].Node
-	o := Observation{Inventories: map[string]inventory.Report{replacement: {}}, Known: Known{Complete: map[string]map[string]bool{replacement: {d.ID: true}}}}
+	o := Observation{Inventories: map[string]inventory.Report{replacement: {}}, Complete: map[string]map[string]bool{replacement: {d.ID: true}}}
 	s.pass(o)
 	s.silent[original] = 0
 	if s.pass(o); len(s.live("web").Instances) != 2 {

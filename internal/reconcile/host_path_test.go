@@ -128,7 +128,7 @@ func TestASingleContainersJobStaysWithItsHostPath(t *testing.T) {
 	s.must(b)
 	s.must(fsm.DeploymentStart{ID: b.ID, Builder: "n1", Targets: []string{"n1"}})
 	image := s.digest("image")
-	s.must(fsm.StepReport{StepKey: fsm.StepKey{Deployment: b.ID, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"}, Resolved: &fsm.Resolved{ImageDigest: image},
+	s.must(fsm.StepReport{Deployment: b.ID, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1", Resolved: &fsm.Resolved{ImageDigest: image},
 		Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: image, Reference: "postgres@" + image}}})
 	s.settle()
 	s.must(fsm.NodeDrain{ID: "n1"})

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -47,9 +48,7 @@ func (s *stage) silence() map[string]time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := map[string]time.Duration{}
-	for n, d := range s.silent {
-		out[n] = d
-	}
+	maps.Copy(out, s.silent)
 	return out
 }
 
@@ -94,8 +93,7 @@ func onStage(t *testing.T, adjust func(*fsm.Settings), test func(*stage)) {
 
 // pass advances virtual time and waits until all resulting work is done.
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func (s *stage) queue(name, project string) {
@@ -156,11 +154,11 @@ func TestHeartbeatsAndDeadline(t *testing.T) {
 		s.queue("d1", "blog")
 		for minute := range 13 {
 			d := s.wantStatus("d1", fsm.StatusRunning)
-			s.do(fsm.StepProgress{StepKey: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: d.Builder}, Percent: minute})
+			s.do(fsm.StepProgress{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: d.Builder, Percent: minute})
 			pass(time.Minute)
 		}
 		s.wantAttempt("d1", 1)
-		s.do(fsm.StepProgress{StepKey: fsm.StepKey{Deployment: s.id("d1"), Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"}})
+		s.do(fsm.StepProgress{Deployment: s.id("d1"), Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"})
 		pass(3 * time.Minute) // 10 min of deadline and 5 of grace
 		if d := s.wantStatus("d1", fsm.StatusFailed); d.Failure.Code != errs.Deadline {
 			t.Errorf("failure %+v", d.Failure)

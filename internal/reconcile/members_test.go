@@ -159,8 +159,8 @@ func TestAMembersBackoffIsCappedOnlyForStartsDuringAnOutage(t *testing.T) {
 		db := r.Workload("db")
 		r.Must(t, fsm.HealthNote{Deployment: db.ID, Status: c.health})
 		o := Observation{Silent: map[string]time.Duration{"n1": 0, "n2": 0, "n3": 0},
-			Inventories: map[string]inventory.Report{"n2": {Holdings: []inventory.Holding{holdingOf(db, c.container)}}}}
-		o.Failures = map[InstanceID]map[string]Failures{{"n2", db.ID}: {fsm.ObjectContainer: {Count: 10, Consecutive: 10, Since: c.since}}}
+			Inventories: map[string]inventory.Report{"n2": {Holdings: []inventory.Holding{holdingOf(db, c.container)}}},
+			Failures:    map[InstanceID]map[string]Failures{{"n2", db.ID}: {fsm.ObjectContainer: {Count: 10, Consecutive: 10, Since: c.since}}}}
 		if got := slices.ContainsFunc(Plan(r.State(), o), func(b fsm.Body) bool {
 			order, ok := b.(fsm.RepairOrder)
 			return ok && order.Node == "n2" && order.Deployment == db.ID

@@ -51,7 +51,7 @@ func (s *shop) deployWithVolume(nodes []string, platforms ...string) string {
 	s.must(b)
 	s.must(fsm.DeploymentStart{ID: b.ID, Builder: nodes[0], Targets: nodes})
 	image := s.digest(b.ID)
-	s.must(fsm.StepReport{StepKey: fsm.StepKey{Deployment: b.ID, Phase: fsm.PhasePullingSource, Attempt: 1, Node: nodes[0]}, Resolved: &fsm.Resolved{ImageDigest: image},
+	s.must(fsm.StepReport{Deployment: b.ID, Phase: fsm.PhasePullingSource, Attempt: 1, Node: nodes[0], Resolved: &fsm.Resolved{ImageDigest: image},
 		Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: image, Reference: "app@" + image, Platforms: platforms}}})
 	s.settle()
 	return b.ID

@@ -86,7 +86,7 @@ func stateless(version string, names ...string) (all []fsm.Service) {
 
 // observe returns an observation in which every container on a reachable node is healthy, and no timeout is running.
 func (f *fleet) observe() Observation {
-	o := Observation{Now: fsm.Now() + 3_600_000, Silent: f.silent, Known: Known{Hosts: f.hosts, Complete: map[string]map[string]bool{}},
+	o := Observation{Now: fsm.Now() + 3_600_000, Silent: f.silent, Hosts: f.hosts, Complete: map[string]map[string]bool{},
 		Inventories: map[string]inventory.Report{"n1": {Projects: []string{"another"}}}}
 	for n, silent := range f.silent {
 		if silent == 0 {

@@ -192,7 +192,7 @@ func TestADrainMovesStatelessServicesOnly(t *testing.T) {
 	s.must(fsm.NodeDrain{ID: node})
 	s.settle()
 	whole := map[string]map[string]bool{"n1": {}, "n2": {}, "n3": {}}
-	s.pass(Observation{Known: Known{Complete: whole}})
+	s.pass(Observation{Complete: whole})
 	if db, web := s.live("db"), s.live("web"); len(db.Instances) != 1 || !db.Serves(node) || len(web.Instances) != 1 || web.Serves(node) {
 		t.Errorf("after draining %s the database is on %v and web on %v", node, db.Instances, web.Instances)
 	}
@@ -347,7 +347,7 @@ func TestAServiceFollowsItsLabel(t *testing.T) {
 	}
 	s.must(fsm.NodeDescribe{ID: "n3", Info: label})
 	s.settle()
-	s.pass(Observation{Known: Known{Complete: map[string]map[string]bool{"n3": {}}}})
+	s.pass(Observation{Complete: map[string]map[string]bool{"n3": {}}})
 	if got := s.live("web").Instances; len(got) != 1 || got[0].Node != "n3" {
 		t.Errorf("the service runs on %+v, want only n3", got)
 	}
@@ -448,7 +448,7 @@ func TestASingleContainerInAHostPathFailsWhileItsNodeIsDrained(t *testing.T) {
 	first := queue()
 	s.must(fsm.DeploymentStart{ID: first, Builder: "n1", Targets: []string{"n1"}})
 	image := s.digest("image")
-	s.must(fsm.StepReport{StepKey: fsm.StepKey{Deployment: first, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"}, Resolved: &fsm.Resolved{ImageDigest: image},
+	s.must(fsm.StepReport{Deployment: first, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1", Resolved: &fsm.Resolved{ImageDigest: image},
 		Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: image, Reference: "postgres@" + image}}})
 	s.settle()
 	s.must(fsm.NodeDrain{ID: "n1"})

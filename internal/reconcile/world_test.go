@@ -107,7 +107,7 @@ func (w *world) report(name, node string, failure *fsm.Failure) error {
 	if step == nil {
 		return fmt.Errorf("%s has no step of %s in %s", node, name, d.Phase)
 	}
-	r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: step.Attempt, Node: node}, Failure: failure}
+	r := fsm.StepReport{Deployment: d.ID, Phase: d.Phase, Attempt: step.Attempt, Node: node, Failure: failure}
 	if failure == nil {
 		w.fill(name, d, &r)
 	}

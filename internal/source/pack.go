@@ -164,7 +164,7 @@ func (l *lister) add(name, at string, info fs.FileInfo) error {
 		l.left = append(l.left, name)
 		return nil
 	}
-	f := packEntry{File: File{Path: name, Size: info.Size(), Mode: normalMode(info.Mode())}, from: at, info: info, time: info.ModTime()}
+	f := packEntry{Path: name, Size: info.Size(), Mode: normalMode(info.Mode()), from: at, info: info, time: info.ModTime()}
 	if l.context != nil {
 		f.Mode = info.Mode().Perm()
 	}

@@ -193,7 +193,7 @@ func TestPackFailures(t *testing.T) {
 	if _, err := Pack(t.Context(), dir, "", full); !errors.Is(err, syscall.ENOSPC) {
 		t.Error(err)
 	}
-	if err := packFile(nil, "", packEntry{File: File{Path: "index.html", Size: 99}, from: filepath.Join(dir, "index.html")}, nil); errs.CodeOf(err) != errs.Conflict {
+	if err := packFile(nil, "", packEntry{Path: "index.html", Size: 99, from: filepath.Join(dir, "index.html")}, nil); errs.CodeOf(err) != errs.Conflict {
 		t.Error(err)
 	}
 }

@@ -29,7 +29,7 @@ func (l *lister) linkTarget(name, at string, info fs.FileInfo) (target string, e
 // stay inside the folder.
 func (l *lister) link(name, at, target string, link fs.FileInfo) error {
 	if l.context != nil {
-		return l.take(packEntry{File: File{Path: name, Mode: 0o777}, from: at, link: target, time: link.ModTime()})
+		return l.take(packEntry{Path: name, Mode: 0o777, from: at, link: target, time: link.ModTime()})
 	}
 	if l.followed++; l.followed > DefaultLimits.Files {
 		return cannotPack(name, errTooManyLinks)

@@ -23,7 +23,7 @@ func TestTotalPathLengthIsLimitedAboveTheFormerFileLimit(t *testing.T) {
 }
 
 func TestTotalPathLengthIncludesLinkedFiles(t *testing.T) {
-	l := &linkExpander{links: links{limits: DefaultLimits}, site: Survey{}.publication("", ""), found: make([]File, formerMaxFiles), paths: maxPathBytes}
+	l := &linkExpander{limits: DefaultLimits, site: Survey{}.publication("", ""), found: make([]File, formerMaxFiles), paths: maxPathBytes}
 	err := l.add("copy.html", File{Path: "index.html"})
 	if errs.CodeOf(err) != errs.InvalidArchive || !strings.Contains(err.Error(), "more than 64 MiB") {
 		t.Errorf("a linked file over the limit: %v", err)

@@ -16,7 +16,7 @@ func clusterOf(nodes ...string) (g api.ClusterStatus) {
 	roles := map[byte]string{'L': api.RoleLeader, 'F': api.RoleFollower, 'l': api.RoleLearner}
 	for i, text := range nodes {
 		id := "n" + string(rune('1'+i))
-		p := api.Peer{Node: fsm.Node{ID: id, Version: "v1", APIAddr: id + ":7400"}, Role: roles[text[0]], Reachable: !strings.HasSuffix(text, "!")}
+		p := api.Peer{ID: id, Version: "v1", APIAddr: id + ":7400", Role: roles[text[0]], Reachable: !strings.HasSuffix(text, "!")}
 		state := api.UpgradingNode{ID: id, Level: 6, Ready: 1000}
 		if strings.HasSuffix(text, "~") {
 			state.Ready = 0

@@ -273,7 +273,7 @@ func benchDeploy(t *testing.T, c *client.Client, project, version string) string
 
 func deployToEnd(t *testing.T, c *client.Client, project, version string) (string, error) {
 	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: project, Archive: bytes.NewReader(harness.Site(t, version)),
-		ContentType: "application/x-tar", How: client.How{Create: true}})
+		ContentType: "application/x-tar", Create: true})
 	if err != nil {
 		return "", err
 	}

@@ -72,7 +72,7 @@ func answered(t *testing.T, address, host, version string) {
 }
 
 func page(c *http.Client, address, host string) (string, error) {
-	status, body, err := harness.Fetch(c, &harness.Node{Ports: harness.Ports{IngressAddr: address}}, host)
+	status, body, err := harness.Fetch(c, &harness.Node{IngressAddr: address}, host)
 	if err == nil && status != http.StatusOK {
 		err = fmt.Errorf("status %d: %.200s", status, body)
 	}
@@ -256,7 +256,7 @@ func startSwarm(t *testing.T, host, image string) *service {
 // spec returns the equivalent of docker service create --publish mode=host,target=8080 --update-order start-first. In
 // host mode a port maps to one task, whereas the routing mesh would also route to the old task.
 func (s *service) spec(version string) swarm.ServiceSpec {
-	return swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "shop"},
+	return swarm.ServiceSpec{Name: "shop",
 		TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: s.image, Env: []string{"VERSION=" + version}},
 			RestartPolicy: &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionAny}},
 		UpdateConfig: &swarm.UpdateConfig{Parallelism: 1, Order: swarm.UpdateOrderStartFirst, Monitor: time.Second},

@@ -90,7 +90,7 @@ func (c largeCluster) deployRandomSite(t *testing.T, project string) time.Durati
 	syscall.Sync() // so that it does not wait for earlier writes
 	through, began := c.Client(t), time.Now()
 	d, err := through.Deploy(t.Context(), client.DeployRequest{Project: project, Archive: bytes.NewReader(archive.Bytes()),
-		ContentType: "application/x-tar", How: client.How{Create: true}})
+		ContentType: "application/x-tar", Create: true})
 	if err != nil {
 		t.Fatal(err)
 	}

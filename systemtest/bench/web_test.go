@@ -99,7 +99,7 @@ http {
 	harness.Await(t, "nginx has its workers", 30*time.Second, func() error {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%[1]d/task/%[1]d/children", cmd.Process.Pid))
 		pids = nil
-		for _, word := range strings.Fields(string(text)) {
+		for word := range strings.FieldsSeq(string(text)) {
 			pid, _ := strconv.Atoi(word) // the kernel's output is valid
 			pids = append(pids, pid)
 		}

@@ -79,7 +79,7 @@ func (u *randomUser) doSomething(ctx context.Context, c *client.Client) error {
 		}
 		return nil
 	}
-	d, err := c.Deploy(ctx, client.DeployRequest{Project: project, Archive: bytes.NewReader(u.archive), How: client.How{Create: true}})
+	d, err := c.Deploy(ctx, client.DeployRequest{Project: project, Archive: bytes.NewReader(u.archive), Create: true})
 	if err != nil || u.random.IntN(3) > 0 {
 		return err
 	}

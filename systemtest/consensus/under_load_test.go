@@ -31,7 +31,7 @@ func TestSystemDuplicateRequestsCreateOneDeployment(t *testing.T) {
 		one := c.ClientWith(t, client.Config{Patience: harness.Slack * 60 * time.Second}, order...)
 		clients.Go(func() {
 			d, err := one.Deploy(client.WithKey(t.Context(), key),
-				client.DeployRequest{Project: "once", Archive: bytes.NewReader(archive), How: client.How{Create: true}})
+				client.DeployRequest{Project: "once", Archive: bytes.NewReader(archive), Create: true})
 			if err != nil {
 				t.Errorf("one of the hundred: %v", err)
 			}
@@ -82,7 +82,7 @@ func TestSystemStatesAreEqualUnderLoad(t *testing.T) {
 			default:
 			}
 			d, err := one.Deploy(t.Context(), client.DeployRequest{Project: fmt.Sprintf("site-%d", i%5),
-				Archive: bytes.NewReader(harness.Site(t, fmt.Sprint(i))), How: client.How{Create: true}})
+				Archive: bytes.NewReader(harness.Site(t, fmt.Sprint(i))), Create: true})
 			if err == nil {
 				err = one.Follow(t.Context(), d.ID, 0, func(api.Event) error { return nil })
 			}

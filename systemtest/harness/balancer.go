@@ -71,8 +71,8 @@ func Balance(t *testing.T, c *Cluster) *Balancer {
 		b.servers = append(b.servers, s)
 		wg.Go(func() { b.check(ctx, s) })
 	}
-	b.API = &Node{Name: "the balancer", Ports: Ports{APIAddr: b.listen(t, func(n *Node) string { return n.APIAddr })}}
-	b.Users = &Node{Name: "the balancer", Ports: Ports{IngressAddr: b.listen(t, func(n *Node) string { return n.IngressAddr })}}
+	b.API = &Node{Name: "the balancer", APIAddr: b.listen(t, func(n *Node) string { return n.APIAddr })}
+	b.Users = &Node{Name: "the balancer", IngressAddr: b.listen(t, func(n *Node) string { return n.IngressAddr })}
 	return b
 }
 

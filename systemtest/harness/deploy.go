@@ -138,7 +138,7 @@ func (c *Cluster) Publish(t *testing.T, project, version string) {
 func (c *Cluster) begin(t *testing.T, project, version string) fsm.Deployment {
 	t.Helper()
 	d, err := c.Client(t).Deploy(t.Context(), client.DeployRequest{Project: project, Archive: bytes.NewReader(Site(t, version)),
-		ContentType: "application/x-tar", How: client.How{Create: true, Replicas: fsm.ReplicasAll, Label: version}})
+		ContentType: "application/x-tar", Create: true, Replicas: fsm.ReplicasAll, Label: version})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -301,6 +301,6 @@ func (l *LoadedCluster) RestartDatabase() {
 func DeploySite(t *testing.T) func(ctx context.Context, c *client.Client, project, version string) (fsm.Deployment, error) {
 	return func(ctx context.Context, c *client.Client, project, version string) (fsm.Deployment, error) {
 		return c.Deploy(ctx, client.DeployRequest{Project: project, Archive: bytes.NewReader(Site(t, version)), ContentType: "application/x-tar",
-			How: client.How{Create: true, Replicas: fsm.ReplicasAll}})
+			Create: true, Replicas: fsm.ReplicasAll})
 	}
 }

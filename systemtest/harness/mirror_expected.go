@@ -262,8 +262,7 @@ func PSQL(ctx context.Context, db *postgrestest.Database, sql string) ([]byte, e
 		_ = in.Close()
 	}()
 	out, err := cmd.Output()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%w: %s", err, exit.Stderr)
 	}
 	return out, err

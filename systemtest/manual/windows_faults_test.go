@@ -72,7 +72,7 @@ func startWindows(t *testing.T) *windowsMachine {
 		text, _ := os.ReadFile(log.Name())
 		t.Fatalf("failed to start Wine: %v\n%s", err, text)
 	}
-	return &windowsMachine{&harness.CLIUser{Node: harness.Node{Enter: slices.Concat(enter, []string{"/usr/lib/wine/wine64"}), Binary: "/tmp/kontiki.exe", Env: env}}, filepath.Join(dir, "prefix", "drive_c")}
+	return &windowsMachine{&harness.CLIUser{Enter: slices.Concat(enter, []string{"/usr/lib/wine/wine64"}), Binary: "/tmp/kontiki.exe", Env: env}, filepath.Join(dir, "prefix", "drive_c")}
 }
 
 // write creates files without executable bits on drive C:.
@@ -215,7 +215,7 @@ func TestWindowsCLI(t *testing.T) {
 		x.Press(t, "grüße", "grüße")
 	})
 	t.Run("browser", func(t *testing.T) {
-		registry := &harness.CLIUser{Node: harness.Node{Enter: w.Enter, Binary: "reg", Env: w.Env}}
+		registry := &harness.CLIUser{Enter: w.Enter, Binary: "reg", Env: w.Env}
 		registry.Launch(t, nil, `delete HKCR\https\shell\open /f`).Exits(t, 0, "")
 		registry.Run(t, "add", `HKCR\https\shell\open\command`, "/ve", "/d", `cmd /c echo "%1" >C:\url.txt`, "/f")
 		w.InTerminal(t, "login --context browser --server https://"+n.APIAddr+" --ca "+c.Fingerprint)

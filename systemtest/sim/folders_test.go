@@ -25,7 +25,7 @@ func (e nodeEngine) mountFiles(d *fsm.Deployment) {
 			continue
 		}
 		e.copies = append(e.copies, &filesCopy{node: e.n.id,
-			FilesCopy: engine.FilesCopy{ID: owner, Project: d.Project, Owner: owner, Index: d.CreateIndex, Folders: d.SavedFoldersOf(owner)}})
+			ID: owner, Project: d.Project, Owner: owner, Index: d.CreateIndex, Folders: d.SavedFoldersOf(owner)})
 	}
 }
 

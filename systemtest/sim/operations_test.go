@@ -76,7 +76,7 @@ var operations = []operation{
 		return u.undrain() || u.submit(fsm.NodeDrain{ID: pick(u.rng, u.w.nodes...).id})
 	}},
 	{"run a job", 1, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
-		return u.submit(fsm.JobStart{JobRef: fsm.JobRef{Project: "shop", Job: "report"}, ID: fsm.NewID()})
+		return u.submit(fsm.JobStart{Project: "shop", Job: "report", ID: fsm.NewID()})
 	}},
 	{"db add", 5, func(u *user, s *fsm.State, p *fsm.Project) bool {
 		return s.Level() >= fsm.Level9 && storeOf(s) == nil && u.addDatabase(p, pick(u.rng, fsm.EnginePostgres, fsm.EngineMariaDB, fsm.EngineRedis), false)
@@ -218,7 +218,7 @@ func (u *user) cancelAny(s *fsm.State, p *fsm.Project) bool {
 	}
 	for j := range s.Jobs() {
 		if r := j.Unfinished(); r != nil {
-			all = append(all, fsm.JobCancel{JobRef: fsm.JobRef{Project: "shop", Job: j.Spec.Name}, Number: r.Number})
+			all = append(all, fsm.JobCancel{Project: "shop", Job: j.Spec.Name, Number: r.Number})
 		}
 	}
 	return len(all) > 0 && u.submit(pick(u.rng, all...))

@@ -95,7 +95,7 @@ func (s shop) container(r revision) (fsm.Spec, *fsm.Image) {
 func (s shop) services(d *fsm.Deployment, env map[string]fsm.Sealed, token, files string) []fsm.Service {
 	r := parseRevision(d.Source.Label)
 	service := func(name, volume string, after ...fsm.Dependency) fsm.Service {
-		out := fsm.Service{ServiceConfig: fsm.ServiceConfig{Name: name, DependsOn: after}, Spec: fsm.DefaultSpec(), Input: r.db, Image: image(name, r.db)}
+		out := fsm.Service{Name: name, DependsOn: after, Spec: fsm.DefaultSpec(), Input: r.db, Image: image(name, r.db)}
 		if out.Spec.Container.Volumes = volumes(volume); volume != "data" {
 			out.Image, out.Spec.Env, out.Input = image(name, r.app), env, strings.Join([]string{r.app, volume, token}, "/")
 		}

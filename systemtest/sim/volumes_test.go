@@ -50,7 +50,7 @@ func (e nodeEngine) ensureVolume(d *fsm.Deployment, name string) *dockerVolume {
 	generation := e.n.fsm.State().Project(d.Project).VolumeGeneration(name, e.n.id)
 	v := e.volume(e.n.id, name, generation)
 	if v == nil {
-		v = &dockerVolume{Volume: engine.Volume{Project: d.Project, Deployment: d.ID, Index: d.CreateIndex, Name: name, Generation: generation},
+		v = &dockerVolume{Project: d.Project, Deployment: d.ID, Index: d.CreateIndex, Name: name, Generation: generation,
 			node: e.n.id, id: fsm.NewID(), mayBeLost: !e.n.fsm.State().Has(feature.Trash)}
 		e.volumes = append(e.volumes, v)
 		e.w.book.logEvent("%s creates generation %d of volume %s for #%d", e.n.id, generation, name, d.Number)

@@ -130,7 +130,7 @@ func (r *run) projectIdle(a *application) error {
 	if isNotFound(err) {
 		return nil
 	}
-	deployments, listErr := c.Deployments(r.ctx, client.Filter{Project: a.name, List: client.List{Limit: 3}})
+	deployments, listErr := c.Deployments(r.ctx, client.Filter{Project: a.name, Limit: 3})
 	snapshots, snapshotsErr := c.Snapshots(r.ctx, a.name)
 	if err := errors.Join(err, listErr, snapshotsErr); err != nil {
 		return err

@@ -291,7 +291,7 @@ func start(r *run, a *application) {
 func (r *run) rollbackTargets(a *application) (numbers []uint64) {
 	const certain = 3 // by default, five are kept
 	list := fetch(r, func(c *client.Client) ([]fsm.Deployment, error) {
-		page, err := c.Deployments(r.ctx, client.Filter{Project: a.name, Status: fsm.StatusSuperseded, List: client.List{Limit: certain}})
+		page, err := c.Deployments(r.ctx, client.Filter{Project: a.name, Status: fsm.StatusSuperseded, Limit: certain})
 		return page.Items, err
 	})
 	for _, d := range slices.Backward(list) {

@@ -156,7 +156,7 @@ secrets: {password: {file: password.txt}}
 	terminal.Press(t, "\\q\n", "")
 	terminal.Exits(t, 0, "")
 
-	page, err := admin.Audit(t.Context(), client.AuditFilter{Action: "database", List: client.List{Limit: 200}})
+	page, err := admin.Audit(t.Context(), client.AuditFilter{Action: "database", Limit: 200})
 	var records []string
 	for _, r := range page.Items {
 		records = append(records, fmt.Sprint(r.Actor, " ", r.Action, " ", r.Object))

@@ -10,7 +10,7 @@ import (
 
 func TestPastedConnectionSettingsAreTrimmed(t *testing.T) {
 	env := map[string]string{"KONTIKI_SERVER": "https://a:7400\r\nhttps://b:7400\n", "KONTIKI_TOKEN": "\ufeffsecret\r\n", "KONTIKI_CA": strings.Repeat("AB:", 31) + "AB\n"}
-	a := &App{Env: Env{Getenv: func(name string) string { return env[name] }}}
+	a := &App{Getenv: func(name string) string { return env[name] }}
 	got, err := a.ResolveStored()
 	if err != nil || fmt.Sprint(got.Servers) != "[https://a:7400 https://b:7400]" || got.Token != "secret" || got.CA != strings.Repeat("ab", 32) {
 		t.Errorf("%+v, %v", got, err)

@@ -17,7 +17,7 @@ func TestACommandCleansUpAfterAHangupOrABrokenPipe(t *testing.T) {
 	defer signal.Reset(syscall.SIGHUP)
 	lost := &net.OpError{Op: "write", Err: os.NewSyscallError("write", syscall.EPIPE)}
 	caught := map[os.Signal]chan<- os.Signal{}
-	a := &App{Env: Env{Notify: func(c chan<- os.Signal, signals ...os.Signal) { caught[signals[0]] = c }}}
+	a := &App{Notify: func(c chan<- os.Signal, signals ...os.Signal) { caught[signals[0]] = c }}
 	for want, run := range map[error]func(*cobra.Command) error{
 		CommandExit(129): func(c *cobra.Command) error {
 			caught[syscall.SIGHUP] <- syscall.SIGHUP

@@ -24,7 +24,7 @@ func TestConfirm(t *testing.T) {
 		{"nothing", false, true, "", ExitFailed},
 	} {
 		var problems bytes.Buffer
-		a := &App{Env: Env{In: strings.NewReader(tt.in), Err: &problems, Terminal: tt.terminal}}
+		a := &App{In: strings.NewReader(tt.in), Err: &problems, Terminal: tt.terminal}
 		err := a.Confirm(tt.yes, "Delete project hello?")
 		code := ExitOK
 		if err != nil {

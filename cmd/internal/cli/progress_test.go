@@ -7,7 +7,7 @@ import (
 
 func TestDumbTerminalsGetNoBar(t *testing.T) {
 	var out bytes.Buffer
-	a := &App{Env: Env{Err: &out, Terminal: true, Getenv: func(key string) string { return map[string]string{"TERM": "dumb"}[key] }}}
+	a := &App{Err: &out, Terminal: true, Getenv: func(key string) string { return map[string]string{"TERM": "dumb"}[key] }}
 	b := a.NewBar()
 	b.Draw(50, "building")
 	if b.Clear(); out.Len() > 0 {

@@ -199,7 +199,7 @@ func (t table) formatAsLists(width int) string {
 // WrapWords breaks text into lines of at most width terminal columns. A longer word gets its own line.
 func WrapWords(text string, width int) []string {
 	lines := []string{""}
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		switch last := &lines[len(lines)-1]; {
 		case *last == "":
 			*last = word

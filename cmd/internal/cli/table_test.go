@@ -83,7 +83,7 @@ func TestTableProperties(t *testing.T) {
 
 func wantWidth(t rapid.TB, text string, width int) {
 	t.Helper()
-	for _, line := range strings.Split(text, "\n") {
+	for line := range strings.SplitSeq(text, "\n") {
 		if n := utf8.RuneCountInString(line); n > width {
 			t.Errorf("a line has %d columns, want at most %d:\n%s", n, width, text)
 		}

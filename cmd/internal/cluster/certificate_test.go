@@ -16,7 +16,7 @@ func TestCertificateProblemsAreGroupedByReason(t *testing.T) {
 		all[i] = api.Certificate{Host: "h", Reason: "no", Hint: "do"}
 	}
 	var out strings.Builder
-	printProblems(&cli.App{Env: cli.Env{Out: &out}}, all)
+	printProblems(&cli.App{Out: &out}, all)
 	if got, want := out.String(), "\n"+strings.Repeat("h, ", maxHostsPerProblem-1)+"h and 3 more: no\n  next: do\n"; got != want {
 		t.Errorf("it prints %q, want %q", got, want)
 	}

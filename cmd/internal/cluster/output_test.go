@@ -13,7 +13,7 @@ import (
 func TestUserTextCannotControlTheTerminal(t *testing.T) {
 	for _, text := range fsmtest.Hostile {
 		var out, told strings.Builder
-		a := &cli.App{Env: cli.Env{Out: &out, Err: &told}}
+		a := &cli.App{Out: &out, Err: &told}
 		a.Say("silenced: %s", text)
 		PrintAlerts(a, []api.Alert{{Severity: api.SeverityWarning, Message: text, Hint: text}})
 		if err := a.Table(nil, [][]string{{"who", text}, {"what", "x"}}); err != nil {

@@ -16,7 +16,7 @@ import (
 func TestDeployShowsBuildInstructions(t *testing.T) {
 	t.Parallel()
 	var messages bytes.Buffer
-	a := &cli.App{Env: cli.Env{Err: &messages}}
+	a := &cli.App{Err: &messages}
 	told, asked := make(chan struct{}), 0
 	s := &buildSteps{show: (&watcher{app: a, bar: a.NewBar()}).step, shown: map[string]bool{}, follow: func(ctx context.Context, line func(api.LogLine) error) error {
 		asked++
@@ -36,7 +36,7 @@ func TestDeployShowsBuildInstructions(t *testing.T) {
 		<-ctx.Done() // the project's log stream stays open
 		return ctx.Err()
 	}}
-	at := func(phase fsm.Phase) api.Event { return api.Event{EventState: api.EventState{Phase: phase}} }
+	at := func(phase fsm.Phase) api.Event { return api.Event{Phase: phase} }
 	for _, phase := range []fsm.Phase{fsm.PhasePullingSource, fsm.PhaseBuilding, fsm.PhaseBuilding, fsm.PhaseCopyingFiles} {
 		s.event(t.Context(), at(phase))
 	}

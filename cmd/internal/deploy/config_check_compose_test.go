@@ -24,7 +24,7 @@ func TestRouteErrorDoesNotHideTheApplication(t *testing.T) {
 		t.Fatal(err)
 	}
 	var messages strings.Builder
-	check := newConfigCheck(&cli.App{Env: cli.Env{Out: io.Discard, Err: &messages, Getenv: func(string) string { return "" }}})
+	check := newConfigCheck(&cli.App{Out: io.Discard, Err: &messages, Getenv: func(string) string { return "" }})
 	check.SetContext(t.Context())
 	if err := check.RunE(check, []string{dir}); err == nil || !strings.Contains(errs.From(err).Hint, "--build-auto") || !strings.Contains(messages.String(), want) {
 		t.Errorf("config check returns %v, and prints %q", err, &messages)

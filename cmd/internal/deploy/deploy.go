@@ -270,7 +270,7 @@ func (d *deployCmd) run(command *cobra.Command, args []string) error {
 // legacyPlanRequest returns the plan query for nodes of earlier versions.
 func legacyPlanRequest(in api.Deploy, content upload.Content) client.PlanRequest {
 	spec := in.Spec.WithDefaults()
-	r := client.PlanRequest{How: client.How{Create: in.Create, Replicas: spec.Replicas, Health: spec.Health},
+	r := client.PlanRequest{Create: in.Create, Replicas: spec.Replicas, Health: spec.Health,
 		Source: content.SourceType(), Kind: content.Kind, Preview: in.Preview, Exclusive: spec.Exclusive(), Overlap: spec.Container.Overlap, ImageVolumes: spec.Container.ImageVolumes,
 		Unread: content.Image == nil && !in.Complete}
 	r.Health.Path = ""

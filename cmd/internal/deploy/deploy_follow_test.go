@@ -37,7 +37,7 @@ func TestWorkerHasNoURL(t *testing.T) {
 		end.Instances = []fsm.Instance{{Node: "n1", Endpoint: endpoint}}
 		for _, asJSON := range []bool{false, true} {
 			var out, messages bytes.Buffer
-			a := &cli.App{Env: cli.Env{Out: &out, Err: &messages, Getenv: func(string) string { return "" }}, JSON: asJSON}
+			a := &cli.App{Out: &out, Err: &messages, Getenv: func(string) string { return "" }, JSON: asJSON}
 			if err := succeeded(t.Context(), a, c, end, time.Second); err != nil {
 				t.Fatal(err)
 			}
@@ -93,7 +93,7 @@ func TestDeployPrintsTheProjectDomains(t *testing.T) {
 				end.Status = row.status
 			}
 			var out, messages bytes.Buffer
-			a := &cli.App{Env: cli.Env{Out: &out, Err: &messages, Getenv: func(string) string { return "" }}}
+			a := &cli.App{Out: &out, Err: &messages, Getenv: func(string) string { return "" }}
 			if err := succeeded(t.Context(), a, c, end, time.Second); err != nil {
 				t.Fatal(err)
 			}
@@ -137,7 +137,7 @@ func TestDeployedIsNotPrintedWithNothingRunning(t *testing.T) {
 
 func TestSiteURL(t *testing.T) {
 	for ingress, want := range map[string]string{"10.0.0.1:80": "http://a.example.org/", "10.0.0.1:7480": "http://a.example.org:7480/", "": "http://a.example.org/"} {
-		if got := SiteURL("a.example.org", []api.Peer{{Node: fsm.Node{IngressAddr: ingress}}}); got != want {
+		if got := SiteURL("a.example.org", []api.Peer{{IngressAddr: ingress}}); got != want {
 			t.Errorf("ingress %q gives %s, want %s", ingress, got, want)
 		}
 	}
@@ -163,11 +163,11 @@ func TestWriteFailure(t *testing.T) {
 }
 
 func TestDeploymentErrorKeepsTheCause(t *testing.T) {
-	failed := fsm.Deployment{ID: "D1", Progress: fsm.Progress{Status: fsm.StatusFailed, Failure: &fsm.Failure{Code: errs.DiskFull}}}
+	failed := fsm.Deployment{ID: "D1", Status: fsm.StatusFailed, Failure: &fsm.Failure{Code: errs.DiskFull}}
 	if err := deploymentError(failed, ""); errs.CodeOf(err) != errs.DiskFull || !strings.Contains(err.Error(), "kontiki status D1") {
 		t.Error(err)
 	}
-	cancelled := fsm.Deployment{ID: "D2", Progress: fsm.Progress{Status: fsm.StatusCancelled}}
+	cancelled := fsm.Deployment{ID: "D2", Status: fsm.StatusCancelled}
 	if err := deploymentError(cancelled, ""); !strings.Contains(err.Error(), "was cancelled") {
 		t.Error(err)
 	}

@@ -52,7 +52,7 @@ func TestRenderPlan(t *testing.T) {
   ! no node is available for 97 of 99 replicas: the project is degraded until more nodes are ready
 `},
 		{"a container beside the old one", api.Plan{Project: "app", Number: 4, Nodes: []string{"n2"}, Replaces: &older,
-			PlanSource: api.PlanSource{Source: fsm.SourceImage, Kind: fsm.ArtifactImage, Stops: []api.PlanContainer{{Node: "n1", Number: 1}, {Node: "n2", Number: 1}}}},
+			Source: fsm.SourceImage, Kind: fsm.ArtifactImage, Stops: []api.PlanContainer{{Node: "n1", Number: 1}, {Node: "n2", Number: 1}}},
 			upload.Content{Image: &fsm.Image{Reference: "nginx:1.27"}},
 			`Plan for project app:
   + pull image nginx:1.27
@@ -73,7 +73,7 @@ func TestRenderPlan(t *testing.T) {
   + run deployment #2 on nodes to be chosen later
 `},
 		{"a container that cannot overlap", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
-			PlanSource: api.PlanSource{Kind: fsm.ArtifactImage, StopFirst: true, DownAtMost: 90_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
+			Kind: fsm.ArtifactImage, StopFirst: true, DownAtMost: 90_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}},
 			upload.Content{Files: 2, Bytes: 2048, Kind: fsm.ArtifactImage}, `Plan for project app:
   + upload 2 files, 2.0 KiB
   + build an image from the source
@@ -83,8 +83,8 @@ func TestRenderPlan(t *testing.T) {
   ~ replace #1 (v1)
 `},
 		{"an image that keeps data", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
-			PlanSource: api.PlanSource{Kind: fsm.ArtifactImage, StopFirst: true, ImageData: []string{"/data", "/srv"}, StopGrace: 10_000, DownAtMost: 90_000,
-				Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
+			Kind: fsm.ArtifactImage, StopFirst: true, ImageData: []string{"/data", "/srv"}, StopGrace: 10_000, DownAtMost: 90_000,
+			Stops: []api.PlanContainer{{Node: "n1", Number: 1}}},
 			upload.Content{Image: &fsm.Image{Reference: "db:2"}}, `Plan for project app:
   + pull image db:2
   - stop the container of deployment #1 on n1 first (grace period 10s), because it stores data in /data, /srv
@@ -94,7 +94,7 @@ func TestRenderPlan(t *testing.T) {
   + run deployment #4 on n1
   ~ replace #1 (v1)
 `},
-		{"beside one that keeps data", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older, PlanSource: api.PlanSource{ImageData: []string{"/data"}}},
+		{"beside one that keeps data", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older, ImageData: []string{"/data"}},
 			upload.Content{Image: &fsm.Image{Reference: "db:2"}}, `Plan for project app:
   + pull image db:2
     the data in /data is kept only if the new image declares a VOLUME at the same path. If the path has changed, the deployment fails
@@ -103,7 +103,7 @@ func TestRenderPlan(t *testing.T) {
   ~ replace #1 (v1), which stays live until the new deployment is ready
 `},
 		{"a repository in place of a container with volumes", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
-			PlanSource: api.PlanSource{StopFirst: true, Supposed: true, DownAtMost: 90_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
+			StopFirst: true, Supposed: true, DownAtMost: 90_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}},
 			upload.Content{Git: &fsm.Git{URL: "https://git.example.org/app.git"}}, `Plan for project app:
   + clone https://git.example.org/app.git at its default branch
   - stop the container of deployment #1 on n1 first, because both deployments use the same volumes
@@ -113,7 +113,7 @@ func TestRenderPlan(t *testing.T) {
   ~ replace #1 (v1)
 `},
 		{"an archive in place of a container", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
-			PlanSource: api.PlanSource{Supposed: true, Stops: []api.PlanContainer{{Node: "n1", Number: 1}, {Node: "n2", Number: 1}}}},
+			Supposed: true, Stops: []api.PlanContainer{{Node: "n1", Number: 1}, {Node: "n2", Number: 1}}},
 			upload.Content{Path: "app.tar", Archive: true, Bytes: 10}, `Plan for project app:
   + upload app.tar, 10 B
   ! if the new kontiki.yaml declares volumes, the container of deployment #1 on n1 is stopped before the new one starts
@@ -133,7 +133,7 @@ func TestRenderPlan(t *testing.T) {
   + use the local image mine:1 without pulling it
   + run deployment #1 on n1
 `},
-		{"a preview of a repository", api.Plan{Project: "app", Number: 5, Nodes: []string{"n1"}, PlanSource: api.PlanSource{Preview: true}},
+		{"a preview of a repository", api.Plan{Project: "app", Number: 5, Nodes: []string{"n1"}, Preview: true},
 			upload.Content{Git: &fsm.Git{URL: "https://git.example.org/app.git", Ref: "next"}}, `Plan for project app:
   + clone https://git.example.org/app.git at next
   + run preview #5 on n1

@@ -11,7 +11,7 @@ import (
 )
 
 func TestTheBarIsDrawnOnTerminalsOnly(t *testing.T) {
-	event := api.Event{Type: api.EventLine, EventState: api.EventState{Phase: fsm.PhaseBuilding, PhaseProgress: 50, Attempt: 2},
+	event := api.Event{Type: api.EventLine, Phase: fsm.PhaseBuilding, PhaseProgress: 50, Attempt: 2,
 		Event: &fsm.Event{Phase: fsm.PhaseBuilding, Progress: 30, Node: "n1", Message: "entered building"}}
 	for _, tt := range []struct {
 		terminal, json bool
@@ -22,7 +22,7 @@ func TestTheBarIsDrawnOnTerminalsOnly(t *testing.T) {
 		{true, true, `{"type":"event"`, ""},
 	} {
 		var out, problems bytes.Buffer
-		a := &cli.App{Env: cli.Env{Out: &out, Err: &problems, Terminal: tt.terminal, Getenv: func(string) string { return "" }}, JSON: tt.json}
+		a := &cli.App{Out: &out, Err: &problems, Terminal: tt.terminal, Getenv: func(string) string { return "" }, JSON: tt.json}
 		w := &watcher{app: a, bar: a.NewBar()}
 		if err := w.event(event); err != nil {
 			t.Fatal(err)

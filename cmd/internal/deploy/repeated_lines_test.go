@@ -10,7 +10,7 @@ import (
 
 func TestRetriesPrintTheirErrorOnce(t *testing.T) {
 	var out strings.Builder
-	a := &cli.App{Env: cli.Env{Err: &out}}
+	a := &cli.App{Err: &out}
 	w := &watcher{app: a, bar: a.NewBar()}
 	for _, message := range []string{"attempt 1 failed: refused", "attempt 2 of 4 follows", "attempt 2 failed: refused", "attempt 3 failed: refused", "attempt 4 failed: timed out", "failed in building: timed out"} {
 		w.timeline(fsm.Event{Message: message})

@@ -10,7 +10,7 @@ import (
 // The count of serving nodes is based on the current nodes, not on the original deployment targets.
 func TestReplicaCount(t *testing.T) {
 	member := func(id string, state fsm.NodeState) api.Peer {
-		return api.Peer{Node: fsm.Node{ID: id, State: state, Engine: fsm.EngineDocker}, Reachable: true}
+		return api.Peer{ID: id, State: state, Engine: fsm.EngineDocker, Reachable: true}
 	}
 	embedded := member("n3", fsm.NodeReady)
 	embedded.Engine = fsm.EngineEmbedded
@@ -34,7 +34,7 @@ func TestReplicaCount(t *testing.T) {
 		d := fsm.Deployment{Spec: fsm.Spec{Replicas: c.replicas}}
 		d.Status, d.Artifact, d.Targets = fsm.StatusActive, c.artifact, c.targets
 		for _, n := range c.on {
-			d.Instances = append(d.Instances, fsm.Instance{Node: n, Condition: fsm.Condition{Status: fsm.HealthHealthy}})
+			d.Instances = append(d.Instances, fsm.Instance{Node: n, Status: fsm.HealthHealthy})
 		}
 		if got := Serving(d, c.nodes); got != c.want {
 			t.Errorf("%s: %s, should be %s", name, got, c.want)

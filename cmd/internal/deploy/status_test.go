@@ -19,7 +19,7 @@ func TestPendingStepIsShownAsRunning(t *testing.T) {
 }
 
 func TestOnDemandDeploymentsAreListed(t *testing.T) {
-	d := fsm.Deployment{ID: "D1", Progress: fsm.Progress{Status: fsm.StatusSuperseded}, Placement: fsm.Placement{WantedAt: fsm.Now() - 90*60_000}}
+	d := fsm.Deployment{ID: "D1", Status: fsm.StatusSuperseded, WantedAt: fsm.Now() - 90*60_000}
 	if got := (&deploymentsCmd{}).status(d); got != "superseded, on-demand" {
 		t.Errorf("its status is %q", got)
 	}

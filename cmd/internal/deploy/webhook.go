@@ -97,7 +97,7 @@ func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
 
 // warnOfEnvironment warns if pushes would replace another environment. Errors are left to the request that follows.
 func (w *webhookSetCmd) warnOfEnvironment(ctx context.Context, c *client.Client, project string) {
-	_, err := c.PlanDeploy(ctx, project, api.PlanRequest{Deploy: api.Deploy{Environment: w.in.Environment}})
+	_, err := c.PlanDeploy(ctx, project, api.PlanRequest{Environment: w.in.Environment})
 	switch {
 	case errs.CodeOf(err) != errs.Conflict || errs.From(err).Field != "environment":
 	case w.in.Environment == "":

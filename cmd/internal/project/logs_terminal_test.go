@@ -22,7 +22,7 @@ func TestLogLinesAreEscapedOnATerminal(t *testing.T) {
 	} {
 		for _, terminal := range []bool{true, false} {
 			var out bytes.Buffer
-			l := logsCmd{keep: -1, app: &cli.App{Env: cli.Env{Out: &out, Screen: terminal, Getenv: func(string) string { return "" }}}}
+			l := logsCmd{keep: -1, app: &cli.App{Out: &out, Screen: terminal, Getenv: func(string) string { return "" }}}
 			if err := l.printLine(api.LogLine{Node: "n1", Stream: "stdout", Line: line}); err != nil {
 				t.Fatal(err)
 			}
@@ -48,7 +48,7 @@ func TestLogsKeepTheirColorUnlessTheTerminalForbidsIt(t *testing.T) {
 		{"NO_COLOR", true, map[string]string{"NO_COLOR": "1"}, false}, {"dumb terminal", true, map[string]string{"TERM": "dumb"}, false},
 	} {
 		var log strings.Builder
-		a := &cli.App{Env: cli.Env{Out: &log, Screen: tt.screen, Getenv: func(key string) string { return tt.vars[key] }}}
+		a := &cli.App{Out: &log, Screen: tt.screen, Getenv: func(key string) string { return tt.vars[key] }}
 		if err := (&logsCmd{app: a, keep: -1}).printLine(api.LogLine{Line: "\x1b[32mgreen"}); err != nil {
 			t.Fatal(err)
 		}

@@ -28,7 +28,7 @@ func newProjects(a *cli.App) *cobra.Command {
 			if a.JSON || p.Active != "" || p.NextNumber < 2 {
 				continue
 			}
-			newest, err := c.Deployments(ctx, client.Filter{Project: p.Name, List: client.List{Limit: 1}})
+			newest, err := c.Deployments(ctx, client.Filter{Project: p.Name, Limit: 1})
 			if err != nil && errs.CodeOf(err) != errs.NotFound { // NotFound means that the project was deleted in the meantime
 				return err
 			}

@@ -41,7 +41,7 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 		}
 		out.Active = &d
 	}
-	newest, err := c.Deployments(ctx, client.Filter{Project: name, List: client.List{Limit: 1}})
+	newest, err := c.Deployments(ctx, client.Filter{Project: name, Limit: 1})
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 func TestTheStateOfAServiceIsShown(t *testing.T) {
 	healthy := fsm.Condition{Status: fsm.HealthHealthy}
 	on := func(node string) []fsm.Instance { return []fsm.Instance{{Node: node, Condition: healthy}} }
-	nodes := []api.Peer{{Node: fsm.Node{ID: "n1", Engine: fsm.EngineDocker}, Reachable: true}, {Node: fsm.Node{ID: "n2", Engine: fsm.EngineDocker}}}
+	nodes := []api.Peer{{ID: "n1", Engine: fsm.EngineDocker, Reachable: true}, {ID: "n2", Engine: fsm.EngineDocker}}
 	for want, s := range map[[2]string]fsm.ServiceStatus{
 		{"waiting", "for db to be healthy"}:              {Status: fsm.StatusRunning, WaitingFor: "db to be healthy"},
 		{"building", ""}:                                 {Status: fsm.StatusRunning, Phase: fsm.PhaseBuilding},
@@ -30,7 +30,7 @@ func TestTheStateOfAServiceIsShown(t *testing.T) {
 }
 
 func TestStatusMarksTheLostNodeOfAService(t *testing.T) {
-	nodes := []api.Peer{{Node: fsm.Node{ID: "n1", State: fsm.NodeReady}}, {Node: fsm.Node{ID: "n2", State: fsm.NodeLost}}}
+	nodes := []api.Peer{{ID: "n1", State: fsm.NodeReady}, {ID: "n2", State: fsm.NodeLost}}
 	for node, want := range map[string]string{"n1": "n1", "n2": "n2 (lost)", "n3": "n3"} {
 		if got := instanceNode(fsm.Instance{Node: node}, nodes); got != want {
 			t.Errorf("%s is shown as %q, want %q", node, got, want)
@@ -40,10 +40,10 @@ func TestStatusMarksTheLostNodeOfAService(t *testing.T) {
 
 func TestStatusShowsTLSPassthrough(t *testing.T) {
 	var out strings.Builder
-	d := fsm.Deployment{}
-	d.Services = []fsm.ServiceStatus{{Name: "proxy", Status: fsm.StatusCompleted, Routes: []fsm.Route{{}},
-		Passthrough: []fsm.PassthroughRoute{{Host: "a.example.org"}, {Host: "b.example.org", Blocked: "the project has access rules"}}}}
-	if err := printServices(&cli.App{Env: cli.Env{Out: &out}}, d, nil); err != nil {
+	d := fsm.Deployment{
+		Services: []fsm.ServiceStatus{{Name: "proxy", Status: fsm.StatusCompleted, Routes: []fsm.Route{{}},
+			Passthrough: []fsm.PassthroughRoute{{Host: "a.example.org"}, {Host: "b.example.org", Blocked: "the project has access rules"}}}}}
+	if err := printServices(&cli.App{Out: &out}, d, nil); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"*/ tls://a.example.org tls://b.example.org", "  TLS passthrough for b.example.org is off: the project has access rules"} {

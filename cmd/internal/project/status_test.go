@@ -13,8 +13,8 @@ import (
 
 func TestHealthIsShownWithItsReasons(t *testing.T) {
 	p := projectStatus{Project: api.Project{Project: fsm.Project{Name: "hello", Active: "D1", Health: fsm.Condition{Status: fsm.HealthDegraded, Reason: "1 of 2 replicas serve"}}},
-		Active: &fsm.Deployment{ID: "D1", Placement: fsm.Placement{Instances: []fsm.Instance{{Node: "n1", Condition: fsm.Condition{Status: fsm.HealthHealthy}},
-			{Node: "n2", Condition: fsm.Condition{Status: fsm.HealthUnhealthy, Reason: "it keeps ending"}, Restarts: 7}}}}}
+		Active: &fsm.Deployment{ID: "D1", Instances: []fsm.Instance{{Node: "n1", Status: fsm.HealthHealthy},
+			{Node: "n2", Status: fsm.HealthUnhealthy, Reason: "it keeps ending", Restarts: 7}}}}
 	var text string
 	for _, row := range p.rows(nil) {
 		text += strings.Join(row, "|") + "\n"
@@ -30,7 +30,7 @@ func TestHealthIsShownWithItsReasons(t *testing.T) {
 }
 
 func TestOnDemandDeploymentsAreShown(t *testing.T) {
-	d := fsm.Deployment{ID: "D1", Progress: fsm.Progress{Status: fsm.StatusSuperseded}, Placement: fsm.Placement{WantedAt: fsm.Now() - 90*60_000}}
+	d := fsm.Deployment{ID: "D1", Status: fsm.StatusSuperseded, WantedAt: fsm.Now() - 90*60_000}
 	if rows := originRows(d); len(rows) != 1 || rows[0][0] != "on-demand" || !strings.Contains(rows[0][1], "1h ago") {
 		t.Errorf("it is shown as %v", rows)
 	}

@@ -13,7 +13,7 @@ import (
 
 func TestCleanupNamesNoProjectForSystemContainers(t *testing.T) {
 	var messages strings.Builder
-	x := &cleanupCmd{app: &cli.App{Env: cli.Env{Err: &messages, Getenv: func(string) string { return "" }}}}
+	x := &cleanupCmd{app: &cli.App{Err: &messages, Getenv: func(string) string { return "" }}}
 	owned := inventory.Belongings{Containers: []inventory.Belonging{{Name: "web", Project: "shop"}, {Name: "router"}}}
 	containers, _ := x.show(&teardown.Cleanup{Found: []teardown.Resources{{Belongings: owned}}})
 	want := "- container web of project shop, with any data outside its volumes\n- system container router\n"

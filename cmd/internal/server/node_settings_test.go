@@ -24,7 +24,7 @@ import (
 // settingsOf loads node settings as a command with these flags would.
 func settingsOf(t *testing.T, env map[string]string, args ...string) (*nodeConfig, error) {
 	t.Helper()
-	a := &cli.App{Env: cli.Env{Err: os.Stderr, Getenv: func(key string) string { return env[key] }}}
+	a := &cli.App{Err: os.Stderr, Getenv: func(key string) string { return env[key] }}
 	c := &cobra.Command{Use: "x"}
 	n := addNodeFlags(a, c)
 	if err := c.ParseFlags(args); err != nil {
@@ -144,7 +144,7 @@ func TestSavedSettingsOverrideTheFileUntilItIsEdited(t *testing.T) {
 	file := clitest.WriteFile(t, "kontiki.yaml", "engine: docker\nbuilds: 2\ntrusted_proxies: 10.0.0.1\ndocker_host: unix:///a.sock\napi_addr: :9000\nnode: n7\npostgres: "+other+"\n")
 	data := filepath.Join(t.TempDir(), "d")
 	env := map[string]string{"HOME": t.TempDir(), "KONTIKI_DOCKER_HOST": "unix:///b.sock", "KONTIKI_POSTGRES": "postgres://kontiki:hunter3@db/kontiki"}
-	create := newInit(&cli.App{Env: cli.Env{Out: io.Discard, Err: io.Discard, Getenv: func(key string) string { return env[key] }}})
+	create := newInit(&cli.App{Out: io.Discard, Err: io.Discard, Getenv: func(key string) string { return env[key] }})
 	create.SetArgs([]string{"--config", file, "--data", data, "--node", "n1", "--engine", "embedded", "--trusted-proxies", "10.0.0.2", "--api-addr", ":9001"})
 	if err := create.ExecuteContext(t.Context()); err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 
 func TestRecoveryPlanListsAllDataOnRemovedNodes(t *testing.T) {
 	var out strings.Builder
-	r := &recoverCmd{app: &cli.App{Env: cli.Env{Out: &out, Err: &out}}}
+	r := &recoverCmd{app: &cli.App{Out: &out, Err: &out}}
 	err := r.show(node.Recovery{
 		Stale:     []node.LostVolumes{{Project: "shop", Node: "n2", Names: []string{"old"}}},
 		Trash:     []node.LostVolumes{{Project: "blog", Node: "n3", Names: []string{"deleted"}}},

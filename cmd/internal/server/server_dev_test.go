@@ -47,7 +47,7 @@ func TestExportsOfADevNode(t *testing.T) {
 		"playground": "\n  export KONTIKI_SERVER=https://127.0.0.1:7400\n  export KONTIKI_TOKEN=kt_x\n  export KONTIKI_CA=abc\n\n",
 	} {
 		var messages bytes.Buffer
-		s := &serverCmd{app: &cli.App{Env: cli.Env{Err: &messages}}}
+		s := &serverCmd{app: &cli.App{Err: &messages}}
 		if err := s.printDevUsage(Info{API: "127.0.0.1:7400", Token: "kt_x", Data: data, fingerprint: "abc"}); err != nil || !strings.Contains(messages.String(), want) {
 			t.Errorf("with data in %q it prints %s (%v)", data, &messages, err)
 		}

@@ -30,7 +30,7 @@ type upgradeCmd struct {
 
 // NewUpgrade returns kontiki upgrade.
 func NewUpgrade(a *cli.App) *cobra.Command {
-	u := &upgradeCmd{upgradeStatusCmd: upgradeStatusCmd{app: a}}
+	u := &upgradeCmd{app: a}
 	c := &cobra.Command{
 		Use: "upgrade", Short: "Upgrade this machine's node, or show the cluster's upgrade progress", Args: cobra.NoArgs,
 		Long: `When run from a new binary, this command replaces the installed binary, restarts this machine's node and waits until the node accepts writes. If the
@@ -130,13 +130,13 @@ func upgradeError(err error) error {
 func dataDirOf(p upgrade.Process) (string, error) {
 	c := &cobra.Command{Use: "server", FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
 	paths := []string{"data", "config"} // may be relative to the node's working directory
-	settings := addNodeFlags(&cli.App{Env: cli.Env{Getenv: func(key string) string {
+	settings := addNodeFlags(&cli.App{Getenv: func(key string) string {
 		value := p.Getenv(key)
 		if value != "" && slices.ContainsFunc(paths, func(name string) bool { return nodeconf.EnvName(name) == key }) {
 			return resolvePath(p.Dir, value)
 		}
 		return value
-	}}}, c)
+	}}, c)
 	if err := c.ParseFlags(p.Args); err != nil {
 		return "", cli.Usage("specify the data directory with --data", "failed to find the data directory of the node: %w", err)
 	}

@@ -21,7 +21,7 @@ func TestPackedVolumesAreConfirmed(t *testing.T) {
 	messages, problems := io.Pipe()
 	var out bytes.Buffer
 	ended := make(chan error, 1)
-	go func() { ended <- packVolumes(&cli.App{Env: cli.Env{In: in, Out: &out, Err: problems}}, dir, true) }()
+	go func() { ended <- packVolumes(&cli.App{In: in, Out: &out, Err: problems}, dir, true) }()
 	var size int
 	if _, err := fmt.Fscanln(messages, &size); err != nil || size == 0 || size != out.Len() {
 		t.Errorf("it prints %d of %d bytes: %v", size, out.Len(), err)
@@ -37,7 +37,7 @@ func TestPackedVolumesAreConfirmed(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-	if err := packVolumes(&cli.App{Env: cli.Env{Out: &out}}, dir, false); err != nil || out.Len() != 2*size {
+	if err := packVolumes(&cli.App{Out: &out}, dir, false); err != nil || out.Len() != 2*size {
 		t.Errorf("without a confirmation it writes %d bytes: %v", out.Len()-size, err)
 	}
 }

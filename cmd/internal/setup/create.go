@@ -23,7 +23,7 @@ type createCmd struct {
 }
 
 func newCreate(a *cli.App) *cobra.Command {
-	k := &createCmd{machines: machines{app: a}}
+	k := &createCmd{app: a}
 	c := &cobra.Command{
 		Use: "create <machine>...", Short: "Create a cluster on machines that you can reach with ssh", Args: cobra.MinimumNArgs(1),
 		Long: `Checks the ports, clocks and Docker engines of the machines, installs Docker where it is missing, installs Kontiki's package, joins the

@@ -18,7 +18,7 @@ type upgradeCmd struct {
 }
 
 func newUpgrade(a *cli.App) *cobra.Command {
-	u := &upgradeCmd{machines: machines{app: a}}
+	u := &upgradeCmd{app: a}
 	c := &cobra.Command{
 		Use: "upgrade [machine]...", Short: "Upgrade the cluster's nodes over SSH, one at a time",
 		Long: `Installs a newer package on each node, the leader last. A node that does not become ready returns to its previous version, and the

@@ -32,7 +32,7 @@ func (n restoringNode) RoundTrip(r *http.Request) (*http.Response, error) {
 		body = api.Snapshots{Restore: n.restore}
 	}
 	if strings.HasSuffix(r.URL.Path, "/peers") {
-		body = api.Page[api.Peer]{Items: []api.Peer{{Node: fsm.Node{ID: "n1", State: fsm.NodeReady}}, {Node: fsm.Node{ID: "n2", State: fsm.NodeLost}}}}
+		body = api.Page[api.Peer]{Items: []api.Peer{{ID: "n1", State: fsm.NodeReady}, {ID: "n2", State: fsm.NodeLost}}}
 	}
 	w := httptest.NewRecorder()
 	err := json.NewEncoder(w).Encode(body)
@@ -56,7 +56,7 @@ func TestARestoreIsAwaitedWhileItRuns(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				v := volumeRestoreCmd{app: &cli.App{Env: cli.Env{Out: io.Discard, Err: io.Discard}, JSON: true}}
+				v := volumeRestoreCmd{app: &cli.App{Out: io.Discard, Err: io.Discard, JSON: true}}
 				if err := v.await(t.Context(), conn, "db"); (err == nil) != c.awaited {
 					t.Errorf("the command returns %v", err)
 				}

@@ -9,7 +9,7 @@ import (
 
 func TestStaleCopiesAreNamedIfTheyAreAllThatIsLeft(t *testing.T) {
 	entry := func(name, reason string, project uint64) api.TrashEntry {
-		return api.TrashEntry{TrashEntry: fsm.TrashEntry{Name: name, Reason: reason, ProjectIndex: project}, ProjectDeleted: project < 3}
+		return api.TrashEntry{Name: name, Reason: reason, ProjectIndex: project, ProjectDeleted: project < 3}
 	}
 	got := onlyStale([]api.TrashEntry{
 		entry("db", fsm.TrashedWithProject, 1),

@@ -170,8 +170,8 @@ func endOf(d *fsm.Deployment, index uint64) api.Event {
 }
 
 func event(t api.EventType, d *fsm.Deployment, index uint64) api.Event {
-	return api.Event{Type: t, Index: index, Project: d.Project, Deployment: d.ID, Number: d.Number, EventState: api.EventState{
-		Status: d.Status, Phase: d.Phase, PhaseProgress: d.PhaseProgress, PhaseMetadata: d.PhaseMetadata, Attempt: d.Attempt}}
+	return api.Event{Type: t, Index: index, Project: d.Project, Deployment: d.ID, Number: d.Number,
+		Status: d.Status, Phase: d.Phase, PhaseProgress: d.PhaseProgress, PhaseMetadata: d.PhaseMetadata, Attempt: d.Attempt}
 }
 
 // sendMessages sends events in log index order. If several events share an index, only the last one carries it as its SSE

@@ -51,7 +51,7 @@ func (s *Handlers) promotion(c *rest.Call, in api.Promotion) (cmd fsm.Deployment
 	}
 	state := c.Replica.State()
 	r := &request{cmd: fsm.DeploymentCreate{Project: project},
-		Deploy: api.Deploy{Create: true, Inherit: api.InheritLive, Environment: in.Environment, ReplaceEnvironment: in.ReplaceEnvironment}}
+		Create: true, Inherit: api.InheritLive, Environment: in.Environment, ReplaceEnvironment: in.ReplaceEnvironment}
 	if live := deploy.Upcoming(state, project); live != nil {
 		r.Environment = cmp.Or(in.Environment, live.Environment)
 		if active := state.ActiveOf(state.Project(project)); active != nil && len(active.Members) > 0 && len(live.Members) == 0 && live.Artifact == nil && live.Rebuilds == "" && live.Source.Type == fsm.SourceUpload {

@@ -51,7 +51,7 @@ func (s *Handlers) ListReplicas(c *rest.Call, state *fsm.State) error {
 func replicasOf(w *fsm.Deployment) []api.Replica {
 	instances := slices.Clone(w.Instances)
 	for len(instances) < max(1, int(w.Spec.Replicas)) {
-		instances = append(instances, fsm.Instance{Condition: fsm.Condition{Status: fsm.HealthUnhealthy, Reason: "not scheduled on a node"}})
+		instances = append(instances, fsm.Instance{Status: fsm.HealthUnhealthy, Reason: "not scheduled on a node"})
 	}
 	out := make([]api.Replica, len(instances))
 	for i, x := range instances {

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/logs"
@@ -56,7 +55,7 @@ func linesOf(rng *rand.Rand, streams int) []logs.NodeLine {
 		for j := range 1 + rng.IntN(40) {
 			at += fsm.Time(rng.IntN(3) * rng.IntN(60_000))
 			all = append(all, logs.NodeLine{Stream: fmt.Sprintf("s:%026d", i), Place: fmt.Sprint(j + 1),
-				LogLine: api.LogLine{Node: "n1", At: at, Line: fmt.Sprint(i, j)}})
+				Node: "n1", At: at, Line: fmt.Sprint(i, j)})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b logs.NodeLine) int { return int(a.At - b.At) })
@@ -81,7 +80,7 @@ func readAfter(all []logs.NodeLine, since fsm.Time, after map[string]string, lim
 func TestClockThatWasAhead(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)
 	k := &logCursor{Project: "app"}
-	k.pass(logs.NodeLine{Stream: "a", Place: "1", LogLine: api.LogLine{Node: "n1", At: fsm.Time(now.UnixMilli()) + 3_600_000}}, now)
+	k.pass(logs.NodeLine{Stream: "a", Place: "1", Node: "n1", At: fsm.Time(now.UnixMilli()) + 3_600_000}, now)
 	if since, after := k.after("n1"); since > fsm.Time(now.UnixMilli())-logMargin || after["a"] != "1" {
 		t.Errorf("from %s, after %v", since.Std(), after)
 	}

@@ -178,8 +178,7 @@ func checkElements(doc json.RawMessage, t reflect.Type, path string) error {
 
 // collectFields adds the JSON field names of a struct, including those of embedded structs, to fields.
 func collectFields(t reflect.Type, fields map[string]reflect.Type) {
-	for i := range t.NumField() {
-		f := t.Field(i)
+	for f := range t.Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch {
 		case name == "-" || !f.IsExported():

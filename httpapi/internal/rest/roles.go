@@ -61,8 +61,8 @@ func (c *Call) NodesFor(all []api.Peer) []api.Peer {
 	}
 	out := make([]api.Peer, len(all))
 	for i, p := range all {
-		out[i] = api.Peer{Node: fsm.Node{ID: p.ID, APIAddr: p.APIAddr, IngressAddr: p.IngressAddr, State: p.State, Drain: p.Drain, Engine: p.Engine},
-			Role: p.Role, Reachable: p.Reachable, PeerHealth: api.PeerHealth{Health: fsm.Condition{Status: p.Health.Status}}}
+		out[i] = api.Peer{ID: p.ID, APIAddr: p.APIAddr, IngressAddr: p.IngressAddr, State: p.State, Drain: p.Drain, Engine: p.Engine,
+			Role: p.Role, Reachable: p.Reachable, Health: fsm.Condition{Status: p.Health.Status}}
 	}
 	return out
 }

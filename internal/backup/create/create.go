@@ -188,7 +188,7 @@ func ContentOf(snapshot *fsm.Snapshot, term uint64, version string, bundle *pki.
 	size, err := snapshot.WriteTo(io.Discard) // measure the snapshot first, because the tar header needs its size
 	caCert, caKey := pki.JoinPEM(bundle.Authorities())
 	c := backup.Content{Keys: backup.Keys{CACert: caCert, CAKey: caKey, Secrets: keys}, State: snapshot, StateSize: size,
-		Manifest: backup.Manifest{Cluster: bundle.ClusterID(), CreatedAt: fsm.Now(), Version: version, Level: state.Level(), Index: state.Index, Term: term}}
+		Cluster: bundle.ClusterID(), CreatedAt: fsm.Now(), Version: version, Level: state.Level(), Index: state.Index, Term: term}
 	c.ListImages(state)
 	for node := range state.Nodes() {
 		c.Nodes = append(c.Nodes, node.ID)

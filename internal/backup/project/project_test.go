@@ -53,7 +53,7 @@ func backUp(t *testing.T, log *fsmtest.Log, keys *secret.Keyring, data map[strin
 	must(t, err)
 	ca, err := pki.NewCA("source")
 	must(t, err)
-	c := backup.Content{Manifest: backup.Manifest{Cluster: "source", Level: fsm.Level8}, Keys: backup.Keys{CACert: ca.Cert, CAKey: ca.Key, Secrets: keys.Keys()}, State: &state, StateSize: int64(state.Len())}
+	c := backup.Content{Cluster: "source", Level: fsm.Level8, Keys: backup.Keys{CACert: ca.Cert, CAKey: ca.Key, Secrets: keys.Keys()}, State: &state, StateSize: int64(state.Len())}
 	byDigest := map[string]string{}
 	for project, content := range data {
 		byDigest[digestOf([]byte(content))] = content
@@ -178,7 +178,7 @@ func TestABackupWithoutVolumesLooksForSnapshots(t *testing.T) {
 
 func TestADeploymentNeedsItsArtifactButNotItsSource(t *testing.T) {
 	source, content := digestOf([]byte("source")), digestOf([]byte("content"))
-	b := fsm.ProjectImport{Deployments: []fsm.Deployment{{Source: fsm.Source{Digest: source}, Placement: fsm.Placement{Artifact: &fsm.Artifact{Content: content}}}}}
+	b := fsm.ProjectImport{Deployments: []fsm.Deployment{{Source: fsm.Source{Digest: source}, Artifact: &fsm.Artifact{Content: content}}}}
 	for digest, want := range map[string]bool{source: false, content: true} {
 		if got := hasContent(backup.Manifest{Blobs: []backup.Blob{{Digest: digest}}}, b); got != want {
 			t.Errorf("with the blob %s: got %t", digest, got)

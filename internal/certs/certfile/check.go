@@ -58,7 +58,7 @@ func Check(name string, in api.CertificateSet, roots *x509.CertPool, now time.Ti
 		return out, badKey("the private key cannot be stored: %w", err)
 	}
 	out = Checked{PrivateKey: string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded})), Warning: warning,
-		Issued: fsm.Issued{Issuer: issuerOf(leaf), NotBefore: fsm.Time(leaf.NotBefore.UnixMilli()), NotAfter: fsm.Time(leaf.NotAfter.UnixMilli())}}
+		Issuer: issuerOf(leaf), NotBefore: fsm.Time(leaf.NotBefore.UnixMilli()), NotAfter: fsm.Time(leaf.NotAfter.UnixMilli())}
 	for _, c := range chain {
 		out.Chain = append(out.Chain, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
 	}

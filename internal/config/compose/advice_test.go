@@ -27,7 +27,7 @@ func TestAdviceOnPublishedPorts(t *testing.T) {
 		{"ports: ['2222:22', '5000:5000/udp', '127.0.0.1:81:81']", "", ""},
 	} {
 		f := files{"compose.yaml": "services: {web: {image: a, ports: ['80:80']}, other: {image: b, " + c.other + "}}"}
-		wantWarning(t, f, Options{ComposeOptions: fsm.ComposeOptions{Route: c.route}}, c.want)
+		wantWarning(t, f, Options{Route: c.route}, c.want)
 	}
 }
 
@@ -38,7 +38,7 @@ func TestAdviceOnProxies(t *testing.T) {
 		"web: {image: a, ports: ['127.0.0.1:80:80']}, front: {image: b, network_mode: host}":                     "front uses the host's network",
 		"web: {image: a, ports: ['80:80']}, agent: {image: b, network_mode: host}":                               "",
 	} {
-		wantWarning(t, files{"compose.yaml": "services: {" + services + "}"}, Options{ComposeOptions: fsm.ComposeOptions{Route: "web:80"}}, want)
+		wantWarning(t, files{"compose.yaml": "services: {" + services + "}"}, Options{Route: "web:80"}, want)
 	}
 }
 

@@ -161,7 +161,7 @@ services:
 		"common/site.conf": "x", "common/Dockerfile": "FROM scratch",
 		"parts/cache.yaml": "services: {cache: {image: 'redis:${TAG}', command: ['--', $TIER], configs: [c]}}\nconfigs: {c: {file: c.conf}}",
 		"parts/.env":       "TAG=7\nTIER=ignored", "parts/c.conf": "conf",
-	}, Options{ComposeOptions: fsm.ComposeOptions{Files: []string{"deploy/base.yaml", "deploy/prod.yaml"}}})
+	}, Options{Files: []string{"deploy/base.yaml", "deploy/prod.yaml"}})
 	web, cache := app.get(t, "web"), app.get(t, "cache")
 	equal(t, "variables", web.Env, map[string]string{"A": "base", "B": "prod", "C": "prod"})
 	equal(t, "web", web.Details(), []string{"build common/Dockerfile", "routes / to port 81"})
@@ -373,7 +373,7 @@ func TestRoutes(t *testing.T) {
 		{"ports: ['9000:1']", "ports: ['9000:2']", "none", "service a already publishes port 9000/tcp"},
 	} {
 		text := fmt.Sprintf("services:\n  a:\n    image: app\n    %s\n  b:\n    image: app\n    %s", c.a, c.b)
-		app, err := Load(files{"compose.yaml": text}.tree(), Options{ComposeOptions: fsm.ComposeOptions{Route: c.route}})
+		app, err := Load(files{"compose.yaml": text}.tree(), Options{Route: c.route})
 		if err != nil {
 			if c.want == "" || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%+v: %v", c, err)
@@ -398,7 +398,7 @@ func TestDeclaredRoutesWarnOfAnUnroutedWebService(t *testing.T) {
 	source := files{"compose.yaml": "services: {web: {image: app, ports: ['80:8080']}, api: {image: app, x-kontiki: {routes: [{path: /api, port: 81}]}}}"}
 	contains(t, strings.Join(mustLoad(t, source, Options{}).Warnings, "\n"), "receives no HTTP requests, because other services declare routes. To serve it at the project's URL, use --route web:8080")
 	for _, route := range []string{"web:8080", "none"} {
-		equal(t, route, len(mustLoad(t, source, Options{ComposeOptions: fsm.ComposeOptions{Route: route}}).Warnings), 0)
+		equal(t, route, len(mustLoad(t, source, Options{Route: route}).Warnings), 0)
 	}
 }
 

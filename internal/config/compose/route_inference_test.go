@@ -58,7 +58,7 @@ func TestDatabaseConsoleIsNotInferred(t *testing.T) {
 
 	live := mustLoad(t, source, Options{Live: fsm.Shape{Route: "admin:80"}})
 	contains(t, strings.Join(live.Warnings, "\n"), "admin:80 stays public")
-	mustLoad(t, source, Options{ComposeOptions: fsm.ComposeOptions{Route: "admin"}})
+	mustLoad(t, source, Options{Route: "admin"})
 }
 
 func TestPortsOfInternalServicesAreNotPublished(t *testing.T) {

@@ -137,7 +137,7 @@ func TestAVariableWithoutAValueIsUnset(t *testing.T) {
 
 func TestPullOverridesThePolicy(t *testing.T) {
 	f := files{"Dockerfile": "FROM a", "compose.yaml": "services: {db: {image: a, pull_policy: never}, web: {image: b, build: .}}"}
-	app := mustLoad(t, f, Options{ComposeOptions: fsm.ComposeOptions{Pull: fsm.PullAlways}})
+	app := mustLoad(t, f, Options{Pull: fsm.PullAlways})
 	if db, web := app.get(t, "db"), app.get(t, "web"); db.Image.Pull != fsm.PullAlways || web.Image != nil {
 		t.Errorf("the images are %+v and %+v", db.Image, web.Image)
 	}

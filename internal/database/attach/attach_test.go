@@ -499,7 +499,7 @@ func TestJobStaysStoppedDuringAMajorUpgrade(t *testing.T) {
 		if deploy(); !s.service(map[bool]string{true: "web"}[compose]).Stopped { // such as a push
 			t.Fatalf("compose %t: the application started before the import", compose)
 		}
-		run := fsm.JobStart{JobRef: fsm.JobRef{Project: "shop", Job: "cleanup"}, ID: fsm.NewID()}
+		run := fsm.JobStart{Project: "shop", Job: "cleanup", ID: fsm.NewID()}
 		s.requireRefused(run, errs.Conflict, "kontiki start shop cleanup")
 		id := fsm.NewID()
 		s.apply(fsm.ProjectStart{ID: id, Project: "shop"}, id)

@@ -108,13 +108,11 @@ func (a *Archive) project(dir string) *project {
 		}
 		p, _ = a.projects.LoadOrStore(dir, &project{
 			loadedAt: time.Now(), storedAt: storedAt,
-			local: local{
-				dir:   filepath.Join(a.Dir, dir),
-				space: func() (int64, int64, error) { return disk.Space(filepath.Dir(a.Dir)) },
-				chains: func(files []spool.File) [][]spool.File {
-					s := a.Replica.State()
-					return newestChains(basesOf(s, projectName(dir), s.HasCopy), files)
-				},
+			dir:   filepath.Join(a.Dir, dir),
+			space: func() (int64, int64, error) { return disk.Space(filepath.Dir(a.Dir)) },
+			chains: func(files []spool.File) [][]spool.File {
+				s := a.Replica.State()
+				return newestChains(basesOf(s, projectName(dir), s.HasCopy), files)
 			},
 			servers: map[string]server{}, targets: map[store]*target{}, failures: map[string]failure{}, ordered: map[string]time.Time{},
 			checks: map[string]baseCheck{}, rewrites: map[string]bool{}})

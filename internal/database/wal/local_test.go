@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kontiki/fsm"
 	"kontiki/internal/database/spool"
 )
 
@@ -52,7 +51,7 @@ func TestLocalArchiveIsBounded(t *testing.T) {
 func TestEvictionKeepsTheWALAfterTheNewestBase(t *testing.T) {
 	files := segments(first, 1, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
 	baseAt := func(f spool.File) Base {
-		return Base{DatabaseBase: fsm.DatabaseBase{Service: "db", Archive: first, Timeline: 1, Position: f.Start}}
+		return Base{Service: "db", Archive: first, Timeline: 1, Position: f.Start}
 	}
 	bases := []Base{baseAt(files[0]), baseAt(files[1])}
 	l := newLocal(t, &bases)
@@ -60,7 +59,7 @@ func TestEvictionKeepsTheWALAfterTheNewestBase(t *testing.T) {
 	if !l.overReserve(files[:3], maxLimit) || l.overReserve(files[1:3], maxLimit) {
 		t.Error("two files fit into half of the limit, and three do not")
 	}
-	if bases = append(bases, Base{DatabaseBase: fsm.DatabaseBase{Service: "other", Archive: first, Timeline: 1, Position: files[2].Start}}); !l.overReserve(files[1:3], maxLimit) {
+	if bases = append(bases, Base{Service: "other", Archive: first, Timeline: 1, Position: files[2].Start}); !l.overReserve(files[1:3], maxLimit) {
 		t.Error("two databases share that half")
 	}
 	bases = bases[:2]

@@ -38,7 +38,7 @@ func history(timeline, parent uint32, position uint64) []spool.File {
 
 // base returns a base that ends shortly after the start of a segment.
 func base(archive string, timeline uint32, segment uint64) Base {
-	return Base{Snapshot: segment, DatabaseBase: fsm.DatabaseBase{Service: "db", Archive: archive, Timeline: timeline, Position: segment*size + 100, Time: fsm.Time(100 * segment)}}
+	return Base{Snapshot: segment, Service: "db", Archive: archive, Timeline: timeline, Position: segment*size + 100, Time: fsm.Time(100 * segment)}
 }
 
 func sorted(files ...[]spool.File) []spool.File {

@@ -253,7 +253,7 @@ func (p *postgres) snapshot(during func()) {
 		return 0, final()
 	})
 	must(p.T, errors.Join(err, backup.Verify(p.Context())))
-	p.bases = append(p.bases, Base{Snapshot: uint64(len(p.roots)), DatabaseBase: fsm.DatabaseBase{Archive: end.Archive, Timeline: end.Timeline, Position: end.Position, Time: fsm.TimeOf(end.Time)}})
+	p.bases = append(p.bases, Base{Snapshot: uint64(len(p.roots)), Archive: end.Archive, Timeline: end.Timeline, Position: end.Position, Time: fsm.TimeOf(end.Time)})
 	p.roots = append(p.roots, result.Root)
 }
 

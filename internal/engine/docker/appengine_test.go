@@ -109,7 +109,7 @@ func everyAppCall(ctx context.Context, e *Engine, d *fsm.Deployment) map[string]
 
 func anyDeployment() *fsm.Deployment {
 	return &fsm.Deployment{ID: fsm.NewID(), Project: "shop", Spec: fsm.DefaultSpec(),
-		Placement: fsm.Placement{Artifact: &fsm.Artifact{Image: &fsm.ImageRef{ID: "sha256:" + strings.Repeat("1", 64)}}}}
+		Artifact: &fsm.Artifact{Image: &fsm.ImageRef{ID: "sha256:" + strings.Repeat("1", 64)}}}
 }
 
 func TestAppOperationsFailOnAHangingEngine(t *testing.T) {

@@ -107,7 +107,7 @@ RUN ["/app", "crash", "1", "not this stage"]
 			t.Errorf("label %s is %q", k, img.Config.Labels[k])
 		}
 	}
-	d := &fsm.Deployment{ID: b.Deployment, Project: "shop", Spec: fsm.DefaultSpec(), Placement: fsm.Placement{Artifact: &fsm.Artifact{Image: &ref}}}
+	d := &fsm.Deployment{ID: b.Deployment, Project: "shop", Spec: fsm.DefaultSpec(), Artifact: &fsm.Artifact{Image: &ref}}
 	e.ensureApp(t, d, nil)
 	for path, want := range map[string]string{"/": "from the argument", "/read?path=/copied": "by the first stage"} {
 		if rec, err := e.get(d, path); err != nil || rec.Body.String() != want {
@@ -213,7 +213,7 @@ func TestCustomDockerfilePathAndIgnoredFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &fsm.Deployment{ID: b.Deployment, Project: "shop", Spec: fsm.DefaultSpec(), Placement: fsm.Placement{Artifact: &fsm.Artifact{Image: &ref}}}
+	d := &fsm.Deployment{ID: b.Deployment, Project: "shop", Spec: fsm.DefaultSpec(), Artifact: &fsm.Artifact{Image: &ref}}
 	d.Spec.Container.Port = 8080
 	e.ensureApp(t, d, nil)
 	for path, want := range map[string]int{"src/main.js": 200, "public.key": 200, "private.key": 404, "node_modules/a/b.js": 404, "sub/Dockerfile": 404} {

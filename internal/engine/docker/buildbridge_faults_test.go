@@ -28,7 +28,7 @@ func TestICCIsolatesBuildSteps(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			e.ensureApp(t, &fsm.Deployment{ID: b.Deployment, Project: b.Project, Spec: fsm.DefaultSpec(), Placement: fsm.Placement{Artifact: &fsm.Artifact{Image: &ref}}}, nil)
+			e.ensureApp(t, &fsm.Deployment{ID: b.Deployment, Project: b.Project, Spec: fsm.DefaultSpec(), Artifact: &fsm.Artifact{Image: &ref}}, nil)
 
 			address := e.onlyApp(t).NetworkSettings.Networks["bridge"].IPAddress
 			b = tree(t, fmt.Sprintf("FROM scratch\nCOPY app /app\nRUN [\"/app\", \"dial\", \"%s:8080\"]\n", address), nil)

@@ -71,7 +71,7 @@ func TestStepsOfEarlierVersionsAreSwept(t *testing.T) {
 		}
 		return c.ID
 	}
-	step := made(&container.HostConfig{LogConfig: container.LogConfig{Type: "none"}, Resources: container.Resources{CPUPeriod: legacyStepPeriod, CPUQuota: legacyStepPeriod}})
+	step := made(&container.HostConfig{LogConfig: container.LogConfig{Type: "none"}, CPUPeriod: legacyStepPeriod, CPUQuota: legacyStepPeriod})
 	other := made(&container.HostConfig{})
 	if err := e.SweepBuilds(t.Context()); err != nil {
 		t.Error(err)

@@ -55,7 +55,7 @@ ENTRYPOINT ["/app"]
 			t.Errorf("nobody said %q: %s", want, said.String())
 		}
 	}
-	d := &fsm.Deployment{ID: b.Deployment, Project: "shop", Spec: fsm.DefaultSpec(), Placement: fsm.Placement{Artifact: &fsm.Artifact{Image: &ref}}}
+	d := &fsm.Deployment{ID: b.Deployment, Project: "shop", Spec: fsm.DefaultSpec(), Artifact: &fsm.Artifact{Image: &ref}}
 	d.Spec.Container.Port = 8080
 	e.ensureApp(t, d, nil)
 	for path, want := range map[string]string{"/here/OTHER": "another one\n", "/docs/a.md": "bound", "/parents/deep/file": "deep", "/docs/b.txt": "", "/scratch/x": "", "/parents/other": ""} {

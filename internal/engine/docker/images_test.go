@@ -50,7 +50,7 @@ func all([]string) bool { return true }
 
 // of returns a deployment of the image.
 func of(id string) *fsm.Deployment {
-	return &fsm.Deployment{ID: fsm.NewID(), Project: "shop", Placement: fsm.Placement{Artifact: &fsm.Artifact{Image: &fsm.ImageRef{ID: id}}}}
+	return &fsm.Deployment{ID: fsm.NewID(), Project: "shop", Artifact: &fsm.Artifact{Image: &fsm.ImageRef{ID: id}}}
 }
 
 // forget force-removes an image after the test.

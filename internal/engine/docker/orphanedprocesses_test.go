@@ -35,7 +35,7 @@ func (e *Engine) orphan(t *testing.T, d *fsm.Deployment) (stopped, running strin
 	dockertest.Stop(t, e.Config.Host, stopped)
 	parent := stopped + ".slice" // valid with both cgroup drivers
 	made, err := e.API.ContainerCreate(t.Context(), &container.Config{Image: d.Artifact.Image.ID},
-		&container.HostConfig{NetworkMode: "none", Resources: container.Resources{CgroupParent: parent}}, nil, nil, "")
+		&container.HostConfig{NetworkMode: "none", CgroupParent: parent}, nil, nil, "")
 	if err != nil {
 		t.Fatal(err)
 	}

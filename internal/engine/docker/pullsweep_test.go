@@ -168,7 +168,7 @@ func TestSystemReassignedBuildIsRemoved(t *testing.T) {
 	}
 	theirs := dockertest.Load(t, "", own())
 	d := &fsm.Deployment{ID: b.Deployment, Project: b.Project, Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceUpload},
-		Placement: fsm.Placement{Builder: "n2", Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: theirs}}}}
+		Builder: "n2", Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: theirs}}}
 	e.ensureApp(t, d, nil)
 	if there, err := e.Has(t.Context(), fsm.ImageRef{ID: mine.ID}); err != nil || there || len(e.left(t)) != 0 {
 		t.Errorf("the image built here is there: %v, left are %q, %v", there, e.left(t), err)

@@ -28,15 +28,13 @@ func TestLogLevel(t *testing.T) {
 		if l.Var.Level() != slog.LevelError {
 			t.Errorf("the level reverted too early, to %s", l.Var.Level())
 		}
-		time.Sleep(2 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Millisecond)
 		if l.Var.Level() != slog.LevelInfo {
 			t.Errorf("the level did not revert: %s", l.Var.Level())
 		}
 		change("warn", 0, slog.LevelWarn)
 		change("debug", 1000, slog.LevelDebug)
-		time.Sleep(1001 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(1001 * time.Millisecond)
 		if l.Var.Level() != slog.LevelWarn {
 			t.Errorf("the level did not revert to the permanent one: %s", l.Var.Level())
 		}

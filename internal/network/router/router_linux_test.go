@@ -203,7 +203,7 @@ func TestRouterOnOneNode(t *testing.T) {
 	})
 	step("only the host reaches a published port", func(t *testing.T) {
 		for _, protocol := range []fsm.PortProtocol{fsm.TCP, fsm.UDP} {
-			n.plan.Ports = append(n.plan.Ports, network.Port{PublishedPort: fsm.PublishedPort{Port: 53, Target: port, Protocol: protocol}, Backends: addrs(db)})
+			n.plan.Ports = append(n.plan.Ports, network.Port{Port: 53, Target: port, Protocol: protocol, Backends: addrs(db)})
 		}
 		apply(t, n)
 		published := netip.AddrPortFrom(n.holder.addr, 53)
@@ -274,7 +274,7 @@ func TestRouterAcrossNodes(t *testing.T) {
 			n.plan.Workloads[0].Allowed = append(n.plan.Workloads[0].Allowed, other.holder.addr)
 		}
 		for j, app := range apps {
-			n.plan.Ports = append(n.plan.Ports, network.Port{PublishedPort: fsm.PublishedPort{Port: 100 + j, Target: port, Protocol: fsm.TCP}, Backends: addrs(app)})
+			n.plan.Ports = append(n.plan.Ports, network.Port{Port: 100 + j, Target: port, Protocol: fsm.TCP, Backends: addrs(app)})
 		}
 	}
 	apply(t, nodes...)

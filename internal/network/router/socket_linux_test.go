@@ -40,7 +40,7 @@ func TestTheRemainingDaemonKeepsTheStatusSocket(t *testing.T) {
 		for _, name := range []string{"first", "second"} {
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan struct{})
-			d := &daemon{Config: Config{Dir: dir, Socket: "s.sock", Logger: slog.New(slog.DiscardHandler)}, program: namedProgram(name)}
+			d := &daemon{Dir: dir, Socket: "s.sock", Logger: slog.New(slog.DiscardHandler), program: namedProgram(name)}
 			go func() {
 				defer close(done)
 				if err := d.run(ctx, nil); err != nil {

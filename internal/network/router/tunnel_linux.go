@@ -80,7 +80,7 @@ func (t *tunnel) update(p *network.Plan, unreachable []string) error {
 // create adds the kernel's device, or starts wireguard-go if the kernel has none.
 func (t *tunnel) create(mtu int) (netlink.Link, error) {
 	t.close()
-	err := netlink.LinkAdd(&netlink.Wireguard{LinkAttrs: netlink.LinkAttrs{Name: tunnelLink, MTU: mtu, TxQLen: -1}})
+	err := netlink.LinkAdd(&netlink.Wireguard{Name: tunnelLink, MTU: mtu, TxQLen: -1})
 	if errors.Is(err, unix.EOPNOTSUPP) {
 		err = t.startUserspace(mtu)
 	}

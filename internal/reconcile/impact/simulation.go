@@ -38,7 +38,7 @@ func (x *simulation) timeouts() []fsm.Millis {
 
 // advance runs passes until nothing is left to place, with the unreachable nodes silent for the given time.
 func (x *simulation) advance(silence fsm.Millis) {
-	o := reconcile.Observation{Now: x.now + fsm.Time(silence), Silent: x.silent(silence), Known: reconcile.Known{Hosts: x.hosts}}
+	o := reconcile.Observation{Now: x.now + fsm.Time(silence), Silent: x.silent(silence), Hosts: x.hosts}
 	o.LeaseSilent = o.Silent
 	for range maxPasses {
 		decisions := reconcile.Plan(x.machine.State(), o)

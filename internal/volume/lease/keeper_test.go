@@ -117,8 +117,7 @@ func (m *machine) currentWatchdog() (w *Watchdog) {
 // after lets time pass, and checks which containers run.
 func (m *machine) after(d time.Duration, want ...string) {
 	m.t.Helper()
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	var got []string
 	m.set(func() {
 		for id, running := range m.running {

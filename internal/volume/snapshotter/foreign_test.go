@@ -31,7 +31,7 @@ type sharedEngine struct {
 
 func newSharedEngine(t *testing.T, from string) *sharedEngine {
 	m, log := newHolder(t, "n2")
-	e := &sharedEngine{directoryEngine: directoryEngine{root: t.TempDir(), resumed: func() {}}, t: t, log: log, m: m, from: from}
+	e := &sharedEngine{root: t.TempDir(), resumed: func() {}, t: t, log: log, m: m, from: from}
 	must(t, os.Mkdir(filepath.Join(e.root, "data"), 0o700))
 	keys, id, err := secret.Create(t.TempDir())
 	must(t, err)

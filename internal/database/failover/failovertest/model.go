@@ -69,7 +69,7 @@ type process struct {
 }
 
 // NewServer returns a running supervisor with empty volumes.
-func (d *Database) NewServer() *Server { return &Server{db: d, process: process{up: true}} }
+func (d *Database) NewServer() *Server { return &Server{db: d, up: true} }
 
 // Up reports whether the supervisor is running.
 func (s *Server) Up() bool { return s.up }

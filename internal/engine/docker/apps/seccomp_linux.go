@@ -26,7 +26,7 @@ func restrictedRawProfile() (string, error) {
 	profile.Syscalls = slices.DeleteFunc(profile.Syscalls, func(rule *seccomp.Syscall) bool { return len(rule.Names) == 0 })
 	allow := func(name string, args ...specs.LinuxSeccompArg) {
 		profile.Syscalls = append(profile.Syscalls, &seccomp.Syscall{Includes: &seccomp.Filter{Arches: []string{"amd64", "arm64"}},
-			LinuxSyscall: specs.LinuxSyscall{Names: []string{name}, Action: specs.ActAllow, Args: args}})
+			Names: []string{name}, Action: specs.ActAllow, Args: args})
 	}
 
 	const family, protocol, level, option = 0, 2, 1, 2                                 // argument indexes

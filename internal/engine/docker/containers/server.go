@@ -129,7 +129,7 @@ func (sv *Supervisor) wantServer(project string, health fsm.Health) (daemon.Blue
 		SecurityOpt:    []string{"no-new-privileges:true"},
 		CapDrop:        []string{"ALL"},
 		ReadonlyRootfs: true,
-		Resources:      container.Resources{Memory: toolbox.MemoryLimit, PidsLimit: &pids},
+		Memory:         toolbox.MemoryLimit, PidsLimit: &pids,
 	}}
 	b.Config.Labels[daemon.LabelConfig], err = b.Digest()
 	// SELinux would deny access to the mount. This is not part of the digest, so that running servers still match.

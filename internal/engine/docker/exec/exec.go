@@ -83,7 +83,7 @@ func (gw *Gateway) StartExec(ctx context.Context, d *fsm.Deployment, cmd api.Exe
 	if len(cmd.Args) == 0 {
 		cmd.Args = defaultShell
 	}
-	p := &execProcess{attachment: attachment{tty: cmd.TTY}, e: gw, project: d.Project, container: c.ID}
+	p := &execProcess{tty: cmd.TTY, e: gw, project: d.Project, container: c.ID}
 	if err := fault.Point("docker.exec.before"); err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ func (gw *Gateway) StartRun(ctx context.Context, d *fsm.Deployment, env map[stri
 	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), gw.Limits.Image)
 	defer cancel()
 	claim, release := gw.Claim()
-	p := &runProcess{containerProcess: containerProcess{attachment: attachment{tty: cmd.TTY}, e: gw, detach: func() {}}, d: d, release: release}
+	p := &runProcess{tty: cmd.TTY, e: gw, detach: func() {}, d: d, release: release}
 	var err error
 	p.id, err = gw.apps.CreateOneOff(creating, d, env, daemon.RoleRun, fsm.NewID(), func(b *daemon.Blueprint) {
 		gw.configureRun(b, cmd)

@@ -49,7 +49,7 @@ func (gw *Gateway) StartOnStage(ctx context.Context, d *fsm.Deployment, s engine
 	if err != nil {
 		return nil, err
 	}
-	p := &stageProcess{containerProcess{attachment: attachment{tty: cmd.TTY}, e: gw, id: id}, h}
+	p := &stageProcess{containerProcess{tty: cmd.TTY, e: gw, id: id}, h}
 	if err = p.start(ctx, true); err == nil && !cmd.Stdin && !cmd.TTY {
 		err = p.CloseWrite()
 	}

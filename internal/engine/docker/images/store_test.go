@@ -51,7 +51,7 @@ func TestAnImageWithoutItsConfigurationIsRefused(t *testing.T) {
 		_, has := st.Has(t.Context(), testImage)
 		_, find := st.FindImage(t.Context(), testImage.ID)
 		_, volumes := st.Volumes(t.Context(), testImage)
-		_, of := st.ImageOf(t.Context(), &fsm.Deployment{Placement: fsm.Placement{Artifact: &fsm.Artifact{Image: &testImage}}})
+		_, of := st.ImageOf(t.Context(), &fsm.Deployment{Artifact: &fsm.Artifact{Image: &testImage}})
 		for name, err := range map[string]error{"Has": has, "FindImage": find, "Volumes": volumes, "ImageOf": of} {
 			if (err != nil) != refused || refused && (!errors.Is(err, engine.ErrIncompleteImage) || errs.CodeOf(err) != errs.ImageMissing) {
 				t.Errorf("%s with Os %q: %v", name, system, err)
