@@ -7,10 +7,12 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"kontiki/internal/base/testtier"
 	"kontiki/systemtest/harness"
 )
 
 func TestTheBrowserIgnoresAPageThatItIsLeaving(t *testing.T) {
+	testtier.Slow(t)
 	// Right after the click, the page reports whether its own button would be found.
 	find := fmt.Sprintf(harness.Named, harness.Quoted("Confirm"), harness.Quoted("button"))
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
