@@ -1,5 +1,7 @@
 package backup_test
 
+//lint:file-ignore SA1019 Backups use X25519 keys.
+
 import (
 	"bytes"
 	"io"

@@ -1,5 +1,7 @@
 package project
 
+//lint:file-ignore SA1019 Backups use X25519 keys.
+
 import (
 	"archive/tar"
 	"bytes"
