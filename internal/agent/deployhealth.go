@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kontiki/errs"
@@ -162,9 +163,14 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 // warnOfInitialization precedes the failure of a database's first deployment. The images run their initialization scripts only on an
 // empty volume, so the next deployment would accept what those have left. A supervisor starts over instead.
 func (a *Agent) warnOfInitialization(d *fsm.Deployment, log *stepLog) {
-	engine := d.DatabaseEngine()
-	if engine == "" || engine == fsm.EngineRedis || d.Supervised() || d.Attached != "" || d.Preview || !d.HasVolumes() || a.cfg.Replica.State().Predecessor(d) != nil {
+	s, engine := a.cfg.Replica.State(), d.DatabaseEngine()
+	if engine == "" || engine == fsm.EngineRedis || d.Supervised() || d.Attached != "" || d.Preview || !d.HasVolumes() || s.Predecessor(d) != nil {
 		return
+	}
+	for _, r := range s.Volumes(s.Project(d.Project)) { // the data of a removed service, or of a restore, is not new
+		if slices.ContainsFunc(d.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == r.Name }) {
+			return
+		}
 	}
 	log.warn(fsm.MetadataDatabaseWarning, "if the database was still running its initialization scripts, its data is incomplete, and they will not run again. "+
 		"In that case, raise the health check's start_period, and delete the new volume before you deploy again; see: kontiki volume list "+d.Project)

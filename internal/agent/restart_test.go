@@ -349,3 +349,23 @@ func TestTheFailedFirstDeploymentOfADatabaseWarnsOfItsInitialization(t *testing.
 		})
 	}
 }
+
+func TestADatabaseThatReturnsToItsVolumeIsNotToldToDeleteIt(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		const image = "docker.io/library/mariadb:11"
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		db := s.service("db", 1, nil, withVolume)
+		_, ref := s.version(1, false)
+		s.disk.set(func() { s.disk.registry[image] = ref })
+		db.Image = &fsm.Image{Reference: image}
+		s.compose(1, false, db)
+		s.want(1, fsm.StatusActive)
+		w := s.agent.cfg.Replica.State().Workload(s.get(1), "db")
+		s.compose(2, false, s.service("web", 1, nil))
+		s.want(2, fsm.StatusActive)
+		log := &stepLog{logger: s.agent.cfg.Logger}
+		if s.agent.warnOfInitialization(w, log); w.DatabaseEngine() == "" || len(log.metadata) > 0 {
+			t.Errorf("%q has the warnings %v", w.DatabaseEngine(), log.metadata)
+		}
+	})
+}
