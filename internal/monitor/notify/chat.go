@@ -42,7 +42,7 @@ type service struct {
 var services = map[string]service{
 	"discord":    {func() types.Service { return &discord.Service{} }, code, discordParams, 1900},
 	"googlechat": {func() types.Service { return &googlechat.Service{} }, code, nil, 3900},
-	"gotify":     {func() types.Service { return &gotifyService{} }, bare, gotifyParams, 8000},
+	"gotify":     {func() types.Service { return &gotify.Service{} }, bare, gotifyParams, 8000},
 	"matrix":     {func() types.Service { return &matrix.Service{} }, bare, nil, 8000},
 	"mattermost": {func() types.Service { return &mattermost.Service{} }, code, titled, 3900},
 	"ntfy":       {func() types.Service { return &ntfy.Service{} }, bare, ntfyParams, 3900},
@@ -75,18 +75,6 @@ func ntfyParams(m message) types.Params {
 
 func telegramParams(m message) types.Params {
 	return types.Params{types.TitleKey: m.title, "parsemode": "HTML", "preview": "no"}
-}
-
-// gotifyService works around the double slash that the library puts in the URL of a Gotify server hosted under a path.
-type gotifyService struct{ gotify.Service }
-
-// Initialize implements types.Service.
-func (s *gotifyService) Initialize(u *url.URL, logger types.StdLogger) error {
-	if err := s.Service.Initialize(u, logger); err != nil {
-		return err
-	}
-	s.Config.Path = strings.TrimSuffix(s.Config.Path, "/")
-	return nil
 }
 
 // errNotSent is returned instead of sending a request while a URL is validated, so that validation contacts no server.
@@ -144,6 +132,11 @@ func dropIgnoredOptions(u *url.URL) {
 	switch {
 	case u.Scheme == "rocketchat":
 		u.RawQuery = ""
+	case u.Scheme == "teams":
+		maps.DeleteFunc(options, func(key string, _ []string) bool {
+			return !slices.Contains([]string{"host", "title", "color"}, strings.ToLower(key))
+		})
+		u.RawQuery = options.Encode()
 	case u.Scheme == "pushover" && (priority < -2 || priority > 1):
 		options.Del("priority")
 		u.RawQuery = options.Encode()
@@ -152,8 +145,8 @@ func dropIgnoredOptions(u *url.URL) {
 	}
 }
 
-// begin initializes a service with call as its HTTP client. The client is set both before and after Initialize, because
-// some services contact their server during Initialize, and some reset the client.
+// begin initializes a service with call as its HTTP client. The client is set both before and after Initialize, so that
+// no service can use or restore its default client.
 func begin(s types.Service, u *url.URL, call *caller) error {
 	client, takes := s.(types.HTTPClientSetter)
 	if !takes {
@@ -190,6 +183,7 @@ func (n *Notifier) chat(ctx context.Context, c *fsm.Channel, m message) error {
 // post sends one message to the service at the URL u, which is the parsed form of raw.
 func (n *Notifier) post(ctx context.Context, c *fsm.Channel, raw string, u *url.URL, s service, m message) error {
 	call, made := n.caller(ctx, c), s.make()
+	call.failFast = u.Scheme == "telegram"
 	err := begin(made, u, call)
 	if genie, is := made.(*opsgenie.Service); is && err == nil && m.resolves {
 		closeOpsgenieAlert(call, genie.Config, m.incident)
@@ -198,7 +192,6 @@ func (n *Notifier) post(ctx context.Context, c *fsm.Channel, raw string, u *url.
 		if s.params != nil {
 			params = s.params(m)
 		}
-		call.called = false // a login request does not count as a delivery
 		err = made.Send(s.write(m), &params)
 	}
 	switch {

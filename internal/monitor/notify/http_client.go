@@ -33,6 +33,7 @@ type caller struct {
 	guarded    bool  // set for a project's channel, which must not reach the nodes' private network
 	refuse     error // if set, returned instead of sending
 	called     bool
+	failFast   bool  // sends nothing after a failure, because the message's retry would repeat it
 	failed     error // the last failure
 	response   string
 	retryAfter time.Duration // the delay that the last failed response requested
@@ -104,6 +105,9 @@ func (c *caller) Do(r *http.Request) (*http.Response, error) {
 	c.called = true
 	if c.refuse != nil {
 		return nil, c.refuse
+	}
+	if c.failFast && c.failed != nil {
+		return nil, errCall
 	}
 	res, err := c.roundTrip(r)
 	if err != nil {

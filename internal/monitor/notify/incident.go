@@ -102,7 +102,11 @@ func opsgenieParams(m message) types.Params {
 
 // closeOpsgenieAlert closes the alert with the given alias, which the library cannot do. call records the result.
 func closeOpsgenieAlert(call *caller, to *opsgenie.Config, alias string) {
-	target := fmt.Sprintf("https://%s:%d/v2/alerts/%s/close?identifierType=alias", to.Host, to.Port, alias)
+	alerts := "/v2/alerts"
+	if strings.EqualFold(to.Host, "api.atlassian.com") { // Jira Service Management
+		alerts = "/jsm/ops/integration" + alerts
+	}
+	target := fmt.Sprintf("https://%s:%d%s/%s/close?identifierType=alias", to.Host, to.Port, alerts, alias)
 	r, err := http.NewRequest(http.MethodPost, target, strings.NewReader(`{"source":"Kontiki"}`))
 	if err != nil {
 		return // call.called stays false, so post reports an invalid URL

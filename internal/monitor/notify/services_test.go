@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,6 +42,7 @@ func TestIssuedURLsAreAccepted(t *testing.T) {
 	slack := "hooks.slack.com/services/T0123456789/B0123456789/" + strings.Repeat("x", 24)
 	teams := "prod-01.westeurope.logic.azure.com:443/workflows/1/triggers/manual/paths/invoke?api-version=2016-06-01&sp=%2Ftriggers&sig=a-b"
 	for issued, want := range map[string]string{
+		"teams://?unknown=1&host=" + url.QueryEscape("https://"+teams): teams,
 		"https://" + slack: slack, "https://" + teams: teams,
 		"https://discord.com/api/webhooks/12/a-b_c":                           "discord.com/api/v10/webhooks/12/a-b_c?wait=true",
 		"https://discordapp.com/api/v10/webhooks/12/a/?wait=true&thread_id=7": "discord.com/api/v10/webhooks/12/a?thread_id=7&wait=true",
@@ -284,5 +286,18 @@ func TestRequestsUseTheProxy(t *testing.T) {
 	}
 	if err := n.Test(t.Context(), log.State().Channel("shop")); errs.CodeOf(err) != errs.Policy || len(hosts) != 0 {
 		t.Errorf("a project's channel: %v", err)
+	}
+}
+
+func TestTelegramStopsAtTheFirstChatThatFails(t *testing.T) {
+	log, n := cluster(t)
+	var requests atomic.Int32
+	mock(t, n, func(w http.ResponseWriter, _ *http.Request) {
+		requests.Add(1)
+		http.Error(w, "chat not found", http.StatusBadRequest)
+	})
+	log.Must(t, channel("ops", fsm.ChannelChat, strings.Replace(chatURLs["telegram"], "chats=1", "chats=1,2", 1)))
+	if err := n.Test(t.Context(), log.State().Channel("ops")); err == nil || requests.Load() != 1 {
+		t.Errorf("after %d requests: %v", requests.Load(), err)
 	}
 }
