@@ -12,9 +12,12 @@ BIN     := bin/kontiki
 # The race detector slows password hashing and xz down many times, so those packages are not instrumented. It also sleeps
 # for a second when a process exits, which adds up in tests that start processes. make lint runs go vet.
 NORACE  := $(addprefix golang.org/x/crypto/,scrypt argon2 blowfish) github.com/ulikunitz/xz/...
+# In those packages, the compiler would call size-specialized allocators, which do not tell the race detector that memory is new. It
+# would then report races with the memory's previous use. The programs that tests build must not inherit this setting.
+RACEGO  := GOEXPERIMENT=nosizespecializedmalloc go
 # Without -trimpath, the checkout's path would change what a seed of the simulation does.
 RACEFLAGS := -trimpath -tags $(TAGS) -race $(NORACE:%=-gcflags=%=-race=false)
-RACE     = GORACE=atexit_sleep_ms=0 go test -vet=off $(RACEFLAGS)
+RACE     = GORACE=atexit_sleep_ms=0 $(RACEGO) test -vet=off -exec 'env -u GOEXPERIMENT' $(RACEFLAGS)
 CROSS   := CGO_ENABLED=0 go build -trimpath -tags $(TAGS) -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null ./cmd/kontiki
 SYSTEM  := ^TestSystem[A-Z]
 # make test-system runs these packages, except for EXHAUSTIVE. make test runs only the quick tests of LONG, and the SMOKE tests of AREAS.
@@ -70,7 +73,7 @@ test-system: ## the end-to-end tests: every feature, crashes, partitions, upgrad
 
 # Nodes copy their own binary into helper containers, so the race build must be static too. The manual runs make itself.
 test-areas:
-	go build $(RACEFLAGS) -ldflags '-s -w -linkmode external -extldflags -static' -o bin/kontiki-race ./cmd/kontiki
+	$(RACEGO) build $(RACEFLAGS) -ldflags '-s -w -linkmode external -extldflags -static' -o bin/kontiki-race ./cmd/kontiki
 	MAKEFLAGS= KONTIKI_RACE_BINARY=$(CURDIR)/bin/kontiki-race $(RACE) -count=1 -p 2 -parallel 1 -timeout 60m -skip '$(SMOKE)|$(EXHAUSTIVE)' $(AREAS)
 
 # The long tests of fsm are sequential, and many times faster without the race detector. make test runs its concurrent ones.
