@@ -62,6 +62,21 @@ func TestSettingsThatAnInstallerWritesBesideCode(t *testing.T) {
 	})
 }
 
+func TestIncludedFileThatTheCodeCreatesGetsAWarning(t *testing.T) {
+	const lost, include = "the code writes lib/site.inc.php", "if (is_file($a)) require_once(ROOT . 'lib/site.inc.php');"
+	site := func(index string) string {
+		return files("index.php", index, "lib/pages.php", "", "setup/run.php", "$out = fopen('../lib/site.inc.php', 'w');")
+	}
+	checkCases(t, map[string]productionCase{
+		"included":      {site(include), []string{lost}},
+		"also ignored":  {site(include) + files(".gitignore", "site.inc.php"), []string{"the code writes site.inc.php, and no"}},
+		"same name":     {site(include) + files("setup/lib/site.inc.php", ""), []string{lost}},
+		"not included":  {site(""), []string{"!the code writes"}},
+		"in the source": {site(include) + files("lib/site.inc.php", ""), []string{"!the code writes"}},
+		"volume":        {site(include) + files("kontiki.yaml", `volumes: ["data:/data"]`), []string{"!the code writes"}},
+	})
+}
+
 func TestSampleDataDoesNotCountAsMigrations(t *testing.T) {
 	const note = "migrations do not run"
 	app := flaskWith("") + files("migrations/env.py", "")

@@ -363,19 +363,29 @@ func (p *project) reportWrittenEnvFile(sources []sourceFile) {
 	}
 }
 
-// reportWrittenSettings warns about the files that Git ignores and PHP code writes beside other code, as installers do.
+// reportWrittenSettings warns about the files that PHP code creates beside other code, as installers do. A file counts if Git
+// ignores it or the code includes it.
 func (p *project) reportWrittenSettings(sources []sourceFile) {
 	if p.documentRoot == "" || p.possibleVolumes(sources) != nil || p.spec.Container.ImageVolumes == fsm.ImageVolumesFresh {
 		return
 	}
 	var calls string
+	var included []string
 	for _, s := range sources {
 		if extension(s.name) == ".php" && !isToolConfig(s.name) {
 			calls += strings.Join(findAll(fileWrite, s.text), "\n") + "\n"
+			included = append(included, findAll(`\b(?:require|include)(?:_once)?\b[^;\n]*["'](?:\.{0,2}/)*((?:[\w-]+/)*\w[\w.-]*\.php)["']`, s.text)...)
 		}
 	}
 	ignored := findAll(`^/?((?:[\w-]+/)*\w[\w.-]*\.(?:php|ya?ml|ini|toml))[ \t]*$`, p.read(".gitignore"))
-	written := slices.DeleteFunc(ignored[:min(len(ignored), 20)], func(file string) bool {
+	written := ignored[:min(len(ignored), 20)]
+	for _, file := range included {
+		sameName := func(name string) bool { return path.Base(name) == path.Base(file) }
+		if len(written) < 40 && strings.Contains(calls, path.Base(file)) && !p.has(file) && !slices.ContainsFunc(written, sameName) {
+			written = append(written, file)
+		}
+	}
+	written = slices.DeleteFunc(written, func(file string) bool {
 		return p.has(file) || find(`(?i)(cache|te?mp)`, file) != "" || find(`^[^,\n]*(["'/]`+regexp.QuoteMeta(path.Base(file))+`["'])`, calls) == "" || !p.holdsCode(path.Dir(file))
 	})
 	if len(written) > 0 {
