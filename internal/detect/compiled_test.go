@@ -122,6 +122,24 @@ func TestDataSourceInSpringProfilesIsNoted(t *testing.T) {
 	})
 }
 
+func TestSpringProfilesThatLoseDataAreNotSuggested(t *testing.T) {
+	const url, lost = "spring.datasource.url=jdbc:postgresql://db/shop", "embedded database"
+	const h2 = "spring-boot-maven-plugin\n<dependency>\n<artifactId>h2</artifactId>\n</dependency>"
+	profile := func(name, text string) string {
+		return files("web/src/main/resources/application-"+name+".properties", text)
+	}
+	module := files("pom.xml", "spring-boot-maven-plugin", "web/src/main/resources/application.properties", "shop.name=a")
+	live := module + profile("live", url)
+	checkCases(t, map[string]productionCase{
+		"in a module":       {live, []string{"only in Spring profiles: live;", "!" + lost}},
+		"in memory":         {live + profile("demo", "spring.datasource.url=jdbc:h2:mem:shop"), []string{"profiles: live;"}},
+		"drops its tables":  {live + profile("ci", url+"\nspring.jpa.hibernate.ddl-auto=create-drop") + profile("qa", url+"\nspring.liquibase.drop-first=true"), []string{"profiles: live;"}},
+		"embedded":          {live + files("pom.xml", h2), []string{"warning: without a profile, the application uses an " + lost, "profiles: live;"}},
+		"only in memory":    {module + profile("demo", "spring.datasource.url=jdbc:h2:mem:shop") + files("pom.xml", h2), []string{lost, "!Spring profiles"}},
+		"embedded, profile": {live + files("pom.xml", h2, "kontiki.yaml", "build: {start: java -Dspring.profiles.active=live -jar app.jar}"), []string{"!" + lost}},
+	})
+}
+
 func TestRustVariablesWithADataFileGetAWarning(t *testing.T) {
 	crate := func(code string) string {
 		return files("Cargo.toml", "[package]\nname = 'shop'", "src/main.rs", code, "src/names.rs", `pub const ORDERS: &str = "SHOP_ORDERS";`)

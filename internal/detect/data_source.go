@@ -426,8 +426,7 @@ func (p *project) reportHiddenData(sources []sourceFile) {
 			"and change the URL to sqlite:////data/app.db", sources[i].name)
 	} else if p.possibleVolumes(sources) != nil || p.reportHomeData(sources) {
 		return
-	} else if slices.Contains(p.names, "Spring Boot") && !elsewhere && first(`(jdbc:|datasource)`) < 0 &&
-		p.mentions(`<artifactId>(?:h2|hsqldb|derby)</artifactId>\s*(?:<version>.*\s*)?(?:<scope>(?:runtime|compile)|</dependency>)`, "pom.xml", "*/pom.xml") {
+	} else if slices.Contains(p.names, "Spring Boot") && !elsewhere && first(`(jdbc:|datasource)`) < 0 && !p.configuresSpring("datasource") && p.hasEmbeddedJavaDatabase() {
 		p.warn("the application depends on an embedded database, whose data is lost when the container is replaced. "+
 			"Set SPRING_DATASOURCE_URL to a database server, or add the application's data directory to volumes in kontiki.yaml. %s", save)
 	} else if name := find(`^(?:\s*(?:require )?[\w./-]+/|)(sled|fjall|redb|native_db|rocksdb|b?bolt|badger|goleveldb)(?: *=|(?:/v\d+)? v\S+$)`, p.read("Cargo.toml")+"\n"+p.read("go.mod")); name != "" {

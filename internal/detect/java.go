@@ -9,9 +9,13 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 )
 
 var javaMarkers = []string{"pom.xml", "build.gradle", "build.gradle.kts", "settings.gradle", "settings.gradle.kts"}
+
+// springSettings matches the settings files of Spring Boot, in the root or in a module.
+var springSettings = []string{"src/main/resources/application*", "src/main/resources/config/application*", "*/src/main/resources/application*"}
 
 // javaFrameworks lists the frameworks whose port is a system property. pattern matches their build plugin.
 var javaFrameworks = []struct{ name, pattern, port string }{
@@ -163,14 +167,17 @@ func (p *project) gradleVersion() string {
 }
 
 // noteSpringProfiles names the profiles of an application that has no settings or no data source outside them, unless something selects one.
+// It warns if the application would fall back to a database in memory.
 func (p *project) noteSpringProfiles() {
-	files := p.glob("src/main/resources/application*", "src/main/resources/config/application*")
+	// disposable matches the settings of a profile that loses its data on each start.
+	const disposable = `^[^#\n]*(jdbc:\w+:mem|ddl-auto *[:=] *["']?create|drop-first *[:=] *true)`
+	files := p.glob(springSettings...)
 	profiles := findAll(`/application-([\w-]+)\.(?:properties|ya?ml)$`, strings.Join(files, "\n"))
 	_, set := p.spec.Env["SPRING_PROFILES_ACTIVE"]
 	if set || slices.Contains(profiles, "default") || strings.Contains(strings.ToLower(p.start), "profiles") {
 		return
 	}
-	what := "all settings are"
+	what, inProfile := "all settings are", false
 	if len(profiles) < len(files) {
 		what, profiles = "the data source is configured only", nil
 		_, set = p.spec.Env["SPRING_DATASOURCE_URL"]
@@ -179,19 +186,30 @@ func (p *project) noteSpringProfiles() {
 			hasURL := strings.Contains(text, "datasource") && find(`^[^#\n]*(url *[:=])`, text) != ""
 			if profile == "" {
 				set = set || hasURL || find(`^[^#\n]*(profiles)`, text) != ""
-			} else if hasURL && !isTestName(name) {
-				profiles = append(profiles, profile)
+			} else if hasURL {
+				if inProfile = true; !isTestName(name) && find(disposable, text) == "" {
+					profiles = append(profiles, profile)
+				}
 			}
 		}
 	}
+	if !set && inProfile && p.hasEmbeddedJavaDatabase() && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
+		p.warn("without a profile, the application uses an embedded database in memory, so its data is lost on each restart. " +
+			"If you have not done so, set SPRING_PROFILES_ACTIVE to a profile with a database server, or SPRING_DATASOURCE_URL to such a server")
+	}
 	if !set && len(profiles) > 0 {
-		p.because("%s in Spring profiles: %s; if the project does not have SPRING_PROFILES_ACTIVE, set it to one of them with kontiki env set", what, errs.ClipTo(strings.Join(profiles, ", "), 200))
+		p.because("%s in Spring profiles: %s; if the project does not have SPRING_PROFILES_ACTIVE, set it to one of them with kontiki env set", what,
+			errs.ClipTo(strings.Join(slices.Compact(slices.Sorted(slices.Values(profiles))), ", "), 200))
 	}
 }
 
 func (p *project) configuresSpring(key string) bool {
-	return slices.ContainsFunc(p.glob("src/main/resources/application*", "src/main/resources/config/application*", "*/src/main/resources/application*"),
-		func(name string) bool { return strings.Contains(p.read(name), key) })
+	return slices.ContainsFunc(p.glob(springSettings...), func(name string) bool { return strings.Contains(p.read(name), key) })
+}
+
+// hasEmbeddedJavaDatabase reports whether a Maven build includes a database that Spring Boot starts if no data source is configured.
+func (p *project) hasEmbeddedJavaDatabase() bool {
+	return p.mentions(`<artifactId>(?:h2|hsqldb|derby)</artifactId>\s*(?:<version>.*\s*)?(?:<scope>(?:runtime|compile)|</dependency>)`, "pom.xml", "*/pom.xml")
 }
 
 func (p *project) maven(version string, modules []string, has func(pattern string) bool) {
