@@ -3,6 +3,7 @@ package detect
 import (
 	"cmp"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -99,13 +100,13 @@ func (p *project) nodeVersion(root *project) string {
 	}
 	known, manifest, lock := nodeVersions, decode[packageJSON](p, "package.json"), root.first("package-lock.json", "pnpm-lock.yaml")
 	// Only ranges with an upper limit matter. Those that end before Node.js 18 are stale.
-	limits := findAll(`(?:^\s+"node": "|engines: \{node: '?)((?:[^"'>,}\n]*\|\| *)?[\^~]?(?:18|2\d)[\d.x]*|[^"',}\n|]*<=? ?(?:19|2\d)[\d.x]*)["',}]`, root.read(lock))
+	limits := findAll(`(?:^\s+"node": "|engines: \{node: '?)((?:[^"'>,}\n]*\|\| *)?[\^~]?(?:18|2\d)[\d.x]*|[^"',}\n|]*<=? ?(?:19|2\d)[\d.x]*)["',}]`, linuxPackages(root.read(lock)))
 	if major := numbers(find(`(\d+)`, manifest.version("node-sass")))[0]; major > 0 { // it compiles only for the versions of its time
 		lock, limits = "package.json", []string{"<=" + strconv.Itoa(min(max(2*major+2, 14), 20))}
 	}
-	if limit := nodeSassLimit(root.read("yarn.lock")); limit != "" && !manifest.uses("node-sass") {
+	if limit := nodeSassLimit(root.read("yarn.lock")); limit != "" && (!manifest.uses("node-sass") || resolveVersion(limit, []string{"12"}) != "12") { // later releases compile for Node.js 14
 		if _, _, used, _ := root.packageManager(); used == "yarn.lock" {
-			known, lock, limits = append(slices.Clip(known), "12", "10"), used, []string{limit}
+			known, lock, limits = append(slices.Clip(known), "12", "10", "8"), used, []string{limit}
 		}
 	}
 	version := p.lockedVersion("Node.js", known, lock, limits, requests...)
@@ -116,6 +117,18 @@ func (p *project) nodeVersion(root *project) string {
 	}
 	p.allowWebpack4(manifest)
 	return version
+}
+
+// linuxPackages returns the lock file of npm or pnpm without the packages for other operating systems, which are not installed.
+func linuxPackages(lock string) string {
+	separator, systems := "node_modules/", regexp.MustCompile(`\bos"?: \[[^\]]*`)
+	if !strings.Contains(lock, `"`+separator) {
+		separator = "\n\n"
+	}
+	return strings.Join(slices.DeleteFunc(strings.Split(lock, separator), func(entry string) bool {
+		list := systems.FindString(entry)
+		return list != "" && !strings.Contains(list, "linux") && !strings.Contains(list, "!")
+	}), separator)
 }
 
 // nodeSassLimit returns the versions of Node.js that have a binary of the node-sass 4 in a yarn.lock, or "". Webpacker depends on it.
@@ -130,8 +143,10 @@ func nodeSassLimit(lock string) string {
 		return "<=14"
 	case "12", "13":
 		return "<=12"
+	case "9", "10", "11":
+		return "<=10"
 	}
-	return "<=10"
+	return "<=8"
 }
 
 // nodeVariant returns the tag's suffix for Debian 13 if a dependency's binary requires glibc 2.38, or "". Exact versions may lack

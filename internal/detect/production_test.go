@@ -280,13 +280,29 @@ func TestOldRailsGetsTheToolsOfItsTime(t *testing.T) {
 	sass := func(kind, version string) string {
 		return nodeFiles("", "start", "node app.js") + files("yarn.lock", "loader@1:\n  "+kind+":\n    node-sass \"^4\"\n\nnode-sass@^4:\n  version \""+version+"\"")
 	}
+	direct := files("package.json", `{"scripts": {"start": "node app.js"}, "dependencies": {"node-sass": "^4.5.0"}}`)
 	checkCases(t, map[string]productionCase{
 		"image before 2020":  {ruby("2.6.3"), []string{outdated}},
 		"Bundler 2":          {ruby("2.6.10"), []string{bundler, "!" + outdated}},
 		"image has Bundler":  {ruby("2.7.1"), []string{"!" + bundler, "!" + outdated}},
 		"node-sass 4.14":     {sass("dependencies", "4.14.1"), []string{"FROM node:14 ", "a package in yarn.lock"}},
 		"node-sass 4.9":      {sass("dependencies", "4.9.4"), []string{"FROM node:10 "}},
+		"node-sass 4.5":      {sass("dependencies", "4.5.3"), []string{"FROM node:8 "}},
+		"direct, 4.9":        {sass("dependencies", "4.9.4") + direct, []string{"FROM node:10 "}},
+		"direct, 4.13":       {sass("dependencies", "4.13.1") + direct, []string{"FROM node:14 "}},
 		"unused yarn.lock":   {sass("dependencies", "4.14.1") + files("pnpm-lock.yaml", "lockfileVersion: '9.0'"), []string{"FROM node:24 "}},
 		"optional node-sass": {sass("optionalDependencies", "4.14.1"), []string{"FROM node:24 "}},
 	})
+}
+
+func TestPackagesForOtherSystemsDoNotLimitNode(t *testing.T) {
+	cases := map[string]productionCase{}
+	for system, version := range map[string]string{"win32": "24", "linux": "20", "!win32": "20"} {
+		want := []string{"FROM node:" + version + " "}
+		cases["npm, "+system] = productionCase{expressWith("") + files("package-lock.json",
+			"\"node_modules/a\": {\n  \"os\": [\n    \""+system+"\"\n  ],\n  \"engines\": {\n    \"node\": \"^20.1.0\"\n  }\n},\n\"node_modules/b\": {\n  \"os\": [\"darwin\"]\n}"), want}
+		cases["pnpm, "+system] = productionCase{expressWith("") + files("pnpm-lock.yaml",
+			"  a@1.0.0:\n    engines: {node: ^20.1.0}\n    os: ['"+system+"']\n\n  b@1.0.0:\n    os: [darwin]"), want}
+	}
+	checkCases(t, cases)
 }
