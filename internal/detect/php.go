@@ -87,7 +87,7 @@ func detectPHP(p *project) error {
 		}
 	case manifest.Require["symfony/framework-bundle"] != "":
 		p.names, p.env = append(p.names, "Symfony"), []string{"APP_ENV=prod"}
-		p.because("Symfony's .env is not part of the build; to use its defaults, deploy with --env-file .env --env APP_ENV=prod --env APP_SECRET=SECRET")
+		p.because("Symfony's .env is not part of the build; if the source has one, use its defaults by deploying with --env-file .env --env APP_ENV=prod --env APP_SECRET=SECRET")
 		for _, step := range [][2]string{{"api-platform/core", "assets:install"}, {"api-platform/symfony", "assets:install"}, {"easycorp/easyadmin-bundle", "assets:install"},
 			{"sonata-project/admin-bundle", "assets:install"}, {"symfony/asset-mapper", "importmap:install"}, {"symfonycasts/sass-bundle", "sass:build"},
 			{"symfonycasts/tailwind-bundle", "tailwind:build"}, {"symfony/asset-mapper", "asset-map:compile"}} {

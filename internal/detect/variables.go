@@ -11,11 +11,12 @@ import (
 
 // variableReads matches, by file extension, the lookups of a variable that have no default.
 var variableReads = map[string]string{
-	".py":  `(?:os\.environ\[|\b(?:config|env(?:\.\w+)?)\()["']([A-Z][A-Z0-9_]+)["'](?:\][ \t]*(?:[^= \t]|$)|\)|, *cast=[\w()]+\))`,
-	".rb":  `ENV\.fetch\(["']([A-Z][A-Z0-9_]+)["']\)[ \t]*(?:[^{d \t]|$)`,
-	".php": `[(,=>.]\s*\$_ENV\[["']([A-Z][A-Z0-9_]+)["']\]\s*[,;).]`,
-	".rs":  `\bvar\("([A-Z][A-Z0-9_]+)"\)\s*(?:\.expect\(|\.unwrap\(\)|\?)`,
-	".js":  nodeVariableRead, ".mjs": nodeVariableRead, ".cjs": nodeVariableRead, ".ts": nodeVariableRead,
+	".py":   `(?:os\.environ\[|\b(?:config|env(?:\.\w+)?)\()["']([A-Z][A-Z0-9_]+)["'](?:\][ \t]*(?:[^= \t]|$)|\)|, *cast=[\w()]+\))`,
+	".rb":   `ENV\.fetch\(["']([A-Z][A-Z0-9_]+)["']\)[ \t]*(?:[^{d \t]|$)`,
+	".php":  `[(,=>.]\s*\$_ENV\[["']([A-Z][A-Z0-9_]+)["']\]\s*[,;).]`,
+	".rs":   `\bvar\("([A-Z][A-Z0-9_]+)"\)\s*(?:\.expect\(|\.unwrap\(\)|\?)`,
+	".yaml": `%env\((?:(?:resolve|string|bool|int|float|json|csv|base64|trim):)*([A-Z][A-Z0-9_]+)\)%`, // Symfony
+	".js":   nodeVariableRead, ".mjs": nodeVariableRead, ".cjs": nodeVariableRead, ".ts": nodeVariableRead,
 }
 
 // addressOrSecret matches the names that count in Node.js, which has no lookup that fails.

@@ -102,3 +102,9 @@ func TestGoSecretsWithADefaultAreNamed(t *testing.T) {
 		"argument":  {goWith(`sign(os.Getenv("A_SECRET"), "HS256")`), silent},
 	})
 }
+
+func TestVariablesInSymfonySettingsAreNoted(t *testing.T) {
+	app := files("composer.json", `{"require": {"symfony/framework-bundle": "^7"}}`, "public/index.php", "", "config/packages/shop.yaml",
+		"key: '%env(SHOP_KEY)%'\nurl: '%env(resolve:SHOP_URL)%'\ntitle: '%env(default::SHOP_TITLE)%'")
+	checkCases(t, map[string]productionCase{"settings": {app, []string{"without a default: SHOP_KEY, SHOP_URL;", "if the source has one"}}})
+}
