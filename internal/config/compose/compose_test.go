@@ -613,3 +613,8 @@ func TestAnEnvFileRefersToItsOwnValuesBeforeEarlierOnes(t *testing.T) {
 		"base.env": "HOST=dev\nNAME=shop\nFLAGS=-a", "prod.env": "HOST=db\nURL=${HOST}/${NAME}\nFLAGS=${FLAGS} -b"}, Options{})
 	equal(t, "variables", app.Services[0].Env, map[string]string{"HOST": "db", "NAME": "shop", "URL": "db/shop", "FLAGS": "-a -b"})
 }
+
+func TestNamesOfVariablesAreNotMasked(t *testing.T) {
+	app := mustLoad(t, files{"compose.yaml": "services: {web: {image: a, environment: ['SESSION_SECRET=${SESSION_SECRET}']}}", ".env": "SESSION_SECRET=my_session_secret_here"}, Options{})
+	contains(t, strings.Join(app.Warnings, "\n"), "example values: SESSION_SECRET.")
+}

@@ -150,10 +150,11 @@ func (l *loader) result() (*App, error) {
 
 // masker returns a function that masks the values of the interpolated project variables, and of the secret variables
 // from .env files. Error messages may truncate a value or change its case, so every 8-byte substring of its first 128
-// bytes is masked too, also in upper and lower case.
+// bytes is masked too, also in upper and lower case, unless it is part of the name of the project or of a variable.
 func (l *loader) masker() func(string) string {
 	var values []string
-	for _, name := range slices.Sorted(maps.Keys(l.used)) {
+	names := slices.Sorted(maps.Keys(l.used))
+	for _, name := range names {
 		for _, value := range l.used[name] {
 			if _, sealed := l.Variables[name]; sealed || isSecretName(name) {
 				values = append(values, secret.SensitiveValues(l.Project, map[string]string{name: value})...)
@@ -161,9 +162,10 @@ func (l *loader) masker() func(string) string {
 		}
 	}
 	const chunk = 8
+	public := strings.ToLower(l.Project + "\x00" + strings.Join(names, "\x00"))
 	for _, v := range slices.Clone(values) {
 		for i := 0; i+chunk <= min(len(v), 128); i++ {
-			if part := v[i : i+chunk]; !strings.Contains(l.Project, strings.ToLower(part)) {
+			if part := v[i : i+chunk]; !strings.Contains(public, strings.ToLower(part)) {
 				values = append(values, part, strings.ToUpper(part), strings.ToLower(part))
 			}
 		}
