@@ -447,6 +447,9 @@ func (l *loader) rejected(all origins, err error) error {
 	}
 	if m := undefinedObject.FindStringSubmatch(message); m != nil {
 		p, hint = p.with(m[1]+"s"), "declare it under the top-level key "+m[1]+"s"
+		if m[1] == "volume" && strings.Contains(message, "/") {
+			hint = "a volume's name cannot contain a slash; to mount a folder, start the path with ./ or /"
+		}
 	}
 	if _, cause, ok := strings.Cut(message, "failed to cast to expected type: "); ok {
 		message, hint = cause, "use the type that this key expects: a number or a boolean"

@@ -3,6 +3,8 @@ package compose
 import (
 	"fmt"
 	"testing"
+
+	"kontiki/errs"
 )
 
 func TestWritesToAMountedFileAreKept(t *testing.T) {
@@ -38,4 +40,9 @@ func TestADatabaseCannotWriteToACopyOfTheSource(t *testing.T) {
 		}
 		contains(t, got, want)
 	}
+}
+
+func TestFolderWithoutADotGetsAHint(t *testing.T) {
+	_, err := Load(files{"compose.yaml": "services: {web: {image: a, volumes: ['shop/data:/data']}}"}.tree(), Options{})
+	contains(t, errs.From(err).Hint, "start the path with ./")
 }

@@ -3,9 +3,11 @@ package compose
 import (
 	"cmp"
 	"io/fs"
+	"maps"
 	"path"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -48,19 +50,37 @@ func (c *converter) inferRoute(at origin) {
 		}
 	case len(candidates) > 1:
 		c.routeRequired = true
-		c.fail(at, routeHint, "cannot determine which port serves the project's URL; the candidates are: %s", listEndpoints(all))
+		c.fail(at, routeHint+c.labeledPorts(), "cannot determine which port serves the project's URL; the candidates are: %s", listEndpoints(all))
 	default:
 		var reasons []string
 		for _, e := range all[:min(len(all), 5)] {
 			reasons = append(reasons, e.String()+" "+e.privacy())
 		}
-		hint := routeHint
+		hint := routeHint + c.labeledPorts()
 		if unused := c.productionFiles(); unused != nil && len(c.Files) == 0 {
 			hint += ". To apply the file for production, pass -f " + c.app.Files[0] + " -f " + unused[0] + ", or only the second option if the file is complete"
 		}
 		c.routeRequired = true
 		c.fail(at, hint, "cannot determine which port serves the project's URL, because all candidates are private: %s", strings.Join(reasons, "; "))
 	}
+}
+
+// labeledPorts returns a sentence for a hint that names the ports in Traefik's labels, or "". They are not candidates, because
+// Traefik may require authentication for them.
+func (c *converter) labeledPorts() string {
+	var ports []endpoint
+	for _, s := range c.services {
+		for _, name := range slices.Sorted(maps.Keys(s.in.Labels)) {
+			port, err := strconv.Atoi(s.in.Labels[name])
+			if err == nil && strings.HasPrefix(name, "traefik.http.") && strings.HasSuffix(strings.ToLower(name), ".loadbalancer.server.port") {
+				ports = append(ports, endpoint{service: s, port: port})
+			}
+		}
+	}
+	if ports == nil {
+		return ""
+	}
+	return ". The Traefik labels route to " + listEndpoints(ports) + ", but their authentication rules do not apply"
 }
 
 // GuessedService returns the service whose route was inferred, or "". a may be nil.

@@ -109,3 +109,11 @@ func TestProtectionThatDoesNotApplyIsNotIgnoredSilently(t *testing.T) {
 		contains(t, strings.Join(append(app.Warnings, app.Notes...), "\n"), c.want)
 	}
 }
+
+func TestRouteHintNamesThePortsInTraefikLabels(t *testing.T) {
+	const services = "services:\n  ui: {image: ui, labels: [traefik.http.services.ui.loadbalancer.server.port=81]}\n  api: {image: api, expose: [8000]}\n"
+	for _, more := range []string{"", "  admin: {image: admin, expose: [8001]}"} {
+		_, err := Load(files{"compose.yaml": services + more}.tree(), Options{})
+		contains(t, errs.From(err).Hint, "Traefik labels route to ui:81")
+	}
+}
