@@ -445,15 +445,17 @@ func (p *project) reportLaravelWorkers() {
 	}
 }
 
-// schedulers lists the files that define scheduled tasks, a pattern for a task, one for a command that runs them, and the fix.
-var schedulers = []struct{ files, task, runner, fix string }{
+// schedulers lists the files that define scheduled tasks, a pattern for a task, one for a command that runs them, and the
+// fixes for kontiki.yaml and for a compose file.
+var schedulers = []struct{ files, task, runner, fix, composeFix string }{
 	{"routes/console.php app/Console/Kernel.php bootstrap/app.php", `^[ \t]*(?:Schedule::|\$schedule->)(?:command|job|call|exec)\(`, `schedule`,
-		`add this to kontiki.yaml: jobs: {tasks: {command: php artisan schedule:run, triggers: {schedule: ["* * * * *"]}}}`},
-	{"config/schedule.rb", `^[ \t]*every\b`, `cron|clock`, `add each of them to "jobs" in kontiki.yaml`},
+		`add this to kontiki.yaml: jobs: {tasks: {command: php artisan schedule:run, triggers: {schedule: ["* * * * *"]}}}`,
+		"add a service with the same build, variables and volumes, and the command php artisan schedule:work"},
+	{"config/schedule.rb", `^[ \t]*every\b`, `cron|clock`, `add each of them to "jobs" in kontiki.yaml`, `add each of them to "jobs" in the compose file`},
 	{"celery*.py */celery*.py */settings.py */settings/*.py", `^[^#\n]*(?i:beat_schedule)["'\]]* *= *\{\s*[^\s}]`, `beat\b| -B\b`,
-		"run a Celery worker with --beat, as a process of a Procfile or a service of a compose file"},
+		"run a Celery worker with --beat, as a process of a Procfile or a service of a compose file", "add a service that runs a Celery worker with --beat"},
 	{"app/api/cron/route.?s app/api/cron/*/route.?s src/app/api/cron/route.?s src/app/api/cron/*/route.?s pages/api/cron/*.?s src/pages/api/cron/*.?s", `^export `, `cron`,
-		"add a job to kontiki.yaml that requests each route"},
+		"add a job to kontiki.yaml that requests each route", "add a job to the compose file that requests each route"},
 }
 
 // reportSchedule warns about scheduled tasks that no job or command runs.
@@ -469,6 +471,9 @@ func (p *project) reportSchedule(commands string) {
 		}
 		names := p.glob(files...)
 		names = slices.DeleteFunc(names[:min(len(names), 20)], func(name string) bool { return find("("+s.task+")", p.read(name)) == "" })
+		if p.inCompose {
+			s.fix = s.composeFix
+		}
 		if len(names) > 0 {
 			p.warn("the scheduled tasks in %s do not run. If production needs them, %s", errs.ClipTo(strings.Join(names, ", "), 300), s.fix)
 		}

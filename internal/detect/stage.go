@@ -24,6 +24,9 @@ var (
 // commonImages matches the bare images that Kontiki knows well enough to reject a deployment. The others get only warnings.
 const commonImages = `^(scratch|(docker\.io/)?(library/)?(alpine|busybox|debian|ubuntu|golang|rust|node|python|ruby|eclipse-temurin|openjdk)|gcr\.io/distroless/[\w-]+)([:@]|$)`
 
+// ownScheduler matches the signs that an image runs scheduled tasks itself.
+const ownScheduler = `(?i)(cron|schedule|supervisor|s6-|runit)`
+
 // Stage describes a stage of a Dockerfile, including what it inherits from other stages.
 type Stage struct {
 	Name, Entrypoint, Command string
@@ -203,8 +206,7 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string
 		p.reportServedFiles(dockerfile, stage)
 		p.reportMountedSettings(dockerfile, stage)
 		p.reportOtherTargets(dockerfile)
-		// The image may run a scheduler of its own.
-		if (stage.isApache() || bareImage.MatchString(stage.base)) && find(`(?i)(cron|schedule|supervisor|s6-|runit)`, dockerfile+p.scriptsOf(stage)+strings.Join(spec.Container.Command, " ")) == "" {
+		if (stage.isApache() || bareImage.MatchString(stage.base)) && find(ownScheduler, dockerfile+p.scriptsOf(stage)+strings.Join(spec.Container.Command, " ")) == "" {
 			p.reportSchedule(stage.Entrypoint + " " + stage.Command + " " + strings.Join(spec.Container.Command, " ") + "\n" + p.scriptsOf(stage))
 			p.reportDocumentedCron()
 		}
@@ -237,6 +239,24 @@ func ServiceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[strin
 	p.reportArchivedPackages(dockerfile)
 	p.reportLaravelImage(stage, env, mounts)
 	p.reportImageData(dockerfile, stage.with(env))
+	return p.warnings
+}
+
+// Startup returns the text that shows what a service may run: its Dockerfile, its command, and the scripts that they start.
+func Startup(dockerfile string, tree fs.FS, build fsm.Build, command string) string {
+	p := project{tree: &limitedTree{tree: tree}, dir: cmp.Or(build.Context, ".")}
+	stage := ParseStage(dockerfile, build.Target)
+	stage.Command = cmp.Or(command, stage.Command)
+	return dockerfile + "\n" + command + "\n" + p.scriptsOf(stage)
+}
+
+// ScheduleWarnings reports the scheduled tasks in the source of a built service that nothing runs. startup is the result of Startup
+// for all services. A base image that is neither plain nor PHP's may have its own scheduler.
+func ScheduleWarnings(dockerfile string, tree fs.FS, build fsm.Build, startup string) []string {
+	p := project{tree: &limitedTree{tree: tree}, dir: build.Context, inCompose: true}
+	if base := ParseStage(dockerfile, build.Target).base; (bareImage.MatchString(base) || strings.HasPrefix(base, "php:")) && find(ownScheduler, startup) == "" {
+		p.reportSchedule(startup)
+	}
 	return p.warnings
 }
 
@@ -307,7 +327,13 @@ func (p *project) scriptsOf(stage Stage) (text string) {
 		}
 	}
 	for _, name := range names[:min(len(names), 5)] {
-		if file := cmp.Or(p.glob(name, "*/"+name)...); !slices.Contains(p.head(file, 512), 0) { // not a compiled program
+		patterns := []string{name, "*/" + name}
+		for _, step := range stage.copies { // a script in a deeper folder is usually copied by name
+			if i := slices.IndexFunc(step.from, func(from string) bool { return path.Base(from) == name }); i >= 0 {
+				patterns = append(patterns, path.Join(".", step.from[i]))
+			}
+		}
+		if file := cmp.Or(p.glob(patterns...)...); !slices.Contains(p.head(file, 512), 0) { // not a compiled program
 			text += p.read(file) + "\n"
 		}
 	}

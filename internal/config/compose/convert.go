@@ -102,6 +102,7 @@ func (l *loader) convert(project *types.Project) {
 	c.warnOfExampleValues()
 	c.warnOfMissingPackages()
 	c.warnOfFrontEnd()
+	c.warnOfSchedule()
 	if len(l.problems) == 0 {
 		c.validate()
 	}

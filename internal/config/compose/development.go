@@ -184,6 +184,34 @@ func (c *converter) warnOfFrontEnd() {
 	}
 }
 
+// warnOfSchedule points out the scheduled tasks in the source of a built service, if the file has no job and no service runs them.
+func (c *converter) warnOfSchedule() {
+	// The dashboard shows the services only if no file is read whose content it lacks.
+	if slices.ContainsFunc(c.services, (*service).isJob) || !slices.ContainsFunc(c.services, func(s *service) bool { return s.in.Build != nil }) {
+		return
+	}
+	var startup strings.Builder
+	for _, s := range c.services { // a name, a label or a variable may select a scheduler too
+		words := slices.Concat([]string{s.in.Name, s.in.Image}, slices.Collect(maps.Keys(s.in.Labels)), slices.Collect(maps.Keys(s.in.Environment)))
+		startup.WriteString(strings.Join(words, " ") + "\n" + detect.Startup(s.dockerfile(), s.tree, s.spec.Build, s.commandLine()))
+	}
+	var reported []string
+	for _, s := range c.services {
+		if s.in.Build == nil || slices.Contains(reported, s.spec.Build.Context) {
+			continue
+		}
+		for _, warning := range detect.ScheduleWarnings(s.dockerfile(), s.tree, s.spec.Build, startup.String()) {
+			s.warn(s.at("build"), "%s", warning)
+			reported = append(reported, s.spec.Build.Context)
+		}
+	}
+}
+
+// commandLine returns the entrypoint and the command that the compose file sets.
+func (s *service) commandLine() string {
+	return strings.Join(slices.Concat(s.in.Entrypoint, s.in.Command), " ")
+}
+
 // warnOfTool points out a service that only wraps a program for docker compose run: it is named after its entrypoint, or as a
 // CLI, gets no arguments and works on mounted files.
 func (s *service) warnOfTool() {
@@ -196,10 +224,14 @@ func (s *service) warnOfTool() {
 	}
 }
 
+// mayInstallPackages matches a Dockerfile or command that runs Composer, or a script that may do so.
+var mayInstallPackages = regexp.MustCompile(`(?i)composer.* (install|update|require)\b|entrypoint|\.sh\b`)
+
 // warnOfMissingPackages points out mounted PHP code whose Composer packages are absent. It stays silent if a service may install them.
 func (c *converter) warnOfMissingPackages() {
 	if slices.ContainsFunc(c.services, func(s *service) bool {
-		return s.in.Build != nil || strings.Contains(s.in.Image+strings.Join(slices.Concat(s.in.Entrypoint, s.in.Command), " "), "composer")
+		return s.in.Build != nil && mayInstallPackages.MatchString(s.dockerfile()+"\n"+s.commandLine()) || s.in.Build == nil && strings.Contains(s.in.Image, "composer") ||
+			strings.Contains(s.commandLine(), "composer")
 	}) {
 		return
 	}
@@ -236,9 +268,15 @@ func (l *loader) noteProductionFile() {
 // productionFiles returns the unused files for production that are beside the first compose file.
 func (l *loader) productionFiles() (names []string) {
 	first := l.app.Files[0]
-	for _, infix := range []string{".prod", ".production", "-prod", "-production"} {
-		name := strings.TrimSuffix(first, path.Ext(first)) + infix + path.Ext(first)
-		if _, err := fs.Stat(l.tree, name); err == nil && !slices.Contains(l.app.Files, name) {
+	stem := func(name string) string {
+		return strings.TrimPrefix(strings.TrimSuffix(path.Base(name), path.Ext(name)), "docker-")
+	}
+	entries, _ := fs.ReadDir(l.tree, path.Dir(first)) // an unreadable folder has no usable file
+	for _, entry := range entries {
+		name := path.Join(path.Dir(first), entry.Name())
+		infix, related := strings.CutPrefix(stem(name), stem(first))
+		if related && slices.Contains([]string{".prod", ".production", "-prod", "-production"}, infix) &&
+			slices.Contains([]string{".yaml", ".yml", path.Ext(first)}, path.Ext(name)) && !slices.Contains(l.app.Files, name) {
 			names = append(names, name)
 		}
 	}

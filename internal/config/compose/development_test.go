@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"io/fs"
 	"strings"
 	"testing"
 )
@@ -331,5 +332,55 @@ func TestARoutedServiceThatOnlyIdlesIsReported(t *testing.T) {
 	for command, want := range map[string]bool{"cat": true, "sleep infinity": true, "tail -f /dev/null": true, "node app.js": false} {
 		app := mustLoad(t, files{"compose.yaml": "services: {web: {image: node, ports: ['80:80'], command: " + command + "}}"}, Options{})
 		equal(t, command, strings.Contains(strings.Join(app.Warnings, "\n"), "nothing listens"), want)
+	}
+}
+
+func TestProductionFileWithAnotherPrefixIsReported(t *testing.T) {
+	f := files{"docker-compose.yml": "services: {web: {image: a}}", "compose.prod.yaml": "services: {web: {command: serve}}"}
+	contains(t, strings.Join(mustLoad(t, f, Options{}).Warnings, "\n"), "pass -f docker-compose.yml -f compose.prod.yaml")
+}
+
+func TestScheduledTasksThatNoServiceRunsAreReported(t *testing.T) {
+	const image, web = "FROM php:8-fpm\nCOPY deploy/php/start.sh /start.sh\nCMD /start.sh", "services:\n  web: {build: .}\n"
+	for name, c := range map[string]struct {
+		compose, dockerfile, script string
+		want                        int
+	}{
+		"no scheduler":    {web + "  queue: {build: ., command: php artisan queue:work}", image, "php-fpm", 1},
+		"another service": {web + "  clock: {build: ., command: php artisan schedule:work}", image, "php-fpm", 0},
+		"job":             {web + "jobs: {a: {build: ., command: a, triggers: {schedule: ['0 3 * * *']}}}", image, "php-fpm", 0},
+		"start script":    {web, image, "crond && php-fpm", 0},
+		"unknown base":    {web, "FROM example/php", "", 0},
+	} {
+		app := mustLoad(t, files{"compose.yaml": c.compose, "Dockerfile": c.dockerfile, "deploy/php/start.sh": c.script,
+			"routes/console.php": "Schedule::command('prune')->daily();"}, Options{})
+		equal(t, name, strings.Count(strings.Join(app.Warnings, "\n"), "routes/console.php do not run. If production needs them, add a service"), c.want)
+	}
+}
+
+// unreadScripts is a tree that fails a test if a shell script is opened.
+type unreadScripts struct {
+	memoryTree
+	t *testing.T
+}
+
+func (u unreadScripts) Open(name string) (fs.File, error) {
+	if strings.HasSuffix(name, ".sh") {
+		u.t.Errorf("%s was opened", name)
+	}
+	return u.memoryTree.Open(name)
+}
+
+func TestScriptsAreNotReadWithoutABuild(t *testing.T) {
+	tree := files{"compose.yaml": "services: {web: {image: example/web, command: ./start.sh}}", "start.sh": "serve"}.tree()
+	if _, err := Load(unreadScripts{tree.(memoryTree), t}, Options{}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestBuildThatInstallsNoComposerPackagesIsReported(t *testing.T) {
+	for step, want := range map[string]bool{"RUN docker-php-ext-install intl": true, "RUN composer install": false, "ENTRYPOINT setup": false, "CMD ./start.sh": false} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {build: ., volumes: ['.:/app']}}", "composer.json": "{}", "Dockerfile": "FROM php\n" + step}, Options{})
+		equal(t, step, strings.Contains(strings.Join(app.Warnings, "\n"), "has no vendor folder"), want)
 	}
 }
