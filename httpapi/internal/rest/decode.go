@@ -3,6 +3,7 @@ package rest
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -12,7 +13,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"unicode/utf8"
+	"sync"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -94,42 +95,6 @@ func BodyReadError(r *http.Request, n int64, err error) error {
 	return errs.New(errs.Invalid, "the body ended too early, after %d bytes: %w", n, err).WithHint("retry the request")
 }
 
-// singleDocument checks that raw is exactly one JSON document in UTF-8 without duplicate keys.
-func singleDocument(raw []byte) (SentJSON, error) {
-	bad := func(format string, args ...any) error { return errs.New(errs.InvalidJSON, format, args...) }
-	if len(bytes.TrimSpace(raw)) == 0 {
-		return nil, bad("the body is empty; expected a JSON object")
-	}
-	if !utf8.Valid(raw) {
-		return nil, bad("the body contains invalid UTF-8 at offset %d", firstInvalid(raw))
-	}
-	if json.Valid(raw) {
-		return raw, checkValues(raw)
-	}
-	dec := json.NewDecoder(bytes.NewReader(raw)) // decode the input to get a precise error
-	var doc json.RawMessage
-	if err := dec.Decode(&doc); err != nil {
-		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			return nil, bad("the body contains invalid JSON at offset %d: %w", syntax.Offset, err)
-		}
-		return nil, bad("the JSON body is truncated at offset %d", len(raw))
-	}
-	return nil, bad("unexpected data after the JSON document at offset %d", dec.InputOffset())
-}
-
-// firstInvalid returns the offset of the first byte that is not valid UTF-8.
-func firstInvalid(raw []byte) int {
-	at := 0
-	for at < len(raw) {
-		r, size := utf8.DecodeRune(raw[at:])
-		if r == utf8.RuneError && size == 1 {
-			return at
-		}
-		at += size
-	}
-	return at
-}
-
 var unmarshaler = reflect.TypeFor[json.Unmarshaler]()
 
 // checkFields checks doc against the type t and returns an error that names the first mismatch.
@@ -144,8 +109,7 @@ func checkFields(doc []byte, t reflect.Type, path string) error {
 	if t.Kind() != reflect.Struct || own {
 		return checkLeaf(doc, t, path)
 	}
-	fields := map[string]reflect.Type{}
-	collectFields(t, fields)
+	fields := fieldsOf(t)
 	return eachField(doc, path, func(name, path string, value json.RawMessage) error {
 		ft, ok := fields[name]
 		if !ok {
@@ -176,6 +140,19 @@ func checkElements(doc json.RawMessage, t reflect.Type, path string) error {
 	return nil
 }
 
+var fieldsByType sync.Map // caches the result of fieldsOf, by reflect.Type
+
+// fieldsOf returns the types of a struct's fields, by their JSON names. The caller must not modify the result.
+func fieldsOf(t reflect.Type) map[string]reflect.Type {
+	if known, ok := fieldsByType.Load(t); ok {
+		return known.(map[string]reflect.Type)
+	}
+	fields := map[string]reflect.Type{}
+	collectFields(t, fields)
+	fieldsByType.Store(t, fields)
+	return fields
+}
+
 // collectFields adds the JSON field names of a struct, including those of embedded structs, to fields.
 func collectFields(t reflect.Type, fields map[string]reflect.Type) {
 	for f := range t.Fields() {
@@ -192,21 +169,21 @@ func collectFields(t reflect.Type, fields map[string]reflect.Type) {
 
 // eachField calls visit for each member of doc, which must be a JSON object.
 func eachField(doc json.RawMessage, path string, visit func(name, path string, value json.RawMessage) error) error {
-	dec := json.NewDecoder(bytes.NewReader(doc))
-	if open, err := dec.Token(); err != nil || open != json.Delim('{') {
+	dec := jsontext.NewDecoder(bytes.NewBuffer(doc)) // it reads a bytes.Buffer in place
+	if open, err := dec.ReadToken(); err != nil || open.Kind() != '{' {
 		return errs.New(errs.InvalidJSON, "%s must be an object", orBody(path)).WithField(path)
 	}
-	for dec.More() {
-		token, err := dec.Token()
+	for dec.PeekKind() != '}' {
+		token, err := dec.ReadToken()
 		if err != nil {
 			return errs.New(errs.InvalidJSON, "failed to read the body: %w", err)
 		}
-		name, _ := token.(string)
-		var value json.RawMessage
-		if err := dec.Decode(&value); err != nil {
+		name := token.String()
+		value, err := dec.ReadValue()
+		if err != nil {
 			return errs.New(errs.InvalidJSON, "failed to read the body: %w", err)
 		}
-		if err := visit(name, within(path, name), value); err != nil {
+		if err := visit(name, within(path, name), json.RawMessage(value)); err != nil {
 			return err
 		}
 	}

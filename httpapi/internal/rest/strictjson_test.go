@@ -2,6 +2,7 @@ package rest
 
 import (
 	"encoding/json"
+	"fmt"
 	"runtime"
 	"strings"
 	"testing"
@@ -16,6 +17,8 @@ func TestLossyJSONIsRejected(t *testing.T) {
 		`{"metadata":{"a":"1","\u0061":"2"}}`:             "metadata.a",
 		`{"spec":{"env":{"A":"1","B":"2","A":"1"}}}`:      "spec.env.A",
 		`{"a":[{"b":1},{"c":[{"d":null,"d":{}}]}]}`:       "a[1].c[0].d",
+		`[[],{"0":{"a/b~":1,"a/b~":2}}]`:                  "[1].0.a/b~",
+		`{"":{"":1,"":2},"b":1}`:                          "",
 		`{"a":{"x":1},"b":{"x":1,"X":2},"a":0}`:           "a",
 		`{"a":{"x":1},"b":{"x":1,"X":2},"c":["x","x",1]}`: "-",
 	} {
@@ -34,11 +37,10 @@ func TestLossyJSONIsRejected(t *testing.T) {
 		`{"a":"\ud800"}`: 6, `{"a":"x\uDFFFy"}`: 7, `{"\ud83d":1}`: 2, `["\ud83d\ud83d\ude00"]`: 2, `["\ud83d\\ude00"]`: 2, `["\ude00\ud83d"]`: 2,
 		`["\ud83d\ude00 \\ud800 \u0041\n\"\uFFFD"]`: -1, `["\\\\\ud800"]`: 6, `[]`: -1,
 	} {
-		if got := loneSurrogate([]byte(doc)); got != at {
-			t.Errorf("%s: at %d, want %d", doc, got, at)
-		}
-		if _, err := singleDocument([]byte(doc)); (errs.CodeOf(err) == errs.InvalidJSON) != (at >= 0) {
-			t.Errorf("%s: %v", doc, err)
+		_, err := singleDocument([]byte(doc))
+		if (errs.CodeOf(err) == errs.InvalidJSON) != (at >= 0) ||
+			at >= 0 && !strings.Contains(err.Error(), fmt.Sprintf("surrogate (%s) at offset %d ", doc[at:at+6], at)) {
+			t.Errorf("%s: %v, want offset %d", doc, err, at)
 		}
 	}
 }
