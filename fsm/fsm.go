@@ -147,6 +147,7 @@ func (f *FSM) applyLocked(index, term uint64, entry []byte) []Result {
 func (f *FSM) begin(index, term uint64) *tx {
 	txn := f.db.Txn(true)
 	view := &State{Index: index, LogTime: f.now, txn: txn, before: f.db.Txn(false), fresh: overlay{}}
+	view.cluster = view.Cluster()
 	return &tx{f: f, txn: txn, view: view, index: index, term: term, fresh: map[dedupKey]int{}}
 }
 
@@ -276,7 +277,9 @@ func put[T any](t *tx, tbl string, o *T, ix *Indexes) {
 	if err := t.txn.Insert(tbl, o); err != nil {
 		panic(err) // run converts the panic into the same error result on every node
 	}
-	t.view.fresh.put(tbl, o, false)
+	if t.view.fresh.put(tbl, o, false); tbl == tableCluster {
+		t.view.cluster = nil
+	}
 }
 
 // drop removes an object and leaves a tombstone.

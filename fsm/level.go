@@ -171,6 +171,9 @@ func cborKey(field reflect.StructField) string {
 // dropLater clears the fields that do not exist at the level, just as a version of that level ignores unknown fields.
 // body is a pointer to a command's body.
 func dropLater(body any, level Level) {
+	if level == LevelNewest {
+		return
+	}
 	visit(reflect.ValueOf(body).Elem(), func(field reflect.Value, of Level) {
 		if of > level {
 			field.SetZero()
@@ -207,13 +210,30 @@ func visitFields(v reflect.Value, f func(reflect.Value, reflect.StructField)) {
 			}
 		}
 	case reflect.Struct:
-		for i := range v.NumField() {
-			if field := v.Type().Field(i); levelOf(field) > 0 {
-				f(v.Field(i), field)
+		for _, field := range taggedFields(v.Type()) {
+			value := v.FieldByIndex(field.Index)
+			if levelOf(field) > 0 {
+				f(value, field)
 			}
-			visitFields(v.Field(i), f)
+			visitFields(value, f)
 		}
 	}
+}
+
+var fieldsByType sync.Map // caches the result of taggedFields, by reflect.Type
+
+// taggedFields returns the fields of a struct that have a level, or contain one that has.
+func taggedFields(t reflect.Type) (fields []reflect.StructField) {
+	if known, ok := fieldsByType.Load(t); ok {
+		return known.([]reflect.StructField)
+	}
+	for field := range t.Fields() {
+		if levelOf(field) > 0 || tagged(field.Type) {
+			fields = append(fields, field)
+		}
+	}
+	fieldsByType.Store(t, fields)
+	return fields
 }
 
 const optionalLevel = ",optional"

@@ -18,7 +18,7 @@ type State struct {
 	tombstones int          // number of tombstones in the state
 	db         *memdb.MemDB // set only in published states; see Fork
 	txn        *memdb.Txn
-	cluster    *Cluster // cached in published states, because every request reads the level and the settings; may be nil
+	cluster    *Cluster // cached, because every request and command reads the level and the settings; may be nil
 
 	// before and fresh are set only inside Apply. They hold the state before the entry, and the entry's writes so far.
 	before *memdb.Txn
