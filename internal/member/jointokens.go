@@ -35,12 +35,19 @@ func (a *TokenAges) Observe(s *fsm.State) {
 	if a.applied == nil {
 		return
 	}
+	remaining := 0
 	for tok := range s.JoinTokens() {
-		if _, known := a.applied[tok.ID]; !known && tok.CreateIndex > a.since {
+		if tok.CreateIndex <= a.since {
+			continue
+		}
+		if _, known := a.applied[tok.ID]; !known {
 			a.applied[tok.ID] = time.Now()
 		}
+		remaining++
 	}
-	maps.DeleteFunc(a.applied, func(id string, _ time.Time) bool { return s.JoinToken(id) == nil })
+	if len(a.applied) > remaining { // Observe runs after every entry, and few remove a token
+		maps.DeleteFunc(a.applied, func(id string, _ time.Time) bool { return s.JoinToken(id) == nil })
+	}
 }
 
 // age returns the age of a token, and whether it is known.
