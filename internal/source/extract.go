@@ -39,7 +39,7 @@ func Extract(ctx context.Context, file disk.File, format Format, manifest Manife
 	if err != nil {
 		return err
 	}
-	defer x.root.Close()
+	defer x.close()
 	files, err := x.reuse(ctx, manifest.Files, reuse)
 	if err != nil || len(files) == 0 && len(reuse) > 0 {
 		return err
@@ -65,6 +65,8 @@ const wrongArchive = "the archive does not match its list of files (manifest); d
 // extraction is the state of one Extract call.
 type extraction struct {
 	root    *os.Root
+	last    *os.Root // the directory of the previous file, which usually has the next one too
+	lastDir string
 	missing map[string][]File // keyed by the archive entry that holds their content
 	dirs    map[string]bool   // created so far
 	bytes   int64             // total size of the manifest's files
@@ -137,11 +139,39 @@ func (x *extraction) mkdir(dir string) error {
 	return nil
 }
 
+// openDir creates a directory if needed, and returns it. It stays open until the next call for another one.
+func (x *extraction) openDir(dir string) (*os.Root, error) {
+	if dir == x.lastDir {
+		return x.last, nil
+	}
+	if err := x.mkdir(dir); err != nil {
+		return nil, err
+	}
+	next, err := x.root.OpenRoot(dir)
+	if err != nil {
+		return nil, disk.Error(err, "extract %q", dir)
+	}
+	if x.last != nil {
+		_ = x.last.Close() // closing a directory loses no data
+	}
+	x.last, x.lastDir = next, dir
+	return next, nil
+}
+
+func (x *extraction) close() {
+	if x.last != nil {
+		_ = x.last.Close() // closing a directory loses no data
+	}
+	_ = x.root.Close()
+}
+
 func (x *extraction) write(f File, r io.Reader) (err error) {
-	if err := x.mkdir(path.Dir(f.Path)); err != nil {
+	dir, err := x.openDir(path.Dir(f.Path))
+	if err != nil {
 		return err
 	}
-	out, err := x.root.OpenFile(f.Path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|syscall.O_NONBLOCK, 0o600) // with O_NONBLOCK, package os makes fewer system calls
+	name := path.Base(f.Path)
+	out, err := dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL|syscall.O_NONBLOCK, 0o600) // with O_NONBLOCK, package os makes fewer system calls
 	if err != nil {
 		return disk.Error(err, "extract %q", f.Path)
 	}
@@ -162,7 +192,7 @@ func (x *extraction) write(f File, r io.Reader) (err error) {
 	if err := out.Chmod(f.Mode); err != nil {
 		return fmt.Errorf("failed to extract %q: %w", f.Path, err)
 	}
-	if err := x.root.Chtimes(f.Path, time.Time{}, f.ModTime()); err != nil { // a zero time leaves the time unchanged
+	if err := dir.Chtimes(name, time.Time{}, f.ModTime()); err != nil { // a zero time leaves the time unchanged
 		return fmt.Errorf("failed to extract %q: %w", f.Path, err)
 	}
 	return nil

@@ -29,7 +29,7 @@ const (
 
 // Watch reports which served projects may have changed on disk, until ctx is done. It watches their webroot and current
 // links, their release directories and the top-level files of the live release. The served callback returns the live
-// deployment of each project. The changed callback is called from one goroutine, even for this process's own changes.
+// deployment of each project. The changed callback is called from one goroutine, also for most of this process's own changes.
 // Without inotify, Watch still polls the current links every two seconds, and returns the inotify error when it stops.
 func (s *Sites) Watch(ctx context.Context, served func() map[string]string, changed func(projects []string)) error {
 	w := &watch{sites: s, served: served, found: map[string]bool{}, paths: map[string]int{}, wds: map[int]place{}}
@@ -77,7 +77,8 @@ type watch struct {
 	found  map[string]bool
 	paths  map[string]int // watch descriptors by path
 	wds    map[int]place
-	full   bool // the kernel's watch limit was reached
+	full   bool   // the kernel's watch limit was reached
+	flip   uint32 // the cookie of the last rename by switchCurrent
 }
 
 func (w *watch) run(ctx context.Context, events <-chan []byte, changed func([]string)) {
@@ -162,12 +163,12 @@ func (w *watch) take(b []byte) {
 		if end > len(b) {
 			return
 		}
-		w.event(wd, mask, strings.TrimRight(string(b[unix.SizeofInotifyEvent:end]), "\x00"))
+		w.event(wd, mask, binary.NativeEndian.Uint32(b[8:]), strings.TrimRight(string(b[unix.SizeofInotifyEvent:end]), "\x00"))
 		b = b[end:]
 	}
 }
 
-func (w *watch) event(wd int, mask uint32, name string) {
+func (w *watch) event(wd int, mask, cookie uint32, name string) {
 	if mask&unix.IN_Q_OVERFLOW != 0 {
 		for project := range w.serves {
 			w.found[project] = true
@@ -183,6 +184,11 @@ func (w *watch) event(wd int, mask uint32, name string) {
 	}
 	project := at.project
 	switch {
+	case mask&unix.IN_MOVED_FROM != 0 && name == tempLink(currentLink):
+		w.flip = cookie
+		return
+	case mask&unix.IN_MOVED_TO != 0 && name == currentLink && cookie == w.flip:
+		return // the release is checked once, when the next poll starts to watch it
 	case strings.HasPrefix(name, "."): // ignore Kontiki's own temporary files
 		return
 	case project != "" && mask&(unix.IN_CREATE|unix.IN_MOVED_TO) != 0 && at.path == w.sites.releases(project) && name != w.serves[project]:

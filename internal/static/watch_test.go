@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // notified collects the projects that a watch reports.
@@ -116,6 +118,48 @@ func TestWatch(t *testing.T) {
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)
+	}
+}
+
+// Switching to a new release causes one check of its files, and no second one for the link.
+func TestWatchIgnoresItsOwnSwitch(t *testing.T) {
+	data := t.TempDir()
+	s, err := Open(data, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	putSite(t, data, "blog", "R1")
+	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(fd)
+	live := "R1"
+	w := &watch{sites: s, served: func() map[string]string { return map[string]string{"blog": live} }, fd: fd, found: map[string]bool{},
+		paths: map[string]int{}, wds: map[int]place{}}
+	reported := func(change error) bool {
+		t.Helper()
+		clear(w.found)
+		events := make([]byte, 4096)
+		n, err := unix.Read(fd, events) // the kernel queues an event before the call that causes it returns
+		if err := errors.Join(change, err); err != nil {
+			t.Fatal(err)
+		}
+		w.take(events[:n])
+		return w.found["blog"]
+	}
+	w.poll()
+	if reported(errors.Join(os.Mkdir(filepath.Join(s.releases("blog"), "R2"), 0o755), s.EnsureCurrent(t.Context(), "blog", "R2"))) {
+		t.Error("the switch was reported")
+	}
+	live = "R2"
+	if w.poll(); !w.found["blog"] {
+		t.Error("the new release was not reported")
+	}
+	other := filepath.Join(s.project("blog"), ".other")
+	if !reported(errors.Join(os.Symlink("releases/R1", other), os.Rename(other, filepath.Join(s.project("blog"), currentLink)))) {
+		t.Error("another program's switch was not reported")
 	}
 }
 
