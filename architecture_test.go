@@ -285,6 +285,7 @@ var importers = map[string]string{
 	"golang.org/x/sys":                             "",
 	"golang.org/x/text":                            "internal/static",
 	"golang.org/x/text/unicode/norm":               "",
+	"golang.org/x/text/unicode/rangetable":         "fsm",
 	"golang.org/x/text/encoding":                   "internal/source",
 	"github.com/anishathalye/porcupine":            "systemtest/harness",
 	"github.com/chromedp":                          "systemtest/harness",

@@ -8,7 +8,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
+
+	"golang.org/x/text/unicode/rangetable"
 
 	"kontiki/errs"
 	"kontiki/internal/base/feature"
@@ -72,7 +75,10 @@ func (s Spec) checkEnvName(level Level, field, name string) error {
 
 // IsComposeEnvName reports whether a service of a compose file can have a variable of that name.
 func IsComposeEnvName(name string) bool {
-	return utf8.RuneCountInString(name) <= 255 && composeEnvName.MatchString(name)
+	// \pL and \pN grow with Go's Unicode tables, and Apply must accept the same names as version 0.3.0, which has those of 15.0.
+	known := rangetable.Assigned("15.0.0")
+	return utf8.RuneCountInString(name) <= 255 && composeEnvName.MatchString(name) &&
+		!strings.ContainsFunc(name, func(r rune) bool { return !unicode.Is(known, r) })
 }
 
 // checkShellName validates the name of a build argument.

@@ -1,7 +1,8 @@
 // Package released builds the released versions of Kontiki from the repository's history, for tests that compare this version
 // with them or mix versions in one cluster.
 //
-// Each program is built once and kept in the user's cache directory. Concurrent test processes share one build.
+// Each program is built once and kept in the user's cache directory. Concurrent test processes share one build. It uses the current
+// Go toolchain, unless KONTIKI_RELEASED_GOROOT names the directory of another.
 package released
 
 import (
@@ -49,7 +50,7 @@ var replaySource []byte
 func (v Version) Binary(t testing.TB) string {
 	t.Helper()
 	return v.cached(t, "kontiki", func(tree string) error {
-		return run(tree, "make", "build", "VERSION="+v.Commit)
+		return compile(tree, "make", "build", "VERSION="+v.Commit)
 	}, "bin/kontiki")
 }
 
@@ -64,7 +65,7 @@ func (v Version) replayer(t testing.TB) string {
 		if err := os.WriteFile(filepath.Join(tree, "replay", "main.go"), replaySource, 0o600); err != nil {
 			return err
 		}
-		return run(tree, "go", "build", "-trimpath", "-o", "bin/replay", "./replay")
+		return compile(tree, "go", "build", "-trimpath", "-o", "bin/replay", "./replay")
 	}, "bin/replay")
 }
 
@@ -101,7 +102,7 @@ func (v Version) cached(t testing.TB, name string, build func(tree string) error
 	if err != nil {
 		t.Fatalf("find a folder for the released kontiki: %v", err)
 	}
-	dir := filepath.Join(cache, "kontiki-released", v.Commit+"-"+runtime.GOARCH+"-"+runtime.Version())
+	dir := filepath.Join(cache, "kontiki-released", v.Commit+"-"+runtime.GOARCH+"-"+toolchain(t))
 	path := filepath.Join(dir, name)
 	unlock, err := lock(dir)
 	if err != nil {
@@ -126,6 +127,30 @@ func (v Version) cached(t testing.TB, name string, build func(tree string) error
 		t.Fatal(err)
 	}
 	return path
+}
+
+var goRoot = os.Getenv("KONTIKI_RELEASED_GOROOT")
+
+// toolchain returns the Go version that builds the released programs.
+func toolchain(t testing.TB) string {
+	t.Helper()
+	if goRoot == "" {
+		return runtime.Version()
+	}
+	text, err := os.ReadFile(filepath.Join(goRoot, "VERSION"))
+	if err != nil {
+		t.Fatalf("KONTIKI_RELEASED_GOROOT must name a Go installation: %v", err)
+	}
+	version, _, _ := strings.Cut(string(text), "\n")
+	return version
+}
+
+// compile is like run, with that toolchain.
+func compile(dir string, command ...string) error {
+	if goRoot != "" {
+		command = append([]string{"GOROOT=" + goRoot, "PATH=" + filepath.Join(goRoot, "bin") + ":" + os.Getenv("PATH")}, command...)
+	}
+	return run(dir, "env", command...)
 }
 
 // lock creates a directory and locks it against other processes until unlock is called.
