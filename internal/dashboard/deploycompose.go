@@ -107,7 +107,8 @@ func describeCompose(content *plantext.Content, tree *source.ListingTree, projec
 	o := composeOptions(project, spec, variables, current)
 	app, err := compose.Load(tree, o)
 	content.Warnings = append(content.Warnings, compose.UnusedSettings(spec)...)
-	certain := !slices.ContainsFunc(tree.Unknown, func(name string) bool { return path.Base(name) == ".env" || !slices.Contains(app.Inputs.Secret, name) })
+	// Other files, such as a README or the application's code, are read only for warnings.
+	certain := !slices.ContainsFunc(tree.Unknown, func(name string) bool { return path.Base(name) == ".env" || slices.Contains(app.Inputs.Definitions, name) })
 	if certain && len(app.Missing) > 0 {
 		missing = app.Missing
 		for _, m := range missing {
@@ -117,7 +118,7 @@ func describeCompose(content *plantext.Content, tree *source.ListingTree, projec
 	}
 	switch {
 	case certain && err == nil:
-		describeServices(content, app, current.project)
+		describeServices(content, tree, app, current.project)
 		return missing, nil
 	case certain && len(current.variables)+len(missing) == 0:
 		return nil, err
@@ -128,7 +129,7 @@ func describeCompose(content *plantext.Content, tree *source.ListingTree, projec
 			if err != nil {
 				return nil, err
 			}
-			describeServices(content, app, current.project)
+			describeServices(content, tree, app, current.project)
 			content.Warnings = append(content.Warnings, app.UnknownExposure(current.variables)...)
 			return missing, nil
 		}
@@ -137,8 +138,11 @@ func describeCompose(content *plantext.Content, tree *source.ListingTree, projec
 	return missing, nil
 }
 
-func describeServices(content *plantext.Content, app *compose.App, project *fsm.Project) {
+func describeServices(content *plantext.Content, tree *source.ListingTree, app *compose.App, project *fsm.Project) {
 	content.Notes, content.Warnings = app.Notes, append(content.Warnings, app.Warnings...)
+	if slices.ContainsFunc(tree.Unknown, func(name string) bool { return !slices.Contains(app.Inputs.Secret, name) }) {
+		content.Notes = append(content.Notes, "the deployment checks more files than this plan, and may log more warnings")
+	}
 	content.Names, content.VolumeUses = app.Names(), app.VolumeUses()
 	for _, s := range app.Services {
 		content.Services = append(content.Services, s.Summary())

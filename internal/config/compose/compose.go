@@ -136,6 +136,8 @@ type Inputs struct {
 	Secret []string    // env files, configs and secrets
 	Data   []string    // folders that became volumes, and must not be uploaded
 	Builds []fsm.Build // only Context and Dockerfile are set
+	// Definitions are the compose files and label files among Files.
+	Definitions []string
 	// Foreign are the env files and secrets in a promoted source. They belong to the other project, and must not be mounted.
 	Foreign []string
 }

@@ -469,6 +469,7 @@ func (s *service) labels() {
 	for _, file := range s.in.LabelFiles {
 		content, _ := s.read(s.at("label_file"), path.Clean(file), MaxSealedFile) // the error is already in the list of problems
 		s.app.Inputs.Files = append(s.app.Inputs.Files, path.Clean(file))
+		s.app.Inputs.Definitions = append(s.app.Inputs.Definitions, path.Clean(file))
 		maps.Copy(labels, rawVariables(string(content)))
 	}
 	maps.Copy(labels, s.in.Labels)

@@ -186,6 +186,7 @@ func (l *loader) documents(from origin, file string, s scope) ([]document, error
 		return nil, err
 	}
 	l.reading, l.app.Inputs.Files = file, append(l.app.Inputs.Files, file)
+	l.app.Inputs.Definitions = append(l.app.Inputs.Definitions, file)
 	if content, err = textfile.Decode(file, content); err != nil {
 		message, hint := hintOf(err)
 		l.fail(from, hint, "%s", message)

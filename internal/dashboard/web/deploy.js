@@ -5,7 +5,7 @@ let selection = null // {name, archive} or {name, files: [{path, file}], listing
 // configFiles matches the files that control which parts of a folder are deployed, and how.
 const configFiles = /^(kontiki\.ya?ml|\.kontikiignore|index\.html?|package\.json|(.*\/)?[^/]*\.dockerignore|(?!(.*\/)?node_modules\/)(.*\/)?\.gitignore)$/
 // composeFiles matches the files that the plan of a Compose application reads. They are sent only if the folder has a compose file.
-const composeFiles = /^(?!(.*\/)?node_modules\/|pnpm-lock)((.*\/)?(\.env|[^/]*compose[^/]*\.ya?ml)|[^/]*\.ya?ml)$/
+const composeFiles = /^(?!(.*\/)?node_modules\/|pnpm-lock)((.*\/)?(\.env|[^/]*compose[^/]*\.ya?ml|[^/]*[Dd]ockerfile[^/]*)|[^/]*\.ya?ml)$/
 const archives = /\.(zip|tgz|txz|tbz2?|tzst|tar(\.(gz|xz|bz2|zst))?)$/i
 
 const problem = text => {
