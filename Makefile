@@ -96,7 +96,7 @@ screenshots: ## retake the screenshots in docs/images, using a temporary cluster
 
 bench: ALSO := web chromium debian haproxy compose restic runtimes database patroni
 bench: ## run the benchmarks, each beside its baseline
-	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 2h -v -run '^TestBench' ./...
+	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 2h -v -run '^TestBench' $$(grep -rl --include='*_test.go' '^func TestBench' . | xargs dirname | sort -u)
 
 faults: ## the system tests in full, with every fault point; AREA=volume runs one area, and KONTIKI_SEED=n repeats a run
 	$(AS_BUILD) TAGS=$(TAGS) scripts/faults $(AREA)
