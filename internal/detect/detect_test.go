@@ -208,6 +208,19 @@ func TestLinksCannotLeaveTheTreeOrMakeItEndless(t *testing.T) {
 	}
 }
 
+// Patterns such as */*/*.timer must not try every source file as a directory.
+func TestSourceFilesDoNotUseUpTheLookups(t *testing.T) {
+	const files = 300
+	tree := fstest.MapFS{}
+	for i := range files {
+		tree[fmt.Sprintf("lib/m%d.py", i)] = new(fstest.MapFile)
+	}
+	p := project{tree: &limitedTree{tree: tree}, dir: "."}
+	if names := p.glob("*/*/*.timer"); names != nil || p.tree.lookups >= files {
+		t.Errorf("found %q with %d lookups", names, p.tree.lookups)
+	}
+}
+
 // Whatever the files contain, the Dockerfile has no parser directive and no stage besides its own.
 func FuzzDetect(f *testing.F) {
 	files, _ := filepath.Glob("testdata/*.txt")

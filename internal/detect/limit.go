@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"slices"
 	"syscall"
 
 	"kontiki/errs"
@@ -27,6 +28,7 @@ type limitedTree struct {
 	tree           fs.FS
 	lookups, bytes int
 	err            error
+	listings       map[string][]fs.DirEntry // many patterns list the same directories
 }
 
 // charge counts lookups, and returns the error that ends the detection.
@@ -62,11 +64,20 @@ func (t *limitedTree) Stat(name string) (fs.FileInfo, error) {
 }
 
 func (t *limitedTree) ReadDir(name string) ([]fs.DirEntry, error) {
+	if entries, ok := t.listings[name]; ok {
+		return slices.Clone(entries), t.charge(1 + len(entries)/10)
+	}
 	// Opening a named pipe would block.
 	if info, err := t.Stat(name); err != nil || !info.IsDir() {
 		return nil, cmp.Or(err, fs.ErrInvalid)
 	}
 	entries, err := fs.ReadDir(t.tree, name)
+	if err == nil {
+		if t.listings == nil {
+			t.listings = map[string][]fs.DirEntry{}
+		}
+		t.listings[name] = slices.Clone(entries)
+	}
 	return entries, cmp.Or(t.check(err), t.charge(len(entries)/10))
 }
 

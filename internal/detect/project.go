@@ -92,8 +92,9 @@ func (p *project) glob(patterns ...string) (names []string) {
 			continue
 		}
 		matches := []string{"."}
-		for element := range strings.SplitSeq(pattern, "/") {
-			matches = p.expand(matches, element)
+		elements := strings.Split(pattern, "/")
+		for i, element := range elements {
+			matches = p.expand(matches, element, i < len(elements)-1)
 		}
 		for _, name := range matches {
 			if !strings.HasPrefix(name, ".") && !Excludes(name) && p.has(name) {
@@ -105,8 +106,8 @@ func (p *project) glob(patterns ...string) (names []string) {
 }
 
 // expand returns the paths in dirs that may match one element of a pattern. Unlike fs.Glob, it lists no directory for an element
-// without wildcards, so the time does not depend on the number of source files.
-func (p *project) expand(dirs []string, element string) (names []string) {
+// without wildcards, so the time does not depend on the number of source files. If more elements follow, it omits regular files.
+func (p *project) expand(dirs []string, element string, more bool) (names []string) {
 	for _, dir := range dirs {
 		if !strings.ContainsAny(element, "*?[") {
 			names = append(names, path.Join(dir, element))
@@ -114,6 +115,9 @@ func (p *project) expand(dirs []string, element string) (names []string) {
 		}
 		entries, _ := p.tree.ReadDir(path.Join(p.dir, dir)) // the tree records the errors that matter
 		for _, entry := range entries {
+			if more && entry.Type().IsRegular() {
+				continue
+			}
 			if matched, _ := path.Match(element, entry.Name()); matched { // a malformed pattern matches nothing
 				names = append(names, path.Join(dir, entry.Name()))
 			}
