@@ -177,7 +177,7 @@ func (s *session) settleEvents(ctx context.Context, c chunk, found *Verification
 	if _, err := s.copyEvents(ctx, "stage_events", append(eventColumns[:len(eventColumns):len(eventColumns)], "whole"), of, 0, also); err != nil {
 		return err
 	}
-	if err := s.exec(ctx, rewordEvents); err != nil {
+	if err := s.exec(ctx, rewordEvents, all); err != nil {
 		return err
 	}
 	missing, differing, err := s.counts(ctx, upsertEvents)
@@ -185,7 +185,7 @@ func (s *session) settleEvents(ctx context.Context, c chunk, found *Verification
 		return err
 	}
 	extra, err := s.affected(ctx, `DELETE FROM deployment_events e USING stage_deployments d WHERE e.deployment = d.id AND e.index >= d.create_index
-		AND d.id = ANY($1) AND NOT EXISTS (SELECT FROM stage_events s WHERE (s.deployment, s.index, s.ordinal) = (e.deployment, e.index, e.ordinal))`, whole)
+		AND e.deployment = ANY($1) AND NOT EXISTS (SELECT FROM stage_events s WHERE (s.deployment, s.index, s.ordinal) = (e.deployment, e.index, e.ordinal))`, whole)
 	found.Missing += uint64(missing)
 	found.Differing += uint64(differing)
 	found.Foreign += uint64(extra)
@@ -212,8 +212,10 @@ func (s *session) checkEvents(ctx context.Context, all, cut []string, found *Ver
 
 // rewordEvents updates the messages that another version of Kontiki has written, so that they do not count as modified: such
 // a row has a valid checksum. It skips a log entry of which the state has only some events, because their ordinals differ.
+// $1 lists the staged deployments. Without it, PostgreSQL reads the whole table for each chunk, because it has no statistics of the staging table.
 const rewordEvents = `UPDATE deployment_events e SET message = s.message, checksum = s.checksum FROM stage_events s
-	WHERE (e.deployment, e.index, e.ordinal) = (s.deployment, s.index, s.ordinal) AND CASE WHEN e.message <> s.message THEN e.checksum = ` + eventSum + `
+	WHERE e.deployment = ANY($1) AND (e.deployment, e.index, e.ordinal) = (s.deployment, s.index, s.ordinal)
+	AND CASE WHEN e.message <> s.message THEN e.checksum = ` + eventSum + `
 	AND (SELECT count(*) FROM deployment_events x WHERE (x.deployment, x.index) = (s.deployment, s.index))
 	  = (SELECT count(*) FROM stage_events x WHERE (x.deployment, x.index) = (s.deployment, s.index)) END`
 
