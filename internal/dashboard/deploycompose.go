@@ -108,7 +108,9 @@ func describeCompose(content *plantext.Content, tree *source.ListingTree, projec
 	app, err := compose.Load(tree, o)
 	content.Warnings = append(content.Warnings, compose.UnusedSettings(spec)...)
 	// Other files, such as a README or the application's code, are read only for warnings.
-	certain := !slices.ContainsFunc(tree.Unknown, func(name string) bool { return path.Base(name) == ".env" || slices.Contains(app.Inputs.Definitions, name) })
+	certain := !slices.ContainsFunc(tree.Unknown, func(name string) bool {
+		return path.Base(name) == ".env" || slices.Contains(app.Inputs.Definitions, name)
+	})
 	if certain && len(app.Missing) > 0 {
 		missing = app.Missing
 		for _, m := range missing {
