@@ -186,7 +186,6 @@ func (c *converter) warnOfFrontEnd() {
 
 // warnOfSchedule points out the scheduled tasks in the source of a built service, if the file has no job and no service runs them.
 func (c *converter) warnOfSchedule() {
-	// The dashboard shows the services only if no file is read whose content it lacks.
 	if slices.ContainsFunc(c.services, (*service).isJob) || !slices.ContainsFunc(c.services, func(s *service) bool { return s.in.Build != nil }) {
 		return
 	}
