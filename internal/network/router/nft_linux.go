@@ -26,7 +26,7 @@ func newRuleset() (*ruleset, error) {
 	return &ruleset{conn: conn, rules: map[*nftables.Chain]int{}}, err
 }
 
-// largeBuffers lets a socket send a whole transaction, and receive an acknowledgement for each of its messages.
+// largeBuffers lets a socket send a whole transaction, and receive the kernel's copy of each rule. The library only estimates their size.
 func largeBuffers(c *mdnetlink.Conn) error {
 	const size = 64 << 20 // the size is an upper limit; no memory is allocated up front
 	return errors.Join(c.SetWriteBuffer(size), c.SetReadBuffer(size))
