@@ -107,18 +107,14 @@ func describeCompose(content *plantext.Content, tree *source.ListingTree, projec
 	o := composeOptions(project, spec, variables, current)
 	app, err := compose.Load(tree, o)
 	content.Warnings = append(content.Warnings, compose.UnusedSettings(spec)...)
-	// Other files, such as a README or the application's code, are read only for warnings.
-	certain := !slices.ContainsFunc(tree.Unknown, func(name string) bool {
-		return path.Base(name) == ".env" || slices.Contains(app.Inputs.Definitions, name)
-	})
-	if certain && len(app.Missing) > 0 {
+	if hasDefinitions(tree, app) && len(app.Missing) > 0 {
 		missing = app.Missing
 		for _, m := range missing {
 			o.Variables[m.Name] = "${" + m.Name + "}"
 		}
 		app, err = compose.Load(tree, o)
 	}
-	switch {
+	switch certain := hasDefinitions(tree, app); {
 	case certain && err == nil:
 		describeServices(content, tree, app, current.project)
 		return missing, nil
@@ -127,7 +123,7 @@ func describeCompose(content *plantext.Content, tree *source.ListingTree, projec
 	case certain:
 		o.Variables, o.Partial = variables, true
 		app, err := compose.Load(tree, o)
-		if !app.Incomplete {
+		if !app.Incomplete && hasDefinitions(tree, app) {
 			if err != nil {
 				return nil, err
 			}
@@ -138,6 +134,14 @@ func describeCompose(content *plantext.Content, tree *source.ListingTree, projec
 	}
 	content.Notes = append(content.Notes, "the compose files are validated during the deployment; see the deployment log for the list of services")
 	return missing, nil
+}
+
+// hasDefinitions reports whether the browser has sent every file that defines the services. Other files, such as a README or the
+// application's code, are read only for warnings.
+func hasDefinitions(tree *source.ListingTree, app *compose.App) bool {
+	return !slices.ContainsFunc(tree.Unknown, func(name string) bool {
+		return path.Base(name) == ".env" || slices.Contains(app.Inputs.Definitions, name)
+	})
 }
 
 func describeServices(content *plantext.Content, tree *source.ListingTree, app *compose.App, project *fsm.Project) {

@@ -62,6 +62,7 @@ func TestPlanOfAComposeFolder(t *testing.T) {
 			http.StatusOK, []string{"service web", "service api", "may log more warnings"}},
 		{"an unread include", "shop", "", "", map[string]string{"compose.yaml": web + "include: [db/stack.yaml]\n", "db/stack.yaml": unsent}, http.StatusOK, []string{later}},
 		{"an unread label file", "shop", "", "", map[string]string{"compose.yaml": web + "    label_file: labels\n", "labels": unsent}, http.StatusOK, []string{later}},
+		{"an unread label file and missing variables", "shop", "", "", map[string]string{"compose.yaml": secrets + "    label_file: labels\n", "labels": unsent}, http.StatusOK, []string{later, "TOKEN USER"}},
 		{"an unread .env", "shop", "", "", map[string]string{"compose.yaml": secrets, ".env": unsent}, http.StatusOK, []string{later}},
 		{"a sealed value decides", "shop", "", "", map[string]string{"compose.yaml": web + "    expose: [\"${SECRET}\"]\n    mem_limit: ${SECRET}\n"}, http.StatusOK, []string{later}},
 		{"a sealed value has a default", "shop", "", "", map[string]string{"compose.yaml": web + "    mem_limit: ${SECRET:-64m}\n"}, http.StatusOK, []string{"service web"}},
