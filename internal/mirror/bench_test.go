@@ -3,6 +3,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -272,7 +273,8 @@ func TestBenchRebuild(t *testing.T) {
 		t.Fatalf("there are only %d events", events)
 	}
 	s := writer(t, newMirror(t, m, db.DSN()))
-	for _, what := range []string{"from nothing", "over what is there"} {
+	var empty time.Duration
+	for _, what := range []string{"into empty tables", "over existing rows"} {
 		peak := peakHeap()
 		began := time.Now()
 		rows, err := s.writeFullCopy(t.Context())
@@ -282,6 +284,9 @@ func TestBenchRebuild(t *testing.T) {
 		took := time.Since(began)
 		t.Logf("a rebuild of %d deployments with %d events, %s: %d rows in %s, %.0f rows/s, %d MB of memory at most besides the state",
 			wholeSize, events, what, rows, took.Round(time.Millisecond), float64(rows)/took.Seconds(), peak()>>20)
+		if empty = cmp.Or(empty, took); took > 3*empty { // as it does if a statement reads the whole table for each chunk
+			t.Errorf("the rebuild %s took %.1fx as long as the first, the target is 3x", what, took.Seconds()/empty.Seconds())
+		}
 	}
 }
 
