@@ -131,23 +131,25 @@ func (c *Cluster) marked(s *stores) *machine {
 	return m
 }
 
+// markedIndex returns the index of the entry that the mark records, or 0 if that entry is not in this log.
+func (c *Cluster) markedIndex() uint64 {
+	index, term := c.machine.mark.get()
+	var l raft.Log
+	if index == 0 || c.store.log.GetLog(index, &l) != nil || l.Term != term {
+		return 0
+	}
+	return index
+}
+
+// ErrReplayInterrupted is returned by ReplayLocal if Raft has applied an entry in the meantime.
+var ErrReplayInterrupted = errors.New("Raft has taken over the replay of the log")
+
 // ReplayLocal replays the local log up to the last entry that this node applied before it restarted. It is for a node that
-// has no leader to confirm the commit index. It returns as soon as Raft applies an entry, since Raft takes over from
-// there. If the log is corrupt, ReplayLocal may exit the calling goroutine; Failed then delivers the error.
+// has no leader to confirm the commit index. It stops with ErrReplayInterrupted as soon as Raft applies an entry, and can then
+// be called again. If the log is corrupt, ReplayLocal may exit the calling goroutine; Failed then delivers the error.
 func (c *Cluster) ReplayLocal(ctx context.Context) error {
 	applied := c.cfg.Machine.Applied()
-	last, term := c.machine.mark.get()
-	if last <= applied {
-		return nil
-	}
-	var marked raft.Log
-	switch err := c.store.GetLog(last, &marked); {
-	case errors.Is(err, raft.ErrLogNotFound) || err == nil && marked.Term != term:
-		return nil // the recorded entry is not in this log, so there is nothing safe to replay
-	case err != nil:
-		return wrap("read the Raft log", err)
-	}
-	for index := applied + 1; index <= last && ctx.Err() == nil; index++ {
+	for index := applied + 1; index <= c.machine.beforeStart && ctx.Err() == nil; index++ {
 		var l raft.Log
 		if err := c.store.GetLog(index, &l); errors.Is(err, raft.ErrLogNotFound) {
 			continue // skip a gap in the log before the snapshot that the state was restored from
@@ -155,7 +157,7 @@ func (c *Cluster) ReplayLocal(ctx context.Context) error {
 			return wrap(fmt.Sprintf("read entry %d of the Raft log", index), err)
 		}
 		if l.Type == raft.LogCommand && !c.machine.replayLocal(&l, &applied) {
-			return nil
+			return ErrReplayInterrupted
 		}
 	}
 	return ctx.Err()

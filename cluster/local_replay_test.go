@@ -7,12 +7,14 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"kontiki/internal/base/testtier"
 )
 
 // A node that starts alone restores its last committed state, with or without a snapshot, and continues from there once
 // there is a quorum. No entry is applied twice, which the test state machine would detect.
-func TestRecall(t *testing.T) {
+func TestLocalReplay(t *testing.T) {
 	testtier.Slow(t)
 	for _, snapshot := range []bool{false, true} {
 		t.Run(fmt.Sprintf("snapshot=%v", snapshot), func(t *testing.T) {
@@ -76,5 +78,28 @@ func TestLocalReplayNeedsAMatchingIndexFile(t *testing.T) {
 			g.propose(g.leader(), "b")
 			g.until("n1 goes on", func() bool { return slices.Equal(alone.machine.ids(), []string{"a", "b"}) })
 		})
+	}
+}
+
+// A node that stops again while Raft replays its log still knows how far it had been.
+func TestAnInterruptedReplayKeepsTheIndexFile(t *testing.T) {
+	testtier.Slow(t)
+	g := newGroup(t, false, nil)
+	g.form(2)
+	g.propose(g.nodes["n1"], "a")
+	g.propose(g.nodes["n1"], "b")
+	g.kill("n1")
+	g.kill("n2")
+	alone := g.open("n1")
+	var first raft.Log
+	for index := uint64(1); first.Type != raft.LogCommand || first.Index == 0; index++ {
+		g.must(alone.store.GetLog(index, &first))
+	}
+	alone.Cluster.machine.Apply(&first)
+	g.kill("n1")
+	alone = g.open("n1")
+	g.must(alone.ReplayLocal(soon(t)))
+	if got := alone.machine.ids(); !slices.Equal(got, []string{"a", "b"}) {
+		t.Errorf("it has replayed %v", got)
 	}
 }

@@ -45,6 +45,7 @@ func (c *Cluster) openStores() error {
 	if err := c.store.checkState(c.cfg.Expect && !s.files.inProgress()); err != nil {
 		return errors.Join(err, s.close())
 	}
+	c.machine.beforeStart = c.markedIndex()
 	return nil
 }
 

@@ -17,6 +17,8 @@ type machine struct {
 	sm      StateMachine
 	backlog *backlog
 	mark    *mark // nil for an in-memory store
+	// beforeStart is the last index that the node had applied before it started, or 0 if that is unknown.
+	beforeStart uint64
 
 	mu        sync.Mutex // held while an entry is applied or a snapshot restored
 	lastIndex uint64     // the last index that Raft applied or restored
@@ -34,7 +36,9 @@ func (m *machine) Apply(l *raft.Log) any {
 		return []fsm.Result(nil)
 	}
 	results := m.sm.Apply(l.Index, l.Term, l.Data)
-	m.mark.set(l.Index, l.Term)
+	if l.Index > m.beforeStart { // a node that stops during its replay must not forget the later entries
+		m.mark.set(l.Index, l.Term)
+	}
 	return results
 }
 

@@ -23,6 +23,11 @@ func (s *server) admit(c *rest.Call) error {
 				WithHint("use the CLI, or a client that sends no Origin header")
 		}
 	}
+	if s.AwaitReplay != nil && (!c.Route.Public || c.Route.Write) { // the public writes check passwords and secrets
+		if err := s.AwaitReplay(c.Request.Context()); err != nil {
+			return err
+		}
+	}
 	if c.Route.Public {
 		return nil
 	}

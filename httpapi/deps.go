@@ -34,6 +34,8 @@ type Deps struct {
 	// fails at once with errs.NoLeader if there is no leader, or with another error if the commit index cannot be
 	// obtained. It is safe to call at a high rate. If nil, the local state is used as it is.
 	Renew func(ctx context.Context) error
+	// AwaitReplay returns nil once the node has replayed its log after a start, or an error if that takes too long. It may be nil.
+	AwaitReplay func(ctx context.Context) error
 	// Current reports whether the local state is known to be at most a few seconds old. If it is not, a write catches up before it checks
 	// its token again. If nil, there is no second check.
 	Current func() bool

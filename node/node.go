@@ -218,6 +218,7 @@ func (n *Node) openServers(servers engine.SiteServers) error {
 	n.ledger = httpapi.NewLedger(replica{n.fsm, n}, n.cfg.Logger)
 	n.api = dashboard.New(httpapi.New(httpapi.Deps{Replica: replica{n.fsm, n}, Uploads: n, Members: members{n.admission, n.group, n.stateCheck}, Ledger: n.ledger, Fencer: n.fence,
 		ClientAddress: func(r *http.Request) string { return ingress.UserAddress(r, n.cfg.Trusted) },
+		AwaitReplay:   func(ctx context.Context) error { return n.readiness.AwaitReplay(ctx) },
 		Logs:          n.logs, Node: n, Renew: n.Renew, Current: func() bool { return n.readiness.Current() }, MaxUpload: n.cfg.MaxUpload, Logger: n.cfg.Logger, Apps: n.apiApps(), Operations: n.apiOperations(in),
 		JoinToken: func(secret string) string { return pki.FormatJoinToken(n.bundle().CA.Fingerprint(), secret) }}))
 	apiServer := n.serve("api", listen.TLSOrLoopback(n.apiListener, pki.APITLS(n.bundle)), n.api)

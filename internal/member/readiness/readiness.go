@@ -5,6 +5,7 @@ package readiness
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -46,6 +47,7 @@ type Tracker struct {
 	Config
 	started  time.Time
 	caughtUp chan struct{} // closed when everything committed before this start has been applied
+	replayed chan struct{} // closed when no leader has responded, and the local log has been replayed instead
 	serving  atomic.Bool   // whether the node accepts user traffic
 	stopping atomic.Bool
 	lag      lagState // measured once the node serves traffic
@@ -53,7 +55,7 @@ type Tracker struct {
 
 // New returns a Tracker for a node that is starting.
 func New(cfg Config) *Tracker {
-	return &Tracker{Config: cfg, started: time.Now(), caughtUp: make(chan struct{})}
+	return &Tracker{Config: cfg, started: time.Now(), caughtUp: make(chan struct{}), replayed: make(chan struct{})}
 }
 
 // MarkServing records that the node has finished starting and accepts user traffic.
@@ -92,9 +94,32 @@ const (
 	// state. replayAfter is how long it waits before it replays its local log to rebuild that state.
 	leaderlessWait = 10 * time.Second
 	replayAfter    = time.Second
+	// replayWait is how long an API request waits for a starting node.
+	replayWait = 5 * time.Second
 	// startPoll is how often a starting node checks for a leader.
 	startPoll = replayAfter / 4
 )
+
+// AwaitReplay returns nil once the node has caught up after its start or, without a leader, has replayed its own log. Until then the
+// state passes through its history, in which revoked tokens are still valid. It returns an error after replayWait.
+func (t *Tracker) AwaitReplay(ctx context.Context) error {
+	if t.IsCaughtUp() {
+		return nil
+	}
+	select {
+	case <-t.caughtUp:
+		return nil
+	case <-t.replayed:
+		return nil
+	case <-time.After(replayWait):
+	case <-ctx.Done():
+	}
+	return t.catchingUp().WithHint("retry in a moment, or use another node")
+}
+
+func (t *Tracker) catchingUp() *errs.Error {
+	return errs.New(errs.Unavailable, "node %q has started and is catching up with the cluster", t.Node)
+}
 
 // Ready returns nil if the node knows a leader and has caught up, and otherwise the reason why it should not receive
 // writes.
@@ -106,7 +131,7 @@ func (t *Tracker) Ready() error {
 		return errs.New(errs.NoLeader, "node %q has no known leader", t.Node).WithHint("check that a majority of the voters is running")
 	}
 	if !t.IsCaughtUp() {
-		return errs.New(errs.Unavailable, "node %q has started and is catching up with the cluster", t.Node)
+		return t.catchingUp()
 	}
 	if err := t.checkLeaving(); err != nil {
 		return err
@@ -125,8 +150,7 @@ func (t *Tracker) Serves() error {
 		return errs.New(errs.Unavailable, "node %q is starting its projects", t.Node).WithHint("see the progress: kontiki repairs")
 	}
 	if !t.serving.Load() {
-		return errs.New(errs.Unavailable, "node %q has started and is catching up with the cluster", t.Node).
-			WithHint("if no leader is reachable within %s, the node starts serving traffic from its last known state", leaderlessWait)
+		return t.catchingUp().WithHint("if no leader is reachable within %s, the node starts serving traffic from its last known state", leaderlessWait)
 	}
 	if err := cmp.Or(t.Listening(), t.checkLeaving()); err != nil {
 		return err
@@ -192,10 +216,7 @@ func (t *Tracker) AwaitState(ctx context.Context) bool {
 			return false
 		}
 		if !replayed && time.Since(*confirmed.Load()) >= replayAfter {
-			replayed = true
-			if err := t.Raft.ReplayLocal(ctx); err != nil {
-				t.Logger.Warn("the node's state may be out of date", "index", t.Replica.Applied(), "error", err)
-			}
+			replayed = t.replay(ctx)
 		}
 		if now := t.Replica.Applied(); now != applied {
 			applied, moved = now, time.Now()
@@ -212,6 +233,19 @@ func (t *Tracker) AwaitState(ctx context.Context) bool {
 			"index", t.Replica.Applied(), "of", t.Replica.State().LogTime)
 		return true
 	}
+}
+
+// replay replays the local log, and reports whether that has ended.
+func (t *Tracker) replay(ctx context.Context) bool {
+	err := t.Raft.ReplayLocal(ctx)
+	if ctx.Err() != nil || errors.Is(err, cluster.ErrReplayInterrupted) {
+		return false
+	}
+	if err != nil {
+		t.Logger.Warn("the node's state may be out of date", "index", t.Replica.Applied(), "error", err)
+	}
+	close(t.replayed)
+	return true
 }
 
 // pollCommitIndex records when a leader last confirmed the commit index, until ctx is cancelled.
