@@ -216,6 +216,9 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	if len(kept) > 0 && t.keepVariables {
 		t.app.Notice("- keep the current values of %s, and permanently discard the deleted ones", cli.Visible(strings.Join(kept, ", ")))
 	}
+	if current.LastSnapshot > 0 && slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.ProjectDeleted }) {
+		t.app.Notice("! backups from before the deletion may not find this project's snapshots, so create a new one afterwards: kontiki backup")
+	}
 	if err := t.app.Confirm(t.yes, fmt.Sprintf("Restore these volumes into project %s?", project)); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package remote
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/volume/remote/layout"
@@ -75,6 +76,29 @@ func TestAnEarlierGenerationThatLosesToTheBackupIsNamed(t *testing.T) {
 		must(t, err)
 		if w := imported.Projects[0].Warnings; strings.Count(strings.Join(w, ""), "kontiki volume restore db --snapshot 1 --volume data") != want {
 			t.Errorf("from generation %s, the warnings are %q", generation, w)
+		}
+	}
+}
+
+func TestTheSnapshotsOfADeletedSuccessorAreNamed(t *testing.T) {
+	c := newCluster(t)
+	recreate := func() *fsm.Project {
+		c.snapshot("db", "pack")
+		must(t, c.sync("db"))
+		deleted := c.State().Project("db")
+		c.Must(t, fsm.ProjectDelete{Name: "db"})
+		must(t, c.uploader.expire(t.Context(), time.Now()))
+		c.commitAt(fsm.Millis(deleted.CreatedAt-fsm.Now()).Std()+time.Minute, fsm.ProjectCreate{Name: "db"})
+		c.deploy("db")
+		return deleted
+	}
+	first, second := recreate(), recreate()
+	key, err := c.uploader.Key.Project("db")
+	must(t, err)
+	for p, want := range map[*fsm.Project]int{first: 1, second: 0} {
+		b, skipped, err := c.uploader.FindProject(t.Context(), p, key, layout.OwnGeneration(c.State()))
+		if err != nil || b == nil || !strings.HasSuffix(b.Catalog, projectDir(p)) || len(skipped) != want {
+			t.Errorf("for %s, found %+v and skipped %q: %v", projectDir(p), b, skipped, err)
 		}
 	}
 }

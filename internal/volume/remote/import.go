@@ -249,7 +249,8 @@ func (r *Storage) importOf(ctx context.Context, generation directory, names []st
 				return nil, false, err
 			}
 			if marker != nil || key != "" || !adopt || p != nil && name > projectDir(p) {
-				other = other || marker == nil
+				// A deleted successor may have had the project's data, if that was restored from the trash.
+				other = other || marker == nil || !adopt && name > projectDir(p) && len(c.Snapshots) > 0
 				continue
 			}
 		}
