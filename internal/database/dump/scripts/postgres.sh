@@ -34,6 +34,12 @@ step_shell() {
 
 has_cron() { [ -n "$(echo "SELECT 1 FROM pg_extension WHERE extname = 'pg_cron'" | sql "$1")" ]; }
 
+# The first query keeps an error out of the log of a server without TimescaleDB.
+has_hypertables() {
+	[ -n "$(echo "SELECT to_regclass('_timescaledb_catalog.hypertable')" | sql "$1")" ] &&
+		[ -n "$(echo 'SELECT 1 FROM _timescaledb_catalog.hypertable LIMIT 1' | sql "$1")" ]
+}
+
 # Every server has the database postgres, so it counts only if it is in use.
 other_databases() {
 	unused=postgres
@@ -48,7 +54,7 @@ step_dump() {
 	if has_cron "$live" 2>/dev/null; then
 		echo 'warning: kontiki db import cannot load a dump that has pg_cron. Save the rows of cron.job, drop the extension, and dump again' >&2
 	fi
-	if [ -n "$(echo 'SELECT 1 FROM _timescaledb_catalog.hypertable LIMIT 1' | sql "$live" 2>/dev/null)" ]; then
+	if has_hypertables "$live" 2>/dev/null; then
 		echo "warning: kontiki db import cannot load a dump that has hypertables. Keep this database until you have restored the dump with TimescaleDB's procedure" >&2
 	fi
 	pg_dump --no-password --format=custom
