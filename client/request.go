@@ -12,6 +12,7 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -308,6 +309,9 @@ func refusal(res *http.Response, k call, node *url.URL) error {
 	b, _ := io.ReadAll(io.LimitReader(res.Body, 1<<20)) // a read error leaves a truncated body, which fails to decode below
 	if err := json.Unmarshal(b, &body); err != nil || body.Error.Code == "" {
 		return foreignError(res, k, node)
+	}
+	if strings.HasPrefix(body.Error.Message, "API path ") { // every version reports an unknown route like this
+		body.Error.Hint = "the node may run an earlier version than this client; check with: kontiki upgrade"
 	}
 	return maybeRetry(res.StatusCode, &body.Error.Error)
 }

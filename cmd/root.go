@@ -64,6 +64,9 @@ func Execute(ctx context.Context, args []string, env cli.Env) int {
 	if !a.Started {
 		err = cli.UsageError(err, root, args)
 	} else if ctx.Err() != nil {
+		if err == ctx.Err() {
+			err = errors.New("interrupted")
+		}
 		err = &cli.ExitError{Code: cli.ExitInterrupted, Err: err}
 	}
 	showError(a, err)

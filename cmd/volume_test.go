@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -152,6 +153,53 @@ func TestARepeatedTrashRestoreDoesNotReplaceTheRestoredVolume(t *testing.T) {
 		if _, _, problems := (cmdline{args: strings.Fields("volume trash restore --yes " + selection), env: env}).run(t); !strings.Contains(problems, want) {
 			t.Errorf("%q is not in\n%s", want, problems)
 		}
+	}
+}
+
+func TestATrashRestoreIntoAProjectWithSnapshotsAdvisesABackup(t *testing.T) {
+	for last, want := range map[uint64]bool{0: false, 1: true} {
+		env := respondingNode(t, func(r *http.Request) any {
+			if r.URL.Path == "/api/projects/shop" {
+				return fsm.Project{Name: "shop", LastSnapshot: last}
+			}
+			return api.Trash{Items: []api.TrashEntry{{ID: "e1", Project: "shop", Name: "data", ProjectDeleted: true}}}
+		})
+		if _, _, problems := (cmdline{args: strings.Fields("volume trash restore --yes e1"), env: env}).run(t); strings.Contains(problems, "kontiki backup") != want {
+			t.Errorf("with %d snapshots:\n%s", last, problems)
+		}
+	}
+}
+
+func TestAnInterruptedCommandSaysWhatContinues(t *testing.T) {
+	for line, want := range map[string]string{
+		"volume snapshot shop": "the snapshot continues",
+		"db restore shop --at 2026-01-02T03:04:05Z --switch --yes": "changes no database",
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		var started atomic.Bool
+		env := respondingNode(t, func(r *http.Request) any {
+			if started.Load() {
+				cancel()
+			}
+			started.CompareAndSwap(false, r.Method == http.MethodPost)
+			pending := fsm.VolumeSnapshot{Number: 1, Status: fsm.SnapshotPending, Recovered: &fsm.PointInTime{}}
+			if strings.HasSuffix(r.URL.Path, "/snapshots") {
+				return api.Snapshots{Items: []fsm.VolumeSnapshot{pending}}
+			}
+			return pending
+		})
+		var problems strings.Builder
+		code := Execute(ctx, strings.Fields(line), cli.Env{Out: io.Discard, Err: &problems, Getenv: func(key string) string { return env[key] }})
+		if cancel(); code != cli.ExitInterrupted || !strings.Contains(problems.String(), want) {
+			t.Errorf("%s: exit code %d:\n%s", line, code, &problems)
+		}
+	}
+}
+
+func TestAnUnknownRouteSuggestsAnUpgrade(t *testing.T) {
+	env := respondingNode(t, func(r *http.Request) any { return errs.New(errs.NotFound, "API path %s not found", r.URL.Path) })
+	if code, _, problems := (cmdline{args: strings.Fields("volume trash list shop"), env: env}).run(t); code != cli.ExitNotFound || !strings.Contains(problems, "kontiki upgrade") {
+		t.Errorf("exit code %d:\n%s", code, problems)
 	}
 }
 

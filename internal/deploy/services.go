@@ -83,6 +83,8 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment, replaced []string)
 		case !known:
 		case w == nil || w.OneShot:
 			out = append(out, removeService(old.Service))
+		case slices.Contains(stateful, old) && old.Stopped && w.Stopped:
+			out.add(api.PlanUpdate, true, old.Service, "switch service %s to the image of deployment #%d, which may not be able to read the service's current data", old.Service, w.Number)
 		case slices.Contains(stateful, old):
 			out.add(api.PlanUpdate, true, old.Service, "stop service %s and start it with the image of deployment #%d, which may not be able to read the service's current data", old.Service, w.Number)
 		case !slices.Contains(replaced, old.Service), old.Stopped && w.ID == old.ID:

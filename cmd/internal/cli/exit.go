@@ -60,6 +60,11 @@ func Usage(hint, format string, args ...any) error {
 	return &ExitError{Code: ExitUsage, Err: errs.New(errs.Invalid, format, args...).WithHint("%s", hint)}
 }
 
+// StoppedWaiting returns the error for an interrupted command whose operation continues in the cluster.
+func StoppedWaiting(operation string) *errs.Error {
+	return errs.New(errs.Timeout, "stopped waiting; the %s continues in the background", operation)
+}
+
 // ConfigError attaches exit code 2 to errors caused by the user's configuration.
 func ConfigError(err error) error {
 	switch errs.CodeOf(err) {

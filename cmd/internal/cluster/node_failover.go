@@ -290,7 +290,7 @@ func FailoverRows(p api.Project, live *fsm.Deployment) (rows [][]string) {
 	if f == nil {
 		return rows
 	}
-	text := fmt.Sprintf("%s to %s from snapshot %d, %s: %s", f.From, f.To, f.Snapshot, cli.Age(f.CreatedAt), f.Phase)
+	text := fmt.Sprintf("%s to %s from snapshot %d of %s, %s: %s", f.From, f.To, f.Snapshot, strings.Join(f.Volumes, ", "), cli.Age(f.CreatedAt), f.Phase)
 	if f.Phase == fsm.FailoverComplete {
 		text += "; " + f.Outcome(f.SnapshotAt.Std().Local().Format(time.DateTime))
 	} else if f.Error != "" {

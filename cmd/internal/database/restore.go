@@ -163,10 +163,12 @@ func recoverTo(ctx context.Context, a *cli.App, c *client.Client, project, servi
 	}
 	a.Notice("Recovering to %s from snapshot %d, on node %s", zonedTime(v.Recovered.Time), v.Recovered.Base, v.Node)
 	for v.Status == fsm.SnapshotPending {
-		if err := backoff.For(ctx, volume.SnapshotPoll); err != nil {
-			return v, err
+		if err = backoff.For(ctx, volume.SnapshotPoll); err == nil {
+			v, err = volume.FindSnapshot(ctx, c, project, v.Number)
 		}
-		if v, err = volume.FindSnapshot(ctx, c, project, v.Number); err != nil {
+		if ctx.Err() != nil {
+			return v, cli.StoppedWaiting("recovery").WithHint("it only creates a snapshot, and changes no database; follow it with: kontiki db status %s", strings.TrimSpace(project+" "+service))
+		} else if err != nil {
 			return v, err
 		}
 	}

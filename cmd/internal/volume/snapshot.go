@@ -65,6 +65,15 @@ func (v *volumeSnapshotCmd) run(ctx context.Context, c *client.Client, args []st
 	if v.detach {
 		return showSnapshots(v.app, project, created)
 	}
+	err = v.await(ctx, c, project, created)
+	if err != nil && ctx.Err() != nil {
+		return cli.StoppedWaiting("snapshot").WithHint("kontiki volume snapshots %s", project)
+	}
+	return err
+}
+
+// await waits for new snapshots and their copies, and reports the result.
+func (v *volumeSnapshotCmd) await(ctx context.Context, c *client.Client, project string, created api.Snapshots) error {
 	peers, err := c.Peers(ctx)
 	others := err != nil || len(slices.DeleteFunc(peers.Items, func(n api.Peer) bool { return n.State != fsm.NodeReady })) > 1
 	for began, deadline := time.Now(), time.Now().Add(copyWait); ; {
