@@ -4,6 +4,7 @@ package consensus
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -68,8 +69,11 @@ func (i intent) explains(node string, c dockertest.Call) bool {
 // explained fails the test for every engine call that no intent authorizes, and returns the number of calls.
 func explained(t *testing.T, n *harness.Node, calls []dockertest.Call, all []intent) int {
 	t.Helper()
+	var helperImage bool
 	for _, c := range calls {
-		if !slices.ContainsFunc(all, func(i intent) bool { return i.explains(n.Name, c) }) {
+		// A starting node removes the helper images that other builds of Kontiki have left, each by its tag and then by its ID.
+		helperImage = c.Method == http.MethodDelete && (strings.HasPrefix(c.Path, "/images/kontiki/server:") || helperImage && strings.HasPrefix(c.Path, "/images/sha256:"))
+		if !helperImage && !slices.ContainsFunc(all, func(i intent) bool { return i.explains(n.Name, c) }) {
 			t.Errorf("nothing committed explains that node %s did %s %s at %s, to what has %v", n.Name, c.Method, c.Path, c.At.Format(time.RFC3339Nano), c.Labels)
 		}
 	}
