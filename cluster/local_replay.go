@@ -23,8 +23,8 @@ const (
 
 // mark is a small file next to raft.db that records the last entry that this node applied. Raft does not persist its
 // commit index but learns it from a leader, so a node that starts without a leader would have only its last snapshot.
-// The mark is only a hint: if it is missing or unreadable, the node waits for a leader. An in-memory store has a nil
-// mark, which records nothing.
+// The mark is only a hint: if it is missing or unreadable, only a leader can bring the node up to date. An
+// in-memory store has a nil mark, which records nothing.
 type mark struct {
 	log *slog.Logger
 

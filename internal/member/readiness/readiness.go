@@ -221,7 +221,7 @@ func (t *Tracker) AwaitState(ctx context.Context) bool {
 		if now := t.Replica.Applied(); now != applied {
 			applied, moved = now, time.Now()
 		}
-		if time.Since(*confirmed.Load()) < leaderlessWait || t.Replica.State().Node(t.Node) == nil {
+		if !replayed || time.Since(*confirmed.Load()) < leaderlessWait || t.Replica.State().Node(t.Node) == nil {
 			continue
 		}
 		// A leader that is replaying a long log does not confirm the commit index, and its state is stale until it

@@ -48,13 +48,17 @@ func TestTrafficIsAcceptedWhenTheLeaderConfirmsNothing(t *testing.T) {
 }
 
 func TestRequestsWaitForTheWholeReplay(t *testing.T) {
-	for interrupted, want := range map[int]errs.Code{0: "", 3: "", 30: errs.Unavailable} {
+	for interrupted, want := range map[int]errs.Code{0: "", 3: "", 60: errs.Unavailable} {
 		synctest.Test(t, func(t *testing.T) {
 			log, raft := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1"}), &silentLeader{interrupted: interrupted}
 			tracker := New(Config{Node: "n1", Replica: log.FSM, Raft: raft, Logger: slog.New(slog.DiscardHandler)})
-			go tracker.AwaitState(t.Context())
+			serves := make(chan bool)
+			go func() { serves <- tracker.AwaitState(t.Context()) }()
 			if err := tracker.AwaitReplay(t.Context()); errs.CodeOf(err) != want || err == nil && raft.replays != interrupted+1 {
 				t.Errorf("with %d interruptions: %v", interrupted, err)
+			}
+			if <-serves; tracker.AwaitReplay(t.Context()) != nil {
+				t.Errorf("with %d interruptions, the node serves traffic but no API request", interrupted)
 			}
 		})
 	}

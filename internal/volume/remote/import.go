@@ -225,7 +225,8 @@ func (r *Storage) keyOf(ctx context.Context, generation directory, catalogKey []
 
 // importOf chooses among the directories of projects with one name. It prefers the newest that has p's key, which a
 // restored project inherits, and lists snapshots. If adopt is set and p is nil or has no key, it also accepts a project that
-// has not been deleted and was not created after p. other reports whether it skipped a project that has not been deleted.
+// has not been deleted and was not created after p. other reports whether it skipped a project that has not been deleted
+// or, without adopt, a later one that has snapshots.
 func (r *Storage) importOf(ctx context.Context, generation directory, names []string, catalogKey []byte, p *fsm.Project, adopt bool) (b *fsm.SnapshotsImport, other bool, err error) {
 	key, err := r.keyOf(ctx, generation, catalogKey, p)
 	if err != nil {
