@@ -132,7 +132,7 @@ func dumpAndImport(r *run, a *application) {
 	r.pause(3 * time.Second)
 	began, before := now(), r.snapshots(a).Items
 	r.repeat(nil, "db import %s %s --yes", a.name, file)
-	a.stores[rows].importDump(earliest, latest, began, now())
+	a.stores[rows].restore(earliest, latest, began, now())
 	r.recover()
 	r.reapplyFailovers(a, began)
 	if !slices.ContainsFunc(r.snapshots(a).Items, func(s fsm.VolumeSnapshot) bool { return len(before) == 0 || s.Number > before[len(before)-1].Number }) {

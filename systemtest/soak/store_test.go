@@ -50,9 +50,6 @@ type store struct {
 	writes  []write // in the order of their acknowledgements
 	history []period
 	absent  records // writes that must not be present, because they were lost or the user has discarded them
-
-	importEnded     instant // of the last import, unless a restore followed it
-	importDiscarded records
 }
 
 func (s *store) String() string { return s.application + "/" + s.name }
@@ -98,13 +95,6 @@ func (s *store) replace(ids records, began, ended instant) {
 func (s *store) restore(earliest, latest, began, ended instant) {
 	s.replace(s.at(earliest), began, ended)
 	s.absent = s.matching(func(w write) bool { return w.sent > latest && w.acked < began })
-	s.importEnded = 0
-}
-
-// importDump is like restore for kontiki db import. That is a commit like any other, so a failover can lose it.
-func (s *store) importDump(earliest, latest, began, ended instant) {
-	s.restore(earliest, latest, began, ended)
-	s.importEnded, s.importDiscarded = ended, maps.Clone(s.absent)
 }
 
 // discard records that the data was deleted.
@@ -114,9 +104,6 @@ func (s *store) discard(began, ended instant) { s.restore(0, 0, began, ended) }
 func (s *store) failOver(after, began, ended, current instant) {
 	kept := s.at(current).common(s.matching(func(w write) bool { return w.acked < after || w.acked > ended }))
 	s.replace(kept, began, current)
-	if after < s.importEnded {
-		maps.DeleteFunc(s.absent, func(id int, _ bool) bool { return s.importDiscarded[id] })
-	}
 }
 
 // verify compares the records that an instance has listed, in response to a request at the given instant, with the model.
@@ -170,9 +157,6 @@ func TestStoreAcceptsOnlyNamedLosses(t *testing.T) {
 		{"failed over", failOver, "", []int{1, 2, 6, 7}, true},
 		{"failed over to an older snapshot", failOver, "", []int{1, 6, 7}, false},
 		{"a write after the failover lost", failOver, "", []int{1, 2, 7}, false},
-		{"an import lost in a failover", func(s *store) { s.importDump(15, 15, 35, 45); s.failOver(44, 55, 75, 78) }, "", []int{1, 2, 3}, true},
-		{"an import before the named loss undone", func(s *store) { s.importDump(15, 15, 35, 45); s.failOver(46, 55, 75, 78) }, "", []int{1, 2, 3}, false},
-		{"a restore undone by a failover", func(s *store) { s.restore(15, 15, 35, 45); s.failOver(44, 55, 75, 78) }, "", []int{1, 2, 3}, false},
 		{"discarded", func(s *store) { s.discard(55, 65) }, "", []int{7}, true},
 		{"discarded data mounted again", func(s *store) { s.discard(55, 65) }, "", []int{1, 7}, false},
 	} {
