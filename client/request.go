@@ -310,7 +310,7 @@ func refusal(res *http.Response, k call, node *url.URL) error {
 	if err := json.Unmarshal(b, &body); err != nil || body.Error.Code == "" {
 		return foreignError(res, k, node)
 	}
-	if strings.HasPrefix(body.Error.Message, "API path ") { // every version reports an unknown route like this
+	if strings.HasPrefix(body.Error.Message, "API path ") { // how nodes report an unknown route, from version 0.3.0 on
 		body.Error.Hint = "the node may run an earlier version than this client; check with: kontiki upgrade"
 	}
 	return maybeRetry(res.StatusCode, &body.Error.Error)
