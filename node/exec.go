@@ -15,8 +15,8 @@ import (
 func (n *Node) openExec() {
 	n.exec = exec.New(exec.Config{Engine: n.containers, Node: n.ID(), State: n.fsm.State, Env: n.secrets.Env, Snapshot: n.snapshotWorkload, Inspect: n.snapshots.Inspect,
 		SpoolDir: n.cfg.DataDir, Peers: n.peers(), Switches: &n.snapshots.Switches, Logger: n.cfg.Logger,
-		OrderSnapshot: n.snapshots.Order,
-		LowDisk:       func(ctx context.Context, g *fsm.DatabaseGroup) string { return n.groupLink.LowDisk(ctx, g) },
+		Replicate: n.snapshots.Replicate,
+		LowDisk:   func(ctx context.Context, g *fsm.DatabaseGroup) string { return n.groupLink.LowDisk(ctx, g) },
 		PrepareRun: func(ctx context.Context, w *fsm.Deployment) (map[string]string, error) {
 			return n.agent.PrepareRun(ctx, w) // the agent is created later
 		}})

@@ -136,7 +136,7 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 		}
 		return ""
 	}
-	migrated := migrations(x.cfg.State(), w.Project)
+	migrated, began := migrations(x.cfg.State(), w.Project), time.Now()
 	result, err := server.Import(ctx, o.Replace, func() (io.Reader, error) { return &input{session: x, ctx: ctx}, x.started() }, protect)
 	if err != nil {
 		return withRestoreHint(err, w, snapshot)
@@ -147,19 +147,30 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 			fmt.Fprintf(server.Log, "warning: deployment #%d ran a migration during the import, which may have replaced its changes; run the migration again, for example with kontiki run\n", number)
 		}
 	}
-	// Without a WAL archive, a failover would return the replaced data until the next snapshot.
-	if p := s.Project(w.Project); p != nil && !w.Supervised() && server.CheckProtect != nil && s.SnapshotPolicy(p).Enabled() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute) // the switch outlasts the client too
-		defer cancel()
-		if err := x.cfg.OrderSnapshot(ctx, w.Project); err != nil {
-			x.cfg.Logger.Warn("failed to order a snapshot after a database import", "project", w.Project, "error", err)
-			fmt.Fprintf(server.Log, "warning: no snapshot has the imported data yet: %v; create one with kontiki volume snapshot %s\n", err, w.Project)
+	// A standby already has the imported data. Otherwise a failover would return to the replaced data until a snapshot has a copy.
+	if p := s.Project(w.Project); p != nil && s.GroupOf(w) == nil && server.CheckProtect != nil && s.SnapshotPolicy(p).Enabled() {
+		if err := x.replicateImport(ctx, server.Log, time.Minute+time.Since(began)); err != nil {
+			return err
 		}
 	}
 	if result.Snapshot = snapshot; snapshot != 0 {
 		result.Volumes = writableVolumes(w)
 	}
 	return json.NewEncoder(x.conn.Writer(api.ExecStdout)).Encode(result)
+}
+
+// replicateImport waits until the imported data has a copy. It only warns if there is none after the timeout, unless the data may be lost.
+func (x *session) replicateImport(ctx context.Context, log io.Writer, timeout time.Duration) error {
+	fmt.Fprintln(log, "Switched to the imported data; creating a snapshot of it")
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := x.cfg.Replicate(ctx, x.Workload.Project)
+	if errs.CodeOf(err) != errs.Conflict {
+		return err
+	}
+	x.cfg.Logger.Warn("the data of a database import has no copy yet", "project", x.Workload.Project, "error", err)
+	fmt.Fprintf(log, "warning: a failover could undo the import, because its data has no copy yet: %s; check with kontiki volume snapshots %s\n", errs.From(err).Message, x.Workload.Project)
+	return nil
 }
 
 // checkNoRestore refuses an import that a restore in progress would replace.

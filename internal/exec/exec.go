@@ -55,8 +55,8 @@ type Config struct {
 	Engine engine.Exec // nil if the node has none
 	// Env decrypts a deployment's variables.
 	Env func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error)
-	// OrderSnapshot requests a scheduled snapshot of a project's volumes on this node, and does not wait for it.
-	OrderSnapshot func(ctx context.Context, project string) error
+	// Replicate is snapshotter.Snapshotter.Replicate.
+	Replicate func(ctx context.Context, project string) error
 	// PrepareRun fetches a workload's image and mounted files if this node lacks them, and returns its decrypted variables.
 	PrepareRun func(ctx context.Context, w *fsm.Deployment) (map[string]string, error)
 	// Snapshot takes a snapshot that includes a workload's volumes, and returns its number once it is complete.

@@ -148,6 +148,10 @@ secrets: {password: {file: password.txt}}
 	if err := json.Unmarshal([]byte(operator.Launch(t, nil, "db import shop --yes --json "+file).Exits(t, 0, "")), &result); err != nil || result.Snapshot == 0 {
 		t.Fatalf("got %+v, %v; want a snapshot", result, err)
 	}
+	snapshots, err := admin.Snapshots(client.WithConsistentReads(t.Context()), "shop")
+	if !slices.ContainsFunc(snapshots.Items, func(v fsm.VolumeSnapshot) bool { return v.Number > result.Snapshot && v.Replicated() }) {
+		t.Errorf("no other node has the imported data: %+v, %v", snapshots.Items, err)
+	}
 	want("SELECT count(*) FROM orders", "20000")
 	a.CLI(t, "volume", "restore", "shop", "--snapshot", fmt.Sprint(result.Snapshot), "--volume", result.Volumes[0], "--yes")
 	terminal := operator.InTerminal(t, "db shell shop")

@@ -125,24 +125,6 @@ func covers(v *fsm.VolumeSnapshot, volumes []string) bool {
 	})
 }
 
-// Order requests a scheduled snapshot of the data that the project's volumes on this node have now, and does not wait for it.
-func (m *Snapshotter) Order(ctx context.Context, project string) error {
-	s := m.Replica.State()
-	p := s.Project(project)
-	if p == nil || len(s.SnapshotVolumes(p, m.Node)) == 0 {
-		return nil
-	}
-	result, err := m.commit(ctx, fsm.SnapshotOrder{Project: project, Node: m.Node})
-	if err != nil {
-		return err
-	}
-	var created fsm.SnapshotsCreated
-	if err := result.Decode(&created); err != nil || slices.ContainsFunc(created.Numbers, func(number uint64) bool { return number > p.LastSnapshot }) {
-		return err
-	}
-	return errs.New(errs.Conflict, "node %s is not ready, or is still creating an earlier snapshot", m.Node)
-}
-
 // BeforeDeployment snapshots the project's volumes once per deployment, and waits until that is done. d must not be a
 // child. It returns the numbers of the snapshots. Those that are pending at the deadline of ctx fail.
 func (m *Snapshotter) BeforeDeployment(ctx context.Context, d *fsm.Deployment) ([]uint64, error) {

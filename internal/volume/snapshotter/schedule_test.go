@@ -229,13 +229,3 @@ func TestTheSnapshotBeforeADeploymentDoesNotCoverANewVolume(t *testing.T) {
 		}
 	}
 }
-
-func TestAnEarlierSnapshotDoesNotSatisfyAnOrder(t *testing.T) {
-	m, log := newHolder(t)
-	must(t, m.Order(t.Context(), "db"))
-	pending := m.Order(t.Context(), "db")
-	log.Must(t, fsm.SnapshotDelete{Project: "db", Number: 1}, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
-	if away := m.Order(t.Context(), "db"); pending == nil || away == nil {
-		t.Errorf("with a pending snapshot: %v; on a node that is away: %v", pending, away)
-	}
-}
