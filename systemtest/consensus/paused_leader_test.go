@@ -3,8 +3,10 @@
 package consensus
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +16,7 @@ import (
 	"kontiki/client"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/engine/docker/toolbox"
 	"kontiki/systemtest/harness"
 )
 
@@ -66,13 +69,27 @@ func (i intent) explains(node string, c dockertest.Call) bool {
 	return c.Labels == nil && !strings.HasPrefix(c.Path, "/containers/") || project == i.project && (deployment == "" || deployment == i.deployment)
 }
 
+// ownHelperImage returns the tag of the helper image of the binary under test.
+func ownHelperImage(t *testing.T) string {
+	path, err := harness.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	content, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return toolbox.Binary{Digest: fmt.Sprintf("%x", sha256.Sum256(content))}.Tag()
+}
+
 // explained fails the test for every engine call that no intent authorizes, and returns the number of calls.
 func explained(t *testing.T, n *harness.Node, calls []dockertest.Call, all []intent) int {
 	t.Helper()
-	var helperImage bool
+	own, helperImage := ownHelperImage(t), false
 	for _, c := range calls {
 		// A starting node removes the helper images that other builds of Kontiki have left, each by its tag and then by its ID.
-		helperImage = c.Method == http.MethodDelete && (strings.HasPrefix(c.Path, "/images/kontiki/server:") || helperImage && strings.HasPrefix(c.Path, "/images/sha256:"))
+		helperImage = c.Method == http.MethodDelete && c.Path != "/images/"+own &&
+			(strings.HasPrefix(c.Path, "/images/kontiki/server:") || helperImage && strings.HasPrefix(c.Path, "/images/sha256:"))
 		if !helperImage && !slices.ContainsFunc(all, func(i intent) bool { return i.explains(n.Name, c) }) {
 			t.Errorf("nothing committed explains that node %s did %s %s at %s, to what has %v", n.Name, c.Method, c.Path, c.At.Format(time.RFC3339Nano), c.Labels)
 		}
