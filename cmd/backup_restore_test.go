@@ -77,11 +77,12 @@ func TestVolumeRestoreUploadsEveryArchiveThatANodeNeeds(t *testing.T) {
 
 func TestProjectRestoreWarnsOfDataInTheTrash(t *testing.T) {
 	args := append([]string{"projects", "restore", "--no-snapshots", "shop"}, backupArgs(t, backup.Content{})...)
-	trash := api.Trash{Items: []api.TrashEntry{{ID: "kept", Name: "data", ExpiresAt: 86_400_000},
+	trash := api.Trash{Items: []api.TrashEntry{{ID: "kept", Name: "data", Reason: fsm.TrashedWithProject, Size: 4096, Measured: true, ExpiresAt: 86_400_000},
 		{ID: "purging", Name: "data", Purging: true}, {ID: "other", Name: "other"}}}
 	// Without a terminal, the command ends at the confirmation.
 	code, _, messages := cmdline{args: args, env: respondingNode(t, func(*http.Request) any { return trash })}.run(t)
-	if code != cli.ExitUsage || strings.Count(messages, "trash restore") != 1 || !strings.Contains(messages, "kontiki volume trash restore kept") || !strings.Contains(messages, "1970-01-02") {
+	if code != cli.ExitUsage || strings.Count(messages, "trash restore") != 1 || !strings.Contains(messages, "kontiki volume trash restore kept") || !strings.Contains(messages, "1970-01-02") ||
+		!strings.Contains(messages, fsm.TrashedWithProject) || !strings.Contains(messages, cli.Size(4096)) {
 		t.Errorf("it exits with %d and prints %q", code, messages)
 	}
 	older := respondingNode(t, func(*http.Request) any { return errs.New(errs.NotFound, "no such route") })

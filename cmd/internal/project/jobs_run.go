@@ -47,7 +47,7 @@ func (r *jobsRunCmd) run(ctx context.Context, project, job string) error {
 	}
 	if !r.detach {
 		if run, err = r.follow(ctx, c, project, job, run); ctx.Err() != nil {
-			return &cli.ExitError{Code: cli.ExitInterrupted, Err: errs.New(errs.Timeout, "stopped waiting; the job continues to run in the background").WithHint("to stop it: kontiki jobs cancel %s %s", project, job)}
+			return cli.StoppedWaiting("job").WithHint("to stop it: kontiki jobs cancel %s %s", project, job)
 		} else if err != nil {
 			return err
 		}

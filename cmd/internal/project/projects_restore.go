@@ -126,8 +126,8 @@ func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, p
 	})
 	var ids []string
 	for i, e := range skipped {
-		p.app.Notice("warning: the restore skips the data of volume %s in the trash, which may be newer (node %s, deleted %s, expires %s)",
-			e.Name, e.Node, e.DeletedAt.Std().UTC().Format(time.RFC3339), e.ExpiresAt.Std().UTC().Format(time.RFC3339))
+		p.app.Notice("warning: the restore skips the data of volume %s in the trash, which may be newer (%s, node %s, %s, at %s, expires %s)",
+			e.Name, volume.TrashSize(e), e.Node, cli.Visible(e.Reason), e.DeletedAt.Std().UTC().Format(time.RFC3339), e.ExpiresAt.Std().UTC().Format(time.RFC3339))
 		// The volumes of one deletion are restored together, so that the application never starts on a mix.
 		if ids = append(ids, e.ID); i == len(skipped)-1 || skipped[i+1].CreateIndex != e.CreateIndex {
 			commands := "kontiki volume trash restore " + strings.Join(ids, " ")

@@ -81,13 +81,13 @@ func (t *trashCmd) list(ctx context.Context, c *client.Client, args []string) er
 		if e.Purging {
 			expires = "purging"
 		}
-		rows = append(rows, []string{e.ID, e.Project, cli.Visible(e.Name), e.Node, trashSize(e), cli.Age(e.DeletedAt), expires, cli.Visible(e.Reason)})
+		rows = append(rows, []string{e.ID, e.Project, cli.Visible(e.Name), e.Node, TrashSize(e), cli.Age(e.DeletedAt), expires, cli.Visible(e.Reason)})
 	}
 	return t.app.Table([]string{"id", "project", "volume", "node", "size", "age", "expires", "reason?"}, rows)
 }
 
-// trashSize describes an entry's size in the words of the plan that deleted it; see plantext.VolumeDelete.
-func trashSize(e api.TrashEntry) string {
+// TrashSize describes an entry's size in the words of the plan that deleted it; see plantext.VolumeDelete.
+func TrashSize(e api.TrashEntry) string {
 	switch {
 	case e.Missing:
 		return "missing"
@@ -207,7 +207,7 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	var ids []string
 	for _, e := range entries {
 		ids = append(ids, e.ID)
-		t.app.Notice("- restore volume %s on %s (%s, deleted %s)", cli.Visible(e.Name), e.Node, trashSize(e), cli.Age(e.DeletedAt))
+		t.app.Notice("- restore volume %s on %s (%s, deleted %s)", cli.Visible(e.Name), e.Node, TrashSize(e), cli.Age(e.DeletedAt))
 	}
 	restored, kept := trashVariables(entries, current.Env)
 	if len(restored) > 0 {
@@ -250,7 +250,7 @@ func (t *trashCmd) purge(ctx context.Context, c *client.Client, args []string) e
 		return err
 	}
 	for _, e := range entries {
-		t.app.Notice("- permanently delete %s of project %s on %s (%s): %s", cli.Visible(e.Name), e.Project, e.Node, trashSize(e), cli.Visible(e.Reason))
+		t.app.Notice("- permanently delete %s of project %s on %s (%s): %s", cli.Visible(e.Name), e.Project, e.Node, TrashSize(e), cli.Visible(e.Reason))
 	}
 	if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return len(e.Variables) > 0 }) {
 		t.app.Notice("! a deleted project's variables, including generated passwords, are deleted with its last entry")
