@@ -170,6 +170,35 @@ func TestATrashRestoreIntoAProjectWithSnapshotsAdvisesABackup(t *testing.T) {
 	}
 }
 
+func TestARestoreWaitsForACopyOfItsData(t *testing.T) {
+	for _, line := range []string{"volume import shop data - --yes", "volume trash restore --yes e1"} {
+		for _, fails := range []bool{false, true} {
+			var polls atomic.Int32
+			done := &fsm.Restore{ID: "r", Phase: fsm.RestoreComplete, Node: "n1", Volumes: []string{"data"}}
+			env := respondingNode(t, func(r *http.Request) any {
+				switch {
+				case strings.HasSuffix(r.URL.Path, "/peers"):
+					ready := api.Peer{State: fsm.NodeReady}
+					return api.Page[api.Peer]{Items: []api.Peer{ready, ready}}
+				case strings.HasSuffix(r.URL.Path, "/trash"):
+					return api.Trash{Items: []api.TrashEntry{{ID: "e1", Project: "shop", Name: "data", Node: "n1"}}}
+				}
+				v := fsm.VolumeSnapshot{Number: 1, Node: "n1", Volumes: done.Volumes, Status: fsm.SnapshotPending}
+				if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, "/snapshots") && polls.Add(1) > 2 {
+					if v.Status, v.Copies = fsm.SnapshotComplete, []string{"n1", "n2"}; fails {
+						v.Status, v.Copies = fsm.SnapshotFailed, nil
+					}
+				}
+				return api.Snapshots{Items: []fsm.VolumeSnapshot{v}, Restore: done}
+			})
+			code, _, problems := cmdline{args: strings.Fields(line), env: env}.run(t)
+			if code != cli.ExitOK || polls.Load() != 3 || strings.Contains(problems, "cannot fail over") != fails {
+				t.Errorf("%s: exit code %d after %d requests for the snapshots:\n%s", line, code, polls.Load(), problems)
+			}
+		}
+	}
+}
+
 func TestAnInterruptedCommandSaysWhatContinues(t *testing.T) {
 	for line, want := range map[string]string{
 		"volume snapshot shop": "the snapshot continues",

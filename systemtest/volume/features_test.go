@@ -107,6 +107,10 @@ func TestSystemVolumeExportAndImport(t *testing.T) {
 
 	s.write(t, "replaced")
 	s.CLI(t, other, "volume", "import", s.project, "data", file, "--yes")
+	all, err := s.Client(t).Snapshots(client.WithConsistentReads(t.Context()), s.project)
+	if !slices.ContainsFunc(all.Items, func(v fsm.VolumeSnapshot) bool { return v.Trigger == fsm.SnapshotPostRestore && v.Replicated() }) {
+		t.Errorf("no other node has the imported data: %+v, %v", all.Items, err)
+	}
 	s.awaitFile(t, "exported", s.Nodes...)
 }
 

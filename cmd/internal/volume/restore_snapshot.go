@@ -150,11 +150,17 @@ func FollowRestore(ctx context.Context, a *cli.App, c *client.Client, project st
 		a.Notice("warning: the replaced data could not be snapshotted (%s). It was kept as a stale volume; see kontiki volume list %s", r.SetAside, project)
 	}
 	noteHeldSnapshots(ctx, a, c, project, r)
-	err = followRestart(ctx, a, c, project, r)
-	if err == nil && r.Preview == 0 && !a.JSON {
+	if err := followRestart(ctx, a, c, project, r); err != nil || r.Preview != 0 {
+		return err
+	}
+	data := restored{project: project, node: r.Node, volumes: r.Volumes}
+	if r.Source == "" {
+		data.snapshot = r.Snapshot
+	}
+	if data.awaitCopy(ctx, a, c); !a.JSON {
 		noteStopped(ctx, a, c, project)
 	}
-	return err
+	return nil
 }
 
 // noteStopped names the services that are still stopped, because a restore starts only those that it has stopped itself.

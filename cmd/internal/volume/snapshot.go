@@ -21,7 +21,7 @@ import (
 
 const (
 	SnapshotPoll = 200 * time.Millisecond
-	// copyWait is how long the snapshot command waits for a copy on another node and in S3.
+	// copyWait is how long a command waits for a copy on another node and in S3.
 	copyWait = time.Minute
 )
 
@@ -75,7 +75,7 @@ func (v *volumeSnapshotCmd) run(ctx context.Context, c *client.Client, args []st
 // await waits for new snapshots and their copies, and reports the result.
 func (v *volumeSnapshotCmd) await(ctx context.Context, c *client.Client, project string, created api.Snapshots) error {
 	peers, err := c.Peers(ctx)
-	others := err != nil || len(slices.DeleteFunc(peers.Items, func(n api.Peer) bool { return n.State != fsm.NodeReady })) > 1
+	others := err != nil || severalReady(peers.Items)
 	for began, deadline := time.Now(), time.Now().Add(copyWait); ; {
 		now, err := c.Snapshots(ctx, project)
 		if err != nil {

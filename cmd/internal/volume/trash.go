@@ -209,9 +209,9 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		ids = append(ids, e.ID)
 		t.app.Notice("- restore volume %s on %s (%s, deleted %s)", cli.Visible(e.Name), e.Node, TrashSize(e), cli.Age(e.DeletedAt))
 	}
-	restored, kept := trashVariables(entries, current.Env)
-	if len(restored) > 0 {
-		t.app.Notice("- restore the variables %s", cli.Visible(strings.Join(restored, ", ")))
+	variables, kept := trashVariables(entries, current.Env)
+	if len(variables) > 0 {
+		t.app.Notice("- restore the variables %s", cli.Visible(strings.Join(variables, ", ")))
 	}
 	if len(kept) > 0 && t.keepVariables {
 		t.app.Notice("- keep the current values of %s, and permanently discard the deleted ones", cli.Visible(strings.Join(kept, ", ")))
@@ -226,11 +226,16 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	if err != nil {
 		return err
 	}
+	limited, cancel := context.WithTimeout(ctx, copyWait)
+	defer cancel()
+	for _, e := range entries {
+		restored{project: project, node: e.Node, volumes: []string{e.Name}}.awaitCopy(limited, t.app, c)
+	}
 	if t.app.JSON {
 		return t.app.PrintJSON(volumes)
 	}
 	next := "kontiki deploy --project " + project
-	if current.Stopped() && len(restored) == 0 { // start would not use restored variables
+	if current.Stopped() && len(variables) == 0 { // start would not use restored variables
 		next = "kontiki start " + project
 	}
 	var steps []string

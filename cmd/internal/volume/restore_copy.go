@@ -1,0 +1,64 @@
+package volume
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+// restored describes the data that a restore or import has put into volumes.
+type restored struct {
+	project, node string
+	volumes       []string
+	snapshot      uint64 // the project's snapshot that the data is from, or 0
+}
+
+// in reports whether a snapshot has the data, or will have it.
+func (r restored) in(v fsm.VolumeSnapshot) bool {
+	return v.Status != fsm.SnapshotFailed && (v.Node == r.node || v.Number == r.snapshot) && !slices.ContainsFunc(r.volumes, func(name string) bool {
+		return slices.Contains(v.Discarded, name) || !slices.Contains(v.Volumes, name) && !slices.Contains(v.Omitted, name)
+	})
+}
+
+// awaitCopy waits until another node or S3 has a snapshot of the data, which a failover requires. It warns if that takes longer than copyWait.
+func (r restored) awaitCopy(ctx context.Context, a *cli.App, c *client.Client) {
+	ctx, cancel := context.WithTimeout(ctx, copyWait)
+	defer cancel()
+	all, err := c.Snapshots(ctx, r.project)
+	if err == nil && (len(all.Items) == 0 || !canBeCopied(ctx, c, all)) {
+		return
+	}
+	for {
+		all.Items = slices.DeleteFunc(all.Items, func(v fsm.VolumeSnapshot) bool { return !r.in(v) })
+		if slices.ContainsFunc(all.Items, func(v fsm.VolumeSnapshot) bool { return v.Replicated() }) {
+			return
+		}
+		if err == nil && len(all.Items) == 0 || backoff.For(ctx, SnapshotPoll) != nil {
+			break
+		}
+		all, err = c.Snapshots(ctx, r.project)
+	}
+	a.Notice("warning: only node %s has the new data of %s, so the project cannot fail over yet; check with: kontiki volume snapshots %s", r.node, strings.Join(r.volumes, ", "), r.project)
+}
+
+// canBeCopied reports whether S3 or another node can receive a project's snapshots.
+func canBeCopied(ctx context.Context, c *client.Client, all api.Snapshots) bool {
+	if all.S3 && all.UploadError == "" {
+		return true
+	}
+	peers, err := c.Peers(ctx)
+	if err != nil { // a token for one project cannot list the nodes
+		return slices.ContainsFunc(all.Items, func(v fsm.VolumeSnapshot) bool { return len(v.Copies) > 1 })
+	}
+	return severalReady(peers.Items)
+}
+
+func severalReady(peers []api.Peer) bool {
+	return len(slices.DeleteFunc(peers, func(n api.Peer) bool { return n.State != fsm.NodeReady })) > 1
+}
