@@ -66,7 +66,7 @@ func checkExpiry(tok *fsm.JoinToken, age time.Duration, known bool, now fsm.Time
 	switch {
 	case known && age > lifetime:
 		return 0, errs.New(errs.JoinToken, "the join token has expired: it was valid for %s and was created %s ago", lifetime.Round(time.Second), age.Round(time.Second)).
-			WithHint("create a new join token: kontiki token join")
+			WithHint("a join token also expires when its creator is removed or revoked; create a new one: kontiki token join")
 	case known && tok.ExpiresAt < now:
 		return tok.CreatedAt + fsm.Time(age.Milliseconds()), nil
 	case tok.ExpiresAt < now:

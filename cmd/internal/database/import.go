@@ -86,7 +86,7 @@ func (i *importCmd) run(ctx context.Context, c *client.Client, args []string) er
 		i.options.Replace = true
 		result, err = c.ImportDatabase(ctx, i.target, i.options, input, log)
 	}
-	if err != nil && input.started.Load() && (ctx.Err() != nil || errs.CodeOf(err) == errs.Unavailable) {
+	if err != nil && input.started.Load() && (ctx.Err() != nil || errs.CodeOf(err) == errs.Unavailable || errs.CodeOf(err) == errs.NoLeader) {
 		return i.unknownOutcome(err, saved)
 	}
 	if err != nil {

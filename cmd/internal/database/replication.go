@@ -138,7 +138,7 @@ If a node is only down, start it instead: writes then resume with every commit.`
 			if err != nil {
 				return err
 			}
-			a.Notice("If a lost node returns, its stale volume may have the missing commits. To inspect them, run: kontiki volume restore %s --stale --node NODE --into OTHER-PROJECT", project)
+			a.Notice("If a lost node returns and is still a member, its stale volume may have the missing commits. To inspect them, run: kontiki volume restore %s --stale --node NODE --into OTHER-PROJECT", project)
 			return showMembers(a, r)
 		}),
 	}
