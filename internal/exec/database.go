@@ -147,8 +147,9 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 			fmt.Fprintf(server.Log, "warning: deployment #%d ran a migration during the import, which may have replaced its changes; run the migration again, for example with kontiki run\n", number)
 		}
 	}
-	// A standby already has the imported data. Otherwise a failover would return to the replaced data until a snapshot has a copy.
-	if p := s.Project(w.Project); p != nil && s.GroupOf(w) == nil && server.CheckProtect != nil && s.SnapshotPolicy(p).Enabled() {
+	// Without a synchronous standby, a failover would return to the replaced data until a snapshot has a copy.
+	onStandby := s.GroupOf(w) != nil && s.GroupOf(w).Phase != fsm.GroupUnprotected
+	if p := s.Project(w.Project); p != nil && !onStandby && server.CheckProtect != nil && s.SnapshotPolicy(p).Enabled() {
 		if err := x.replicateImport(ctx, server.Log, time.Minute+time.Since(began)); err != nil {
 			return err
 		}
@@ -164,7 +165,7 @@ func (x *session) replicateImport(ctx context.Context, log io.Writer, timeout ti
 	fmt.Fprintln(log, "Switched to the imported data; creating a snapshot of it")
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	err := x.cfg.Replicate(ctx, x.Workload.Project)
+	err := x.cfg.Replicate(ctx, x.Workload.Project, writableVolumes(x.Workload))
 	if errs.CodeOf(err) != errs.Conflict {
 		return err
 	}

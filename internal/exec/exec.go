@@ -56,7 +56,7 @@ type Config struct {
 	// Env decrypts a deployment's variables.
 	Env func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error)
 	// Replicate is snapshotter.Snapshotter.Replicate.
-	Replicate func(ctx context.Context, project string) error
+	Replicate func(ctx context.Context, project string, volumes []string) error
 	// PrepareRun fetches a workload's image and mounted files if this node lacks them, and returns its decrypted variables.
 	PrepareRun func(ctx context.Context, w *fsm.Deployment) (map[string]string, error)
 	// Snapshot takes a snapshot that includes a workload's volumes, and returns its number once it is complete.

@@ -17,12 +17,16 @@ type restored struct {
 	project, node string
 	volumes       []string
 	snapshot      uint64 // the project's snapshot that the data is from, or 0
+	// The snapshots with a higher number than after, and not older than since, were created with the data.
+	after uint64
+	since fsm.Time
 }
 
 // in reports whether a snapshot has the data, or will have it.
 func (r restored) in(v fsm.VolumeSnapshot) bool {
-	return v.Status != fsm.SnapshotFailed && (v.Node == r.node || v.Number == r.snapshot) && !slices.ContainsFunc(r.volumes, func(name string) bool {
-		return slices.Contains(v.Discarded, name) || !slices.Contains(v.Volumes, name) && !slices.Contains(v.Omitted, name)
+	later := v.Node == r.node && v.Number > r.after && v.CreatedAt >= r.since
+	return v.Status != fsm.SnapshotFailed && (later || v.Number == r.snapshot) && !slices.ContainsFunc(r.volumes, func(name string) bool {
+		return slices.Contains(v.Discarded, name) || !slices.Contains(v.Volumes, name)
 	})
 }
 
@@ -49,16 +53,11 @@ func (r restored) awaitCopy(ctx context.Context, a *cli.App, c *client.Client) {
 
 // canBeCopied reports whether S3 or another node can receive a project's snapshots.
 func canBeCopied(ctx context.Context, c *client.Client, all api.Snapshots) bool {
-	if all.S3 && all.UploadError == "" {
-		return true
-	}
-	peers, err := c.Peers(ctx)
-	if err != nil { // a token for one project cannot list the nodes
-		return slices.ContainsFunc(all.Items, func(v fsm.VolumeSnapshot) bool { return len(v.Copies) > 1 })
-	}
-	return severalReady(peers.Items)
+	return all.S3 && all.UploadError == "" || hasOtherNodes(ctx, c)
 }
 
-func severalReady(peers []api.Peer) bool {
-	return len(slices.DeleteFunc(peers, func(n api.Peer) bool { return n.State != fsm.NodeReady })) > 1
+// hasOtherNodes reports whether several nodes are ready, or that is unknown.
+func hasOtherNodes(ctx context.Context, c *client.Client) bool {
+	peers, err := c.Peers(ctx)
+	return err != nil || len(slices.DeleteFunc(peers.Items, func(n api.Peer) bool { return n.State != fsm.NodeReady })) > 1
 }

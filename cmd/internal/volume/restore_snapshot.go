@@ -153,7 +153,7 @@ func FollowRestore(ctx context.Context, a *cli.App, c *client.Client, project st
 	if err := followRestart(ctx, a, c, project, r); err != nil || r.Preview != 0 {
 		return err
 	}
-	data := restored{project: project, node: r.Node, volumes: r.Volumes}
+	data := restored{project: project, node: r.Node, volumes: r.Volumes, after: r.Previous, since: r.CreatedAt}
 	if r.Source == "" {
 		data.snapshot = r.Snapshot
 	}

@@ -74,8 +74,7 @@ func (v *volumeSnapshotCmd) run(ctx context.Context, c *client.Client, args []st
 
 // await waits for new snapshots and their copies, and reports the result.
 func (v *volumeSnapshotCmd) await(ctx context.Context, c *client.Client, project string, created api.Snapshots) error {
-	peers, err := c.Peers(ctx)
-	others := err != nil || severalReady(peers.Items)
+	others := hasOtherNodes(ctx, c)
 	for began, deadline := time.Now(), time.Now().Add(copyWait); ; {
 		now, err := c.Snapshots(ctx, project)
 		if err != nil {

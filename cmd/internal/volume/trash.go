@@ -229,7 +229,7 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	limited, cancel := context.WithTimeout(ctx, copyWait)
 	defer cancel()
 	for _, e := range entries {
-		restored{project: project, node: e.Node, volumes: []string{e.Name}}.awaitCopy(limited, t.app, c)
+		restored{project: project, node: e.Node, volumes: []string{e.Name}, after: current.LastSnapshot}.awaitCopy(limited, t.app, c)
 	}
 	if t.app.JSON {
 		return t.app.PrintJSON(volumes)

@@ -1,7 +1,6 @@
 package snapshotter
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -14,16 +13,14 @@ import (
 // confirmTimeout limits each request to the leader that outlasts the caller of Replicate.
 const confirmTimeout = 10 * time.Second
 
-// Replicate orders a scheduled snapshot of the data that the project's volumes on this node have now, even if ctx is done. It then waits
+// Replicate orders a scheduled snapshot of the data that some volumes on this node have now, even if ctx is done. It then waits
 // until another node or S3 has that snapshot, unless there is neither. If that fails, the error has the code errs.Unavailable if a
 // failover may have replaced the data, and otherwise errs.Conflict.
-func (m *Snapshotter) Replicate(ctx context.Context, project string) error {
-	s := m.Replica.State()
-	p := s.Project(project)
-	if p == nil || len(s.SnapshotVolumes(p, m.Node)) == 0 {
+func (m *Snapshotter) Replicate(ctx context.Context, project string, volumes []string) error {
+	p := m.Replica.State().Project(project)
+	if p == nil || len(volumes) == 0 {
 		return nil
 	}
-	volumes := s.SnapshotVolumes(p, m.Node)
 	failed := m.awaitReplica(ctx, p, volumes)
 	if failed == nil {
 		return nil
@@ -33,11 +30,21 @@ func (m *Snapshotter) Replicate(ctx context.Context, project string) error {
 	if m.CatchUp(ctx) != nil {
 		return errs.New(errs.Unavailable, "node %s lost contact with the cluster before the data had a copy", m.Node)
 	}
-	s = m.Replica.State()
-	if p = s.Project(project); p != nil && p.Failover != nil && p.Failover.From == m.Node && (p.Failover.Active() || !slices.Equal(s.SnapshotVolumes(p, m.Node), volumes)) {
+	s := m.Replica.State()
+	if p = s.Project(project); p != nil && p.Failover != nil && p.Failover.From == m.Node && (p.Failover.Active() || !m.owns(s, project, volumes)) {
 		return errs.New(errs.Unavailable, "the project failed over from node %s before the data had a copy", m.Node)
 	}
 	return errs.New(errs.Conflict, "%s", errs.From(failed).Message)
+}
+
+// owns reports whether the current data of the volumes is on this node.
+func (m *Snapshotter) owns(s *fsm.State, project string, volumes []string) bool {
+	p := s.Project(project)
+	return p != nil && containsAll(s.SnapshotVolumes(p, m.Node), volumes)
+}
+
+func containsAll(set, names []string) bool {
+	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(set, name) })
 }
 
 // awaitReplica does the work of Replicate. Any snapshot after p.LastSnapshot will do, because this node has yet to start it.
@@ -56,20 +63,25 @@ func (m *Snapshotter) awaitReplica(ctx context.Context, p *fsm.Project, volumes 
 		var waiting bool
 		var unusable *fsm.VolumeSnapshot
 		for _, v := range s.VolumeSnapshots(p.Name) {
-			switch newer := v.Number > p.LastSnapshot; {
+			newer := v.Number > p.LastSnapshot
+			switch usable := newer && v.Status == fsm.SnapshotComplete && containsAll(v.Volumes, volumes); {
 			case v.Node != m.Node || v.Recovered != nil:
-			case newer && (covers(v, volumes) && v.Replicated() || !hasDestination(s, m.Node)):
+			case usable && v.Replicated() || newer && !hasDestination(s, p.Name, m.Node):
 				return nil
-			case v.Status == fsm.SnapshotPending || newer && covers(v, volumes):
+			case v.Status == fsm.SnapshotPending || usable:
 				waiting = true // an order has no effect while another snapshot is pending
 			case newer && v.Trigger == fsm.SnapshotSchedule:
 				unusable = v
 			}
 		}
 		switch self := s.Node(m.Node); {
+		case !m.owns(s, p.Name, volumes):
+			return errs.New(errs.Conflict, "the volumes are no longer on node %s", m.Node)
 		case waiting:
+		case unusable != nil && unusable.Status == fsm.SnapshotFailed:
+			return errs.New(errs.Conflict, "snapshot %d failed: %s", unusable.Number, unusable.Error)
 		case unusable != nil:
-			return errs.New(errs.Conflict, "snapshot %d failed: %s", unusable.Number, cmp.Or(unusable.Error, "it lacks a volume"))
+			return errs.New(errs.Conflict, "snapshot %d omits a volume, so create one with kontiki volume snapshot %s --no-hook", unusable.Number, p.Name)
 		case self == nil || self.State != fsm.NodeReady && self.State != fsm.NodeAway:
 			return errs.New(errs.Conflict, "node %s is not ready", m.Node)
 		case self.State == fsm.NodeReady:
@@ -81,12 +93,12 @@ func (m *Snapshotter) awaitReplica(ctx context.Context, p *fsm.Project, volumes 
 	return errs.New(errs.Conflict, "the snapshot is still being created or copied")
 }
 
-// hasDestination reports whether S3 or another node can receive the snapshots of a node.
-func hasDestination(s *fsm.State, node string) bool {
+// hasDestination reports whether S3 or another node can receive a node's snapshots of a project.
+func hasDestination(s *fsm.State, project, node string) bool {
 	for n := range s.Nodes() {
 		if n.ID != node && (n.State == fsm.NodeReady || n.State == fsm.NodeAway) {
 			return true
 		}
 	}
-	return s.Settings().SnapshotsTo != ""
+	return s.Settings().SnapshotsTo != "" && s.S3Project() != project
 }

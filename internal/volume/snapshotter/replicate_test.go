@@ -66,7 +66,7 @@ func TestReplicateWaitsForACopyOfTheCurrentData(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				last, result := log.State().Project("db").LastSnapshot, make(chan error, 1)
-				go func() { result <- m.Replicate(ctx, "db") }()
+				go func() { result <- m.Replicate(ctx, "db", []string{"data"}) }()
 				for i, do := range c.during {
 					if synctest.Sleep(2 * time.Second); len(result) > 0 {
 						t.Fatalf("it returned %v before step %d", <-result, i)
@@ -88,7 +88,37 @@ func TestReplicateOrdersASnapshotAfterItsClientHasLeft(t *testing.T) {
 	m, log := newHolder(t, "n2")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := m.Replicate(ctx, "db"); err == nil || log.State().VolumeSnapshot("db", 1) == nil {
+	if err := m.Replicate(ctx, "db", []string{"data"}); err == nil || log.State().VolumeSnapshot("db", 1) == nil {
 		t.Errorf("there is no snapshot, or no error: %v", err)
 	}
+}
+
+func TestReplicateOrdersNothingMoreAfterAFailover(t *testing.T) {
+	m, log := newHolder(t, "n2")
+	v, _ := addSnapshot(t, log, m.Store, "manifest", "pack")
+	id := fsm.NewID()
+	log.Must(t, fsm.SnapshotCopy{Ref: v.Ref(), Node: "n2"}, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.FailoverStart{ID: id, Project: "db", From: "n1"},
+		fsm.FailoverReport{Project: "db", ID: id}, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady})
+	before := log.Applied()
+	if err := m.Replicate(t.Context(), "db", []string{"data"}); errs.CodeOf(err) != errs.Unavailable || log.Applied() > before+1 {
+		t.Errorf("after %d entries: %v", log.Applied()-before, err)
+	}
+}
+
+func TestReplicateRejectsASnapshotWhoseHookOmitsTheVolume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, log := newHolder(t, "n2")
+		spec := fsm.DefaultSpec()
+		spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "dumps", Path: "/dumps"}}
+		spec.Snapshots.Hook = &fsm.SnapshotHook{Command: []string{"dump"}, Volume: "dumps"}
+		log.DeployImage(t, "db", "n1", spec)
+		result := make(chan error, 1)
+		go func() { result <- m.Replicate(t.Context(), "db", []string{"data"}) }()
+		synctest.Wait()
+		ref := log.State().VolumeSnapshot("db", 1).Ref()
+		log.Must(t, fsm.SnapshotReport{Ref: ref, Root: "sha256:" + strings.Repeat("a", 64)}, fsm.SnapshotCopy{Ref: ref, Node: "n2"})
+		if err := <-result; errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "--no-hook") {
+			t.Errorf("got %v", err)
+		}
+	})
 }
