@@ -85,12 +85,18 @@ func (p *project) noteUnset(names []string) {
 	}
 }
 
+// outgoing matches the passwords that the application sends to another server. A wrong one causes an error.
+const outgoing = `((?:DB|DATABASE|SQL|POSTGRES|PG|MONGO|REDIS|CACHE|MAIL|SMTP|MQ|BROKER|ELASTIC|NEO4J|LDAP)\w*PASSWORD)$`
+
+// IsOwnSecret reports whether a variable has a key or password that protects the application itself.
+func IsOwnSecret(name string) bool {
+	return name == "APP_KEY" || strings.Contains(name, "SECRET") || strings.HasSuffix(name, "PASSWORD") && find(outgoing, name) == ""
+}
+
 // noteDefaultSecrets names the variables for secrets that fall back to a literal, with which the application starts and is insecure.
 func (p *project) noteDefaultSecrets(sources []sourceFile) {
 	const (
 		secret = `([A-Z0-9_]*(?:SECRET[A-Z0-9_]*|PASSWORD))`
-		// outgoing matches the passwords that the application sends to another server. A wrong one causes an error.
-		outgoing = `((?:DB|DATABASE|SQL|POSTGRES|PG|MONGO|REDIS|CACHE|MAIL|SMTP|MQ|BROKER|ELASTIC|NEO4J|LDAP)\w*PASSWORD)$`
 	)
 	const fallback = `(?:(?:[eE]nv(?:_?[vV]ar|_?[sS]tr|\.str)?|environ\.get|ENV\.fetch|\bconfig)\(\s*["']|ENV\[["']|process\.env\.)` + secret + `(?:["'],(?:\s*default=)?|["'][)\]] (?:or|\|\||\?[?:])| (?:\|\||\?\?))\s*["'][^"'\n]`
 	// Go has no operator for a default, so the code uses a helper function, cmp.Or or a condition.

@@ -113,7 +113,7 @@ func envFileRisks(folder *source.Folder, file string) (advice string) {
 		advice = ". The file selects a development or debug mode, so first set a production value for " + errs.Clip(strings.Join(modes, ", "))
 	}
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(env)), func(name string) bool {
-		return env[name] == "" || name != "APP_KEY" && !strings.Contains(name, "SECRET")
+		return env[name] == "" || !detect.IsOwnSecret(name)
 	})
 	// A folder without a .gitignore may not be shared at all.
 	if _, err := fs.Stat(folder.Checkout(func(string) bool { return false }), file); err == nil && len(keys) > 0 && folder.Has(".gitignore") {

@@ -67,6 +67,7 @@ func TestASuggestedEnvFileIsCheckedForProduction(t *testing.T) {
 	for _, tt := range []struct{ env, ignored, suffix string }{
 		{"APP_DEBUG=true\nAPP_ENV=local", ".env", "a production value for APP_DEBUG, APP_ENV"},
 		{"APP_KEY=hunter2\nJWT_SECRET=\nMAPS_KEY=a", "*.log", "a new secret for APP_KEY"},
+		{"OWNER_PASSWORD=a\nDB_PASSWORD=b", "*.log", "a new secret for OWNER_PASSWORD"},
 		{"APP_KEY=hunter2\nAPP_DEBUG=false", ".env", "or run kontiki env set"},
 	} {
 		c := Content{Path: folderOf(t, map[string]string{"index.php": "", ".env": tt.env, ".gitignore": tt.ignored})}
