@@ -42,7 +42,7 @@ func (p *project) findUploads(sources []sourceFile) {
 		if !strings.Contains(lower, "upload") && !strings.Contains(lower, "multer") && !source.hasAny("STORAGE_", "STORE_") {
 			continue
 		}
-		if find(`(?:^|/)(lang|languages|translations|i18n)/`, name) != "" { // a label looks like a setting
+		if find(`(?:^|/)((?:lang|languages|translations|i18n)/|messages[\w-]*\.properties$)`, name) != "" { // a label looks like a setting
 			continue
 		}
 		text = regexp.MustCompile(conditionalPath).ReplaceAllString(text, "$1 || ")

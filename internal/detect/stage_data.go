@@ -155,6 +155,11 @@ func (p *project) reportUnkeptFiles(stage Stage) (found bool) {
 			found = true
 			continue
 		}
+		if s.unless != "" && path.IsAbs(dir) && !s.hasCode && !elsewhere && !p.isKept(stage, dir) && !strings.Contains(stage.settings()+p.scriptsOf(stage), s.unless) {
+			p.warn("unless %s is set, no volume keeps %s (%s), so %s are lost when the container is replaced. Set it to a path in a volume, or add %s",
+				errs.Clip(s.unless), dir, s.setting, s.what, p.volumesFix(p.newVolume(dir)))
+			continue
+		}
 		if s.unless != "" || s.hasCode && elsewhere || p.isBelowData(stage, s) || p.isKept(stage, stage.abs(dir)) || slices.ContainsFunc(slices.Concat(stage.volumes, mounted), named) ||
 			s.what != uploadData && path.Dir(stage.unkeptDatabase(p.spec)) == "/"+dir { // that has its own warning
 			continue
@@ -247,7 +252,8 @@ func (p *project) isDataMount(stage Stage, dir, from, target string) bool {
 func (p *project) composeVolumes(file, dockerfile string, stage Stage) (dirs []string) {
 	text, root, own := p.read(file), stage.abs("."), ""
 	for _, service := range composeServices(text) {
-		if p.buildsDockerfile(file, service) {
+		image := find(`^ +image: *["']?([^\s"']+)`, service)
+		if p.buildsDockerfile(file, service) || image != "" && strings.Contains(service, ":"+root+"/") && p.isOwnImage(image, "Makefile") {
 			own += service
 		}
 	}

@@ -237,3 +237,19 @@ func TestSchedulesOfOtherFrameworksAreReported(t *testing.T) {
 		"vercel.json":  {next + files("vercel.json", `{"crons": [{"path": "/api/cron/digest"}]}`), []string{silent, "requests /api/cron/digest"}},
 	})
 }
+
+func TestUploadsOutsideTheVolumesOfAnImageAreReported(t *testing.T) {
+	const image = "FROM node\nWORKDIR /srv\nCOPY . .\nEXPOSE 80\nCMD node app.js\n"
+	compose := func(name string) string {
+		return files("README.md", "# Shop", "compose.yaml", "services:\n  web:\n    image: "+name+"\n    volumes:\n    - a:/srv/drafts")
+	}
+	fallback := files("app.js", "const uploadDir = process.env.PHOTOS || '/var/state/shop'")
+	checkImages(t, map[string]imageCase{
+		"published image": {image, compose("example/shop"), `["drafts:/srv/drafts"]`},
+		"another image":   {image, compose("example/wiki"), ""},
+		"default":         {image + "VOLUME /srv/state", fallback, "unless PHOTOS is set, no volume keeps /var/state/shop"},
+		"variable":        {image + "VOLUME /srv/state\nENV PHOTOS=/srv/state", fallback, ""},
+		"default is kept": {image + "VOLUME /var/state", fallback, ""},
+		"translation":     {image, files("src/messages_en.properties", "upload.emptyFolder=Empty"), ""},
+	})
+}
