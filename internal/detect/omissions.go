@@ -188,7 +188,7 @@ func (p *project) reportAppJSON() {
 
 // settingsIncludes matches, by file extension, the inclusion of a settings file that must exist.
 var settingsIncludes = map[string]string{
-	".php": `\b(?:require|include)(?:_once)?\b[^;\n]*["'](?:\.{0,2}/)*((?:[\w-]+/)*(?:config|db|database|settings|secrets|credentials)\.php)["']`,
+	".php": `\b(?:require|include)(?:_once)?\b[^;\n]*["'](?:\.{0,2}/)*((?:[\w-]+/)*(?:config|db|database|settings|secrets|credentials)(?:\.inc)?\.php)["']`,
 	".py":  `\.from_pyfile\(["']([\w./-]+)["']\)`,
 }
 

@@ -145,6 +145,9 @@ func (p *project) checkRailsSetup(gemfile string) {
 		}
 	}
 	requireFile("config/database", "Unless DATABASE_URL is enough for the application")
+	if p.mentions(`^\s*has_(?:one|many)_attached\b`, "app/models/*.rb") && !p.hasDir("config/storage") {
+		requireFile("config/storage", "To store uploads with Active Storage")
+	}
 	// Rails takes secret_key_base from a variable.
 	if slices.ContainsFunc(p.readSources(p.glob("config/*.rb", "config/environments/production.rb", "config/initializers/*.rb")), func(s sourceFile) bool {
 		return strings.Contains(strings.ReplaceAll(s.text, "secrets.secret_key_base", ""), "Rails.application.secrets")

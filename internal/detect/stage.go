@@ -158,6 +158,17 @@ func (s Stage) lacksSource(dockerfile string) bool {
 	return bareImage.MatchString(s.base) && !strings.Contains(s.base, "onbuild") && len(s.copies) == 0 && find(fetches, lineBreak.ReplaceAllString(dockerfile, " ")) == ""
 }
 
+// onlyMountsSource reports whether a stage copies only lists of dependencies, and the compose file mounts the source as its working directory.
+func (p *project) onlyMountsSource(dockerfile string, stage Stage) bool {
+	const manifest = `^(Gemfile|Pipfile|package(?:-lock)?\*?\.json|composer\.|requirements|pyproject\.toml|go\.(?:mod|sum)|.*\.lock$)`
+	file := cmp.Or(p.glob(composeFiles...)...)
+	return len(stage.workdir) > 1 && find(`(--mount|git clone|onbuild)`, dockerfile) == "" && !slices.ContainsFunc(stage.copies, func(step copyStep) bool {
+		return step.from == nil || slices.ContainsFunc(step.from, func(from string) bool { return find(manifest, path.Base(from)) == "" })
+	}) && slices.ContainsFunc(composeServices(p.read(file)), func(service string) bool {
+		return p.buildsDockerfile(file, service) && slices.Contains(findAll(`^ *- ["']?\./?:(/[\w./-]*\w)`, service), stage.workdir)
+	})
+}
+
 // unkeptDatabase returns the absolute path of the first SQLite file that the stage's variables or command name and no volume keeps, or "".
 func (s Stage) unkeptDatabase(spec fsm.Spec) string {
 	kept := slices.Concat(s.volumes, mountedPaths(spec), []string{"/tmp"})
@@ -177,13 +188,13 @@ func (s Stage) unkeptDatabase(spec fsm.Spec) string {
 func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string]string) []string {
 	p := project{tree: &limitedTree{tree: tree}, dir: cmp.Or(spec.Build.Context, "."), spec: spec}
 	stage := ParseStage(dockerfile, spec.Build.Target)
-	if stage.lacksSource(dockerfile) && spec.Build.Output == "" {
+	if (stage.lacksSource(dockerfile) || p.onlyMountsSource(dockerfile, stage)) && spec.Build.Output == "" {
 		if plan, err := Detect(tree, spec); err == nil { // any other advice would be for an image that cannot work
 			fix := "To deploy the application, " + useAuto
 			if compose := cmp.Or(p.glob(composeFiles...)...); compose != "" {
 				fix += ". If " + compose + " mounts the source, you can pass -f " + path.Join(p.dir, compose) + " instead"
 			}
-			return []string{"the Dockerfile copies none of the source, so the image lacks the application (" + plan.Stack + "). " + fix}
+			return []string{"the Dockerfile copies none of the code, so the image lacks the application (" + plan.Stack + "). " + fix}
 		}
 	}
 	p.reportNoPort(stage)

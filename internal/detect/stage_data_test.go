@@ -253,3 +253,19 @@ func TestUploadsOutsideTheVolumesOfAnImageAreReported(t *testing.T) {
 		"translation":     {image, files("src/messages_en.properties", "upload.emptyFolder=Empty"), ""},
 	})
 }
+
+func TestFilesThatTheImageLacksAreReported(t *testing.T) {
+	const tools = "FROM example/base\nWORKDIR /srv\nCOPY package.json ./\nCMD node app.js\n"
+	mounted := expressWith(listens) + files("compose.yaml", "services:\n  web:\n    build: .\n    volumes:\n    - .:/srv")
+	checkImages(t, map[string]imageCase{
+		"only a manifest": {tools, mounted, "lacks the application"},
+		"code":            {tools + "COPY app.js ./", mounted, ""},
+		"no mount":        {tools, expressWith(listens), ""},
+	})
+	storage := railsFiles + files("config/storage.yml.example", "")
+	checkCases(t, map[string]productionCase{
+		"attachments":    {storage + files("app/models/item.rb", "  has_one_attached :photo"), []string{"config/storage.yml is not in the source"}},
+		"no attachments": {storage, []string{"!config/storage.yml is not"}},
+		"PHP":            {files("index.php", "require 'settings.inc.php';"), []string{"includes settings.inc.php, which is not in the source"}},
+	})
+}
