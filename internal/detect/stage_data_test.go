@@ -269,3 +269,13 @@ func TestFilesThatTheImageLacksAreReported(t *testing.T) {
 		"PHP":            {files("index.php", "require 'settings.inc.php';"), []string{"includes settings.inc.php, which is not in the source"}},
 	})
 }
+
+func TestMountedSettingsThatAVariableNamesAreReported(t *testing.T) {
+	const image, variable = "FROM python\nEXPOSE 80\nCMD shop\n", "ENV SETTINGS=/etc/shop.cfg\n"
+	tree := files("ops/a.cfg", "", "compose.yaml", "services:\n  web:\n    build: .\n    volumes:\n    - ./ops/a.cfg:/etc/shop.cfg")
+	checkImages(t, map[string]imageCase{
+		"named":     {image + variable, tree, "the image lacks /etc/shop.cfg"},
+		"not named": {image, tree, ""},
+		"created":   {image + variable + "RUN touch /etc/shop.cfg", tree, ""},
+	})
+}

@@ -180,7 +180,7 @@ func ServedFiles(dockerfile string, tree fs.FS, stage, dir, target string) []str
 // reportMountedSettings warns about a settings file that the image lacks, because the unused compose file mounts it.
 func (p *project) reportMountedSettings(dockerfile string, stage Stage) {
 	compose := cmp.Or(p.glob(composeFiles...)...)
-	if compose == "" || len(stage.workdir) < 2 || slices.ContainsFunc(stage.copies, copyStep.copiesContext) {
+	if compose == "" || slices.ContainsFunc(stage.copies, copyStep.copiesContext) {
 		return
 	}
 	services := slices.DeleteFunc(composeServices(p.read(compose)), func(service string) bool {
@@ -191,9 +191,12 @@ func (p *project) reportMountedSettings(dockerfile string, stage Stage) {
 	if !slices.ContainsFunc(services, isBuilt) {
 		build = ", after you replace the service's image with \"build: .\""
 	}
-	for _, mount := range findAll(`^[ \t]*- ["']?(?:\.|\$PWD|\$\{PWD\})/(\w[\w.-]*\.(?:json|ya?ml|toml|ini|conf):/[\w./-]+)`, strings.Join(services, "\n")) {
+	for _, mount := range findAll(`^[ \t]*- ["']?(?:\.|\$PWD|\$\{PWD\})/(\w[\w./-]*:/[\w./-]+\.(?:json|ya?ml|toml|ini|conf|cfg))\b`, strings.Join(services, "\n")) {
 		file, target, _ := strings.Cut(mount, ":")
-		if name, known := p.sourceOf(stage, target); name == "" && known && within(target, stage.workdir) && !strings.Contains(dockerfile, path.Base(target)) {
+		// Outside the top of the source, a file counts only if a variable or the command names it.
+		named := strings.Count(Stage{env: stage.env, Entrypoint: stage.Entrypoint, Command: stage.Command}.settings(), target)
+		used := named > 0 && !p.mayMount(stage, target[1:]) && !strings.Contains(p.scriptsOf(stage), path.Base(target)) || len(stage.workdir) > 1 && within(target, stage.workdir) && path.Dir(file) == "."
+		if name, known := p.sourceOf(stage, target); name == "" && known && used && strings.Count(dockerfile, path.Base(target)) <= named {
 			p.warn("the image lacks %s, which only %s mounts. If the application needs it, provide %s and pass -f %s%s", target, compose, file, compose, build)
 			return
 		}

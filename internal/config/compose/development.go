@@ -72,6 +72,11 @@ func (s *service) warnOfDevelopment() {
 	case s.out.Image == nil && !s.isDatastore() && developmentName.MatchString(path.Base(dockerfile)):
 		s.warn(s.at("build", "dockerfile"), "%s is meant for development. Use a production Dockerfile, %s", dockerfile, s.alternatives())
 	}
+	for _, v := range s.in.Volumes {
+		if v.Type == "bind" && s.in.Build != nil && !s.compose.Worker && inTree(path.Clean(v.Source)) && settingsName.MatchString(path.Base(v.Target)) && developmentName.MatchString(path.Dir(v.Source)) {
+			s.warn(s.at("volumes"), "%s is meant for development, and may have a fixed key or turn off authentication. Mount settings for production", path.Clean(v.Source))
+		}
+	}
 	const advice = "the service is %s and runs in a development or debug mode, which can reveal code and secrets. Set a production value for %s"
 	env, at := map[string]string{}, s.at("environment")
 	if s.in.Build != nil {

@@ -384,3 +384,10 @@ func TestBuildThatInstallsNoComposerPackagesIsReported(t *testing.T) {
 		equal(t, step, strings.Contains(strings.Join(app.Warnings, "\n"), "has no vendor folder"), want)
 	}
 }
+
+func TestMountedDevelopmentSettingsAreReported(t *testing.T) {
+	for file, want := range map[string]bool{"ops/dev/a.cfg": true, "ops/devices/a.cfg": false} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {build: ., ports: ['80:80'], volumes: ['./" + file + ":/etc/a.cfg:ro']}}", "Dockerfile": "FROM a", file: "a"}, Options{})
+		equal(t, file, strings.Contains(strings.Join(app.Warnings, "\n"), file+" is meant for development"), want)
+	}
+}
