@@ -108,7 +108,8 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 	}
 	var snapshot uint64
 	protect := func(context.Context) error { return nil }
-	if !o.NoSnapshot && !w.Preview && !fsm.IsPreviewName(w.Project) {
+	preview := w.Preview || fsm.IsPreviewName(w.Project)
+	if !o.NoSnapshot && !preview {
 		server.CheckProtect = func(directory string) error {
 			_, err := snapshotRequest(x.cfg.State(), w)
 			return snapshotError(cmp.Or(err, checkInVolume(w.Spec.Container, directory)))
@@ -149,10 +150,14 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 	}
 	// Without a synchronous standby, a failover would return to the replaced data until a snapshot has a copy.
 	onStandby := s.GroupOf(w) != nil && s.GroupOf(w).Phase != fsm.GroupUnprotected
-	if p := s.Project(w.Project); p != nil && !onStandby && server.CheckProtect != nil && s.SnapshotPolicy(p).Enabled() {
+	switch p := s.Project(w.Project); {
+	case p == nil || preview || onStandby || len(writableVolumes(w)) == 0:
+	case !o.NoSnapshot && s.SnapshotPolicy(p).Enabled():
 		if err := x.replicateImport(ctx, server.Log, time.Minute+time.Since(began)); err != nil {
 			return err
 		}
+	case len(s.VolumeSnapshots(p.Name)) > 0:
+		fmt.Fprintf(server.Log, "warning: a failover could undo the import until the next snapshot; to create one now, run kontiki volume snapshot %s\n", p.Name)
 	}
 	if result.Snapshot = snapshot; snapshot != 0 {
 		result.Volumes = writableVolumes(w)

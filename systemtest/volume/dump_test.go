@@ -159,6 +159,7 @@ secrets: {password: {file: password.txt}}
 	terminal.Press(t, "SELECT 'rows: ' || count(*) FROM orders;\n", "rows: 7")
 	terminal.Press(t, "\\q\n", "")
 	terminal.Exits(t, 0, "")
+	operator.Launch(t, nil, "db import shop --yes --no-snapshot "+file).Exits(t, 0, "a failover could undo the import until the next snapshot")
 
 	page, err := admin.Audit(t.Context(), client.AuditFilter{Action: "database", Limit: 200})
 	var records []string

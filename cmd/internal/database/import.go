@@ -29,8 +29,8 @@ func newImport(a *cli.App) *cobra.Command {
 		Use: "import <project> [service] <file>", Short: "Replace a database's data with a dump", Args: cobra.RangeArgs(2, 3),
 		Long: `Loads a dump beside the current data, and switches to it once all of it has loaded. If the database has data, the command asks first,
 and takes a snapshot before the switch. That snapshot may pause the project's services with volumes on the node, for up to five minutes.
-MariaDB is read-only during the switch. Clients must reconnect. If the project has a snapshot schedule, the command then waits for
-a copy of the imported data, and warns if there is none.
+MariaDB is read-only during the switch. Clients must reconnect. The command then waits for a copy of the imported data, and warns if
+there is none. It does not wait with --no-snapshot, or if the project has no snapshot schedule.
 
 After an error or an interruption before the switch, the current data stays in use. A switch that has started finishes even if you
 interrupt the command, so check the data before you retry.
