@@ -104,3 +104,23 @@ func TestAServiceIsHealthyWhileItsReplacementStandsIn(t *testing.T) {
 		}
 	}
 }
+
+func TestAServiceIsNotHealthyWhileItRestartsAfterAFailedDeployment(t *testing.T) {
+	for replaced, want := range map[bool]fsm.HealthStatus{true: fsm.HealthStarting, false: fsm.HealthHealthy} {
+		r := fsmtest.NewReplicated(t, 1)
+		r.Deploy(fsmtest.PostgresServices("", "1", "1"))
+		var id string
+		if next := fsmtest.PostgresServices("", "2", "2"); replaced {
+			db := r.ReplaceDatabase(next)
+			id = r.State().Owner(db).ID
+		} else { // the old container may still run, for example while the node fetches the image
+			id = r.Create()
+			r.Advance(id, next, copiesDatabase)
+		}
+		before := healthWithout(t, r)
+		r.Must(t, fsm.DeploymentCancel{ID: id})
+		if after := healthWithout(t, r); before != fsm.HealthHealthy || after != want {
+			t.Errorf("replaced: %t: the service is %s before the cancellation, and %s after it; want %s", replaced, before, after, want)
+		}
+	}
+}

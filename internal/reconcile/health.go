@@ -217,10 +217,34 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 		return
 	case x.Status == "":
 		x.Status, x.Reason = fsm.HealthUnknown, "not checked yet"
+	case x.Status.Serving():
+		if failed := p.failedStandIn(d, x); failed != nil {
+			x.Status, x.Reason = fsm.HealthStarting, fmt.Sprintf("restarting, because deployment #%d did not go live", failed.Number)
+		}
 	}
 	if failures >= crashLoopFailures && x.Status != fsm.HealthUnknown && h != nil && !x.Finished() {
 		x.Status, x.Reason = crashLoop(x.Condition, h.Container)
 	}
+}
+
+// failedStandIn returns the failed workload whose status an instance still has, or nil. The node does not report on the instance until
+// it has stopped that workload's container and started the instance again.
+func (p *planner) failedStandIn(d *fsm.Deployment, x *fsm.Instance) *fsm.Deployment {
+	if d.Replicated() || !p.open(x.Node, fsm.RepairPlace, d.ID, "") {
+		return nil
+	}
+	started := func(s fsm.Step) bool { return s.Node == x.Node && s.Phase.Order() > fsm.PhaseCopyingFiles.Order() }
+	for r := range p.s.PendingRepairs(x.Node) {
+		if r.Kind != fsm.RepairPlace || r.Deployment != d.ID || r.OrderedAt < x.Since {
+			continue
+		}
+		for w := range p.s.WorkloadsOf(d.Project) { // the command that ended the workload also ordered the repair
+			if w.Service == d.Service && w.Status.InVain() && w.FinishedAt == r.OrderedAt && slices.ContainsFunc(w.Steps, started) {
+				return w
+			}
+		}
+	}
+	return nil
 }
 
 // crashLoop returns the status of an instance that fails repeatedly: degraded while it serves, otherwise unhealthy.
