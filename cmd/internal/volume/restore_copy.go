@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -30,25 +31,30 @@ func (r restored) in(v fsm.VolumeSnapshot) bool {
 	})
 }
 
-// awaitCopy waits until another node or S3 has a snapshot of the data, which a failover requires. It warns if that takes longer than copyWait.
-func (r restored) awaitCopy(ctx context.Context, a *cli.App, c *client.Client) {
+// awaitCopy waits until another node or S3 has a snapshot of the data, which a failover requires. It warns if that takes longer than copyWait,
+// and returns an error only if it is interrupted.
+func (r restored) awaitCopy(ctx context.Context, a *cli.App, c *client.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, copyWait)
 	defer cancel()
 	all, err := c.Snapshots(ctx, r.project)
 	if err == nil && (len(all.Items) == 0 || !canBeCopied(ctx, c, all)) {
-		return
+		return nil
 	}
 	for {
 		all.Items = slices.DeleteFunc(all.Items, func(v fsm.VolumeSnapshot) bool { return !r.in(v) })
 		if slices.ContainsFunc(all.Items, func(v fsm.VolumeSnapshot) bool { return v.Replicated() }) {
-			return
+			return nil
 		}
 		if err == nil && len(all.Items) == 0 || backoff.For(ctx, SnapshotPoll) != nil {
 			break
 		}
 		all, err = c.Snapshots(ctx, r.project)
 	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return cli.StoppedWaiting("replication").WithHint("the data is restored; check that it has a copy with: kontiki volume snapshots %s", r.project)
+	}
 	a.Notice("warning: only node %s has the new data of %s, so the project cannot fail over yet; check with: kontiki volume snapshots %s", r.node, strings.Join(r.volumes, ", "), r.project)
+	return nil
 }
 
 // canBeCopied reports whether S3 or another node can receive a project's snapshots.

@@ -157,10 +157,10 @@ func FollowRestore(ctx context.Context, a *cli.App, c *client.Client, project st
 	if r.Source == "" {
 		data.snapshot = r.Snapshot
 	}
-	if data.awaitCopy(ctx, a, c); !a.JSON {
+	if err = data.awaitCopy(ctx, a, c); err == nil && !a.JSON {
 		noteStopped(ctx, a, c, project)
 	}
-	return nil
+	return err
 }
 
 // noteStopped names the services that are still stopped, because a restore starts only those that it has stopped itself.
