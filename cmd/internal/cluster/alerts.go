@@ -22,7 +22,8 @@ func newAlerts(a *cli.App) *cobra.Command {
 	l := &alertsCmd{app: a}
 	c := cli.Group("alerts", "List and silence alerts", func(c *cobra.Command, _ []string) error { return l.run(c.Context()) }, newAlertsSilence(a), newAlertsUnsilence(a))
 	c.Long = `Lists open alerts, when they started and how to resolve them. A problem becomes an alert once it has lasted for the time in the
-alerts.hold setting; kontiki status also shows newer problems. Alerts are kept when the cluster's leader changes.`
+alerts.hold setting; kontiki status also shows newer problems. After a problem ends, its alert stays open for that time, or for up to
+an hour if the problem keeps returning. Alerts are kept when the cluster's leader changes.`
 	c.Example = "  kontiki alerts --all\n  kontiki alerts --since 24h --project hello"
 	c.Flags().BoolVar(&l.all, "all", false, "include resolved alerts")
 	c.Flags().StringVar(&l.filter.Since, "since", "", "include alerts resolved since this time: relative (24h) or a timestamp (2006-01-02T15:04:05Z)")

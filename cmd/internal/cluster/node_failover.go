@@ -41,7 +41,8 @@ commits cannot be replayed, the database starts without them, and the command ex
 Make sure that the node's machine is off. A node that is only cut off from the cluster keeps running these services, unless they have
 automatic failover. If the node returns, it stops them and keeps their data as stale volumes.
 
-If you interrupt the command, the failovers that have started continue.`,
+It requires the viewer role on the cluster and the operator role on each project. If you interrupt the command, the failovers that
+have started continue.`,
 		Example: "  kontiki node failover n2 --dry-run\n  kontiki node failover n2\n  kontiki node failover n2 db --to n3 --snapshot 12",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 1 {
