@@ -18,6 +18,8 @@ type TrashEntry struct {
 	// Variables names the variables that the project had when it was deleted, sorted. Restoring the entry also restores
 	// them; see TrashRestore.KeepVariables.
 	Variables []string `json:"variables,omitempty"`
+	// Unreachable is set if the node with the data is away or lost.
+	Unreachable bool `json:"unreachable,omitempty"`
 }
 
 // TrashRestore is a request to make trash entries the volumes of their project again.
@@ -54,6 +56,8 @@ type DeletedVolume struct {
 	Path    string `json:"path,omitempty"`
 	Stale   bool   `json:"stale,omitempty"`
 	Missing bool   `json:"missing,omitempty"`
+	// Unreachable is set if the node is away or lost, or did not respond. The trash then has the data only if the node returns.
+	Unreachable bool `json:"unreachable,omitempty"`
 	// Standbys lists the nodes that have a standby's copy of the volume. The copies go to the trash with their project, and
 	// otherwise become stale volumes.
 	Standbys []string `json:"standbys,omitempty"`

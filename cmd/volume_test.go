@@ -170,9 +170,22 @@ func TestATrashRestoreIntoAProjectWithSnapshotsAdvisesABackup(t *testing.T) {
 	}
 }
 
+func TestATrashRestoreWarnsOfAnUnreachableNode(t *testing.T) {
+	env := respondingNode(t, func(*http.Request) any {
+		return api.Trash{Items: []api.TrashEntry{{ID: "e1", Project: "shop", Name: "data", Node: "n2", Unreachable: true}}}
+	})
+	if _, _, problems := (cmdline{args: strings.Fields("volume trash restore --yes e1"), env: env}).run(t); !strings.Contains(problems, "node n2 is unreachable") {
+		t.Error(problems)
+	}
+}
+
 func TestARestoreWaitsForACopyOfItsData(t *testing.T) {
 	for _, line := range []string{"volume import shop data - --yes", "volume trash restore --yes e1"} {
-		for _, fails := range []bool{false, true} {
+		for outcome, want := range map[string]struct {
+			code int
+			text string
+		}{"copied": {}, "failed": {cli.ExitOK, "cannot fail over"}, "interrupted": {cli.ExitInterrupted, "the data is restored"}} {
+			ctx, cancel := context.WithCancel(t.Context())
 			var polls atomic.Int32
 			done := &fsm.Restore{ID: "r", Phase: fsm.RestoreComplete, Node: "n1", Volumes: []string{"data"}}
 			env := respondingNode(t, func(r *http.Request) any {
@@ -185,15 +198,22 @@ func TestARestoreWaitsForACopyOfItsData(t *testing.T) {
 				}
 				v := fsm.VolumeSnapshot{Number: 1, Node: "n1", Volumes: done.Volumes, Status: fsm.SnapshotPending}
 				if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, "/snapshots") && polls.Add(1) > 2 {
-					if v.Status, v.Copies = fsm.SnapshotComplete, []string{"n1", "n2"}; fails {
-						v.Status, v.Copies = fsm.SnapshotFailed, nil
+					switch outcome {
+					case "copied":
+						v.Status, v.Copies = fsm.SnapshotComplete, []string{"n1", "n2"}
+					case "failed":
+						v.Status = fsm.SnapshotFailed
+					default:
+						cancel()
 					}
 				}
 				return api.Snapshots{Items: []fsm.VolumeSnapshot{v}, Restore: done}
 			})
-			code, _, problems := cmdline{args: strings.Fields(line), env: env}.run(t)
-			if code != cli.ExitOK || polls.Load() != 3 || strings.Contains(problems, "cannot fail over") != fails {
-				t.Errorf("%s: exit code %d after %d requests for the snapshots:\n%s", line, code, polls.Load(), problems)
+			var problems strings.Builder
+			code := Execute(ctx, strings.Fields(line), cli.Env{In: strings.NewReader(""), Out: io.Discard, Err: &problems, Getenv: func(key string) string { return env[key] }})
+			warned := strings.Contains(problems.String(), "cannot fail over")
+			if cancel(); code != want.code || polls.Load() != 3 || !strings.Contains(problems.String(), want.text) || warned != (outcome == "failed") {
+				t.Errorf("%s, %s: exit code %d after %d requests for the snapshots:\n%s", line, outcome, code, polls.Load(), &problems)
 			}
 		}
 	}

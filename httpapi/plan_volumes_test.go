@@ -65,6 +65,13 @@ func TestDeletePlanNamesTheVolumesOfServices(t *testing.T) {
 	if got := plan()[0]; !got.Estimated || *got.Size != 4096 {
 		t.Errorf("after a snapshot, the plan is %+v", got)
 	}
+	if g.must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway}); !plan()[0].Unreachable {
+		t.Errorf("while the node is away, the plan is %+v", plan())
+	}
+	g.must(t, fsm.ProjectDelete{Name: "shop"})
+	if trash, err := g.client(t, adminSecret, 0).Trash(t.Context(), "shop"); err != nil || len(trash.Items) != 1 || !trash.Items[0].Unreachable {
+		t.Errorf("while the node is away, the trash is %+v: %v", trash, err)
+	}
 }
 
 func TestVolumeListNamesASnapshotInAnUnconfiguredBucket(t *testing.T) {

@@ -1,6 +1,7 @@
 package plantext
 
 import (
+	"slices"
 	"strings"
 
 	"kontiki/api"
@@ -26,7 +27,25 @@ func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 	if project.LastSnapshot > 0 {
 		b.add(End, "delete all snapshots of the project's volumes; copies in S3 expire after 7 days")
 	}
+	for _, node := range unreachableNodes(volumes) {
+		if project.LastSnapshot > 0 {
+			b.add(Warning, "node %s is unreachable, so its volumes are lost unless it returns: their snapshots on other nodes are deleted. "+
+				"To keep that data in the trash, first run: kontiki node failover %s %s", node, node, project.Name)
+		} else {
+			b.add(Warning, "node %s is unreachable, so its volumes can be restored only if it returns", node)
+		}
+	}
 	return b
+}
+
+// unreachableNodes returns the unreachable nodes with current data that the plan moves to the trash, and of which no standby has a copy.
+func unreachableNodes(plan api.VolumeDeletePlan) (nodes []string) {
+	for _, v := range plan.Items {
+		if v.Unreachable && !plan.Permanent && !v.Stale && len(v.Standbys) == 0 && !slices.Contains(nodes, v.Node) {
+			nodes = append(nodes, v.Node)
+		}
+	}
+	return nodes
 }
 
 // VolumeDelete renders the plan for deleting volumes.

@@ -208,6 +208,9 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	for _, e := range entries {
 		ids = append(ids, e.ID)
 		t.app.Notice("- restore volume %s on %s (%s, deleted %s)", cli.Visible(e.Name), e.Node, TrashSize(e), cli.Age(e.DeletedAt))
+		if e.Unreachable {
+			t.app.Notice("! node %s is unreachable, so volume %s cannot be used until it returns", e.Node, cli.Visible(e.Name))
+		}
 	}
 	variables, kept := trashVariables(entries, current.Env)
 	if len(variables) > 0 {
@@ -229,7 +232,10 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	limited, cancel := context.WithTimeout(ctx, copyWait)
 	defer cancel()
 	for _, e := range entries {
-		restored{project: project, node: e.Node, volumes: []string{e.Name}, after: current.LastSnapshot}.awaitCopy(limited, t.app, c)
+		data := restored{project: project, node: e.Node, volumes: []string{e.Name}, after: current.LastSnapshot}
+		if err := data.awaitCopy(limited, t.app, c); err != nil {
+			return err
+		}
 	}
 	if t.app.JSON {
 		return t.app.PrintJSON(volumes)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
 	"kontiki/internal/base/feature"
@@ -42,13 +43,17 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 	defer cancel()
 	var wg sync.WaitGroup
 	measure := func(v *api.DeletedVolume, generation uint64) {
-		if n := state.Node(v.Node); s.VolumeReader == nil || v.Missing || n == nil || n.State.Unreachable() {
+		if v.Unreachable = !v.Missing && unreachable(state, v.Node); s.VolumeReader == nil || v.Missing || v.Unreachable {
 			return
 		}
 		wg.Go(func() {
-			if size, err := s.VolumeReader.Size(ctx, p.Name, v.Name, v.Node, generation); err == nil { // otherwise the plan says that the size is uncertain
+			size, err := s.VolumeReader.Size(ctx, p.Name, v.Name, v.Node, generation)
+			if err == nil { // otherwise the plan says that the size is uncertain
 				v.Size, v.Estimated = &size, false
+				return
 			}
+			// A timeout may only mean that the volume is large, but a node that has just failed is away by then.
+			v.Unreachable = ctx.Err() == nil && errs.CodeOf(err) == errs.Unavailable || unreachable(c.Replica.State(), v.Node)
 		})
 	}
 	for i, r := range records {
@@ -67,6 +72,9 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 	wg.Wait()
 	return c.Reply(http.StatusOK, out)
 }
+
+// unreachable reports whether a node is away, lost or removed.
+func unreachable(state *fsm.State, node string) bool { return state.CheckUnreachable(node) == nil }
 
 func (s *Handlers) DeleteVolume(c *rest.Call, in api.VolumeDelete) error {
 	project := c.Param("project")

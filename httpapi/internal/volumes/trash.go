@@ -44,7 +44,8 @@ func replyTrash(c *rest.Call, state *fsm.State, project string) error {
 	out := api.Trash{Items: []api.TrashEntry{}, Limited: !c.Rights.Role("").Covers(fsm.Viewer)}
 	for _, e := range state.Trash() {
 		if (project == "" || e.Project == project) && mayAccess(c, state, e, fsm.Viewer) {
-			out.Items = append(out.Items, api.TrashEntry{TrashEntry: *e, ProjectDeleted: state.ProjectDeleted(e), Variables: slices.Sorted(maps.Keys(e.Env))})
+			out.Items = append(out.Items, api.TrashEntry{TrashEntry: *e, ProjectDeleted: state.ProjectDeleted(e), Variables: slices.Sorted(maps.Keys(e.Env)),
+				Unreachable: unreachable(state, e.Node)})
 		}
 	}
 	return c.Reply(http.StatusOK, out)
