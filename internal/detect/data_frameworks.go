@@ -120,6 +120,18 @@ func (p *project) findPaperclipPaths() {
 	}
 }
 
+// reportCarrierWaveFallback warns if a setting, and not the environment's name, chooses between remote and local storage.
+func (p *project) reportCarrierWaveFallback() {
+	for _, s := range p.readSources(p.glob("config/initializers/carrier*wave.rb")) {
+		conditions := strings.Join(findAll(`^((?:if|elsif|unless|case) .*)\n(?:(?:when |config\.).*\n)*?config\.storage\b`, s.text), "\n")
+		if conditions != "" && !strings.Contains(conditions, "Rails.env") && find(`(storage[ =]+:file)`, s.text) != "" && find(`(storage[ =]+:(?:aws|fog))`, s.text) != "" &&
+			len(mountedPaths(p.spec)) == 0 && p.spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
+			p.warn("without its settings for remote storage, %s stores uploads in the container, so they are lost when it is replaced. "+
+				"If you have not done so, provide those settings, or add a volume at each uploader's store_dir", s.name)
+		}
+	}
+}
+
 // findRailsData records the production databases and the directories of uploads.
 func (p *project) findRailsData() {
 	for _, gem := range [][3]string{{"(?:kt-)?paperclip", "public/system", "Paperclip's path"}, {"carrierwave", "public/uploads", "CarrierWave's store_dir"}} {
@@ -127,6 +139,7 @@ func (p *project) findRailsData() {
 			p.addStore(store{what: uploadData, dir: gem[1], setting: gem[2], guessed: true})
 		}
 	}
+	p.reportCarrierWaveFallback()
 	if p.usesGem("(?:kt-)?paperclip") {
 		p.findPaperclipPaths()
 	}

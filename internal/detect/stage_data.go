@@ -147,6 +147,11 @@ func (p *project) reportUnkeptFiles(stage Stage) (found bool) {
 		if find(`(?i)(\s--?\w|data|stor|upload|\bdb)`, stage.settings()) == "" { // else the image may override them
 			search.findDefaultData(search.rustDefaults(sources))
 		}
+		// A Go flag keeps its default unless a command passes it. Of several programs, the image may run any.
+		if mains := p.glob("main.go", "cmd/*/main.go"); len(mains) == 1 && !strings.Contains(stage.Entrypoint+stage.Command, "$") {
+			search.mainFile, search.start = mains[0], stage.settings()+p.scriptsOf(stage)+strings.Join(slices.Concat(p.spec.Container.Runtime.Entrypoint, p.spec.Container.Command), " ")
+			search.findDefaultData(search.goFlags(sources))
+		}
 	}
 	for _, s := range search.stores {
 		// The application's directory in the image is uncertain, so a volume counts if it has the name of any part of the path.

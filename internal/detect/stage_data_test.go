@@ -279,3 +279,29 @@ func TestMountedSettingsThatAVariableNamesAreReported(t *testing.T) {
 		"created":   {image + variable + "RUN touch /etc/shop.cfg", tree, ""},
 	})
 }
+
+func TestDefaultOfAGoFlagIsCheckedInAnImage(t *testing.T) {
+	tree := treeOf(files("go.mod", "module shop", "cmd/shop/main.go", `dir := flag.String("data-dir", "records", "")`))
+	for command, warns := range map[string]bool{
+		`CMD ["/shop", "-addr", ":8080"]`:   true,
+		`CMD ["/shop", "-data-dir", "/a"]`:  false,
+		"CMD /shop $OPTIONS":                false,
+		"VOLUME /records\nCMD [\"/shop\"]": false,
+	} {
+		got := SourceWarnings("FROM scratch\nCOPY --from=build /shop /shop\n"+command, tree, specWithPort(), nil)
+		if strings.Contains(strings.Join(got, ""), `["records:/records"]`) != warns || !warns && len(got) > 0 {
+			t.Errorf("%q: got %q", command, got)
+		}
+	}
+}
+
+func TestCarrierWaveFallbackIsReported(t *testing.T) {
+	choose := func(condition string) string {
+		return railsFiles + files("Gemfile.lock", "    carrierwave (3.0.0)\n    fog-aws (3.0.0)", "config/initializers/carrierwave.rb",
+			"if "+condition+"\n  config.fog_public = false\n  config.storage = :fog\nelse\n  config.storage = :file\nend\nif Rails.env.test?\n  config.enable_processing = false\nend")
+	}
+	checkCases(t, map[string]productionCase{
+		"by a setting":       {choose("ENV['BUCKET']"), []string{"stores uploads in the container"}},
+		"by the environment": {choose("Rails.env.production?"), []string{"!stores uploads"}},
+	})
+}
