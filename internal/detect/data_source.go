@@ -55,7 +55,7 @@ func (p *project) searchSources() {
 		if p.hasDir("src") && p.has("package.json") {
 			sources := p.readSources(slices.DeleteFunc(p.nearestFiles(), func(name string) bool { return !within(name, "src") }))
 			p.reportLocalURLs(sources)
-			p.reportLocalDefaults(sources)
+			p.reportLocalDefaults(sources, nil)
 		}
 		return
 	}
@@ -86,11 +86,12 @@ func (p *project) searchSources() {
 	p.reportPythonLauncher()
 	p.reportServedRoot(sources)
 	p.reportLocalURLs(sources)
-	p.reportLocalDefaults(sources)
+	p.reportLocalDefaults(sources, nil)
 	p.reportRustListener(sources)
 	p.reportListener(sources)
 	p.reportFilesBesideProgram(sources)
 	p.findPrograms(sources)
+	p.reportComposeHosts(sources, "")
 	if p.reportLocalDatabase(sources); is("Django") {
 		return
 	}

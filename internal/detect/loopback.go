@@ -21,6 +21,8 @@ const (
 		`Redis\((?:host=)?["'](?:localhost|127\.0\.0\.1)["']|["'](?:localhost|127\.0\.0\.1)["'], ?6379\))`
 	// defaultRedis matches a client of Redis that is created without an address, and so connects to localhost.
 	defaultRedis = `(\b(?:[rR]edis\.createClient|redis\.(?:Strict)?Redis|new (?:IO)?Redis)\(\)|\bcreateClient\b.*["']redis["'](?s:.*)[= ]createClient\(\))`
+	// addressLookup matches the signs that a variable selects a database server.
+	addressLookup = `(?i)((?:env|\$\{|\bconfig\().{0,40}(?:db|database|mongo|sql|redis|postgres|pg|ur[il]|host)|dj_database_url|heroku|BaseSettings)`
 	// localURL matches a URL on the loopback interface that is requested, or assigned to a name for an address.
 	localURL = `(?i)(?:(?:url|urlroot|host|endpoint)["']?\s*(?:=>|[:=,])|\b(?:fetch|axios(?:\.\w+)?|io)\()\s*["'\x60](https?://(?:localhost|127\.0\.0\.1)(?::\d{2,5})?)[/"'\x60]`
 )
@@ -38,7 +40,6 @@ func (s sourceFile) mayRunInProduction() bool {
 
 // reportLocalDatabase warns about the files that connect to a database on localhost, if no variable can select another server.
 func (p *project) reportLocalDatabase(sources []sourceFile) {
-	const lookup = `(?i)((?:env|\$\{|\bconfig\().{0,40}(?:db|database|mongo|sql|redis|postgres|pg|ur[il]|host)|dj_database_url|heroku|BaseSettings)`
 	var found, redis []string
 	// One file often overrides the settings of another.
 	fixedRedis := !slices.Contains(p.names, "Spring Boot") && !slices.ContainsFunc(sources, func(s sourceFile) bool {
@@ -59,7 +60,7 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 			redis = append(redis, s.name) // a variable for another database does not override it
 			address = find(localDatabase, regexp.MustCompile(localRedis).ReplaceAllString(s.text, ""))
 		}
-		if address == "" || find(lookup, s.text) != "" || !strings.Contains(address, "//") && find(`(?i)(mysql|postgres|psycopg|mongo|redis|["']pg["']|db_?(?:name|host)|database)`, s.text) == "" {
+		if address == "" || find(addressLookup, s.text) != "" || !strings.Contains(address, "//") && find(`(?i)(mysql|postgres|psycopg|mongo|redis|["']pg["']|db_?(?:name|host)|database)`, s.text) == "" {
 			continue
 		}
 		if dialects := findAll(`\bdialect: *["'](\w+)`, s.text); slices.Equal(dialects, []string{"sqlite"}) && !strings.Contains(address, "//") { // it ignores the host
@@ -90,6 +91,34 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 	p.warn("%s connects to a database on localhost, and none runs in the container. %s or use another server, and %s", found[0], create, fix)
 }
 
+// reportComposeHosts warns about a file that connects to a database of the unused compose file, if no variable can select another
+// server. A file for a particular way of deploying counts only if the Dockerfile names it.
+func (p *project) reportComposeHosts(sources []sourceFile, dockerfile string) {
+	const host = `(?i)(?:(?:mongodb|postgres(?:ql)?|mysql|mariadb|redis)(?:\+\w+)?://(?:[^\s/]*@)?|@tcp\(|(?:host(?:name)?|addr(?:ess)?)["'\]]* ?(?:=>|[:=]) ?["']|^[\w.]*host ?[:=] ?)([\w-]+)(?:[:/"']|$)`
+	file := cmp.Or(p.glob(composeFiles...)...)
+	if file == "" || slices.ContainsFunc(sources, func(s sourceFile) bool { return s.hasAny("BaseSettings", "from_prefixed_env", "AutomaticEnv(", "envconfig") }) {
+		return
+	}
+	compose := p.read(file)
+	databases := slices.DeleteFunc(composeServices(compose), func(service string) bool {
+		return find(`^ +image: *["']?(?:\S*/)?(postgres|postgis|mysql|mariadb|mongo|redis|valkey)(?:[:"'\s]|$)`, service) == ""
+	})
+	for _, s := range sources {
+		// Variables override all of Spring's settings.
+		if len(databases) == 0 || !s.mayRunInProduction() || find(`(?i)(docker|deploy|k8s|helm|ansible|(?:^|/)ci\b)`, s.name) != "" && !strings.Contains(dockerfile, s.name) || within(s.name, "src/main/resources") {
+			continue
+		}
+		for _, name := range findAll(host, s.text) {
+			// The text of a service lacks the first letter of its name.
+			if slices.ContainsFunc(databases, func(service string) bool { return strings.HasPrefix(service, name[1:]+":") }) && strings.Contains(compose, " "+name+":") && find(addressLookup, s.text) == "" {
+				p.warn("%s connects to the host %s, a service of %s, which is not deployed. Pass -f %s, or create a database with kontiki db add and read its address from a variable",
+					s.name, errs.Clip(name), file, path.Join(p.dir, file))
+				return
+			}
+		}
+	}
+}
+
 // reportLocalURLs warns about the files that have a fixed URL on localhost, and show no sign of choosing another one in production.
 func (p *project) reportLocalURLs(sources []sourceFile) {
 	var found []string
@@ -108,16 +137,19 @@ func (p *project) reportLocalURLs(sources []sourceFile) {
 }
 
 // reportLocalDefaults names the variables whose default is a URL on localhost. An application may have them among its stored variables.
-// A site gets a warning, because its build succeeds without them.
-func (p *project) reportLocalDefaults(sources []sourceFile) {
-	const fallback = `(?:(?:getenv|environ\.get|ENV\.fetch|\benv)\(["']|\benv\.|\$\{)([A-Z][A-Z0-9_]+)(?:(?:["'],|["']\) or| \|\|| \?\?)\s*["'\x60]|:)[\w+:]+://(?:[^\s/]*@)?(?:localhost|127\.0\.0\.1)\b`
+// A site gets a warning, because its build succeeds without them. If ignore is not nil, it selects variables to leave out.
+func (p *project) reportLocalDefaults(sources []sourceFile, ignore func(name string) bool) {
+	const fallback = `(?:(?:get[eE]nv\w*|environ\.get|ENV\.fetch|\benv)\(["']|\benv\.|\$\{)([A-Z][A-Z0-9_]+)(?:(?:["'],|["']\) or| \|\|| \?\?)\s*["'\x60]|:)[\w+:]+://(?:[^\s/]*@)?(?:localhost|127\.0\.0\.1)\b`
 	const databaseHost = `(?:getenv|environ\.get|ENV\.fetch|\benv)\(["']((?:DB|DATABASE|REDIS|POSTGRES|MYSQL|MONGO)\w*HOST)["'],\s*["'](?:localhost|127\.0\.0\.1)["']`
 	var names []string
 	for _, s := range sources {
 		if !s.mayUseLoopback() || isToolConfig(s.name) || strings.Contains(strings.ToLower(s.name), "proxy") {
 			continue
 		}
-		names = append(names, slices.DeleteFunc(append(findAll(fallback, s.text), findAll(databaseHost, s.text)...), func(name string) bool { _, set := p.spec.Env[name]; return set })...)
+		names = append(names, slices.DeleteFunc(append(findAll(fallback, s.text), findAll(databaseHost, s.text)...), func(name string) bool {
+			_, set := p.spec.Env[name]
+			return set || ignore != nil && ignore(name)
+		})...)
 	}
 	switch list := errs.ClipTo(strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", "), 300); {
 	case list == "":

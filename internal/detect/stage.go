@@ -217,6 +217,9 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string
 		p.reportServedFiles(dockerfile, stage)
 		p.reportMountedSettings(dockerfile, stage)
 		p.reportOtherTargets(dockerfile)
+		if p.glob(composeFiles...) != nil && find(`\b(sed|envsubst) `, dockerfile+p.scriptsOf(stage)) == "" {
+			p.reportComposeHosts(p.readSources(p.nearestFiles()), dockerfile)
+		}
 		if (stage.isApache() || bareImage.MatchString(stage.base)) && find(ownScheduler, dockerfile+p.scriptsOf(stage)+strings.Join(spec.Container.Command, " ")) == "" {
 			p.reportSchedule(stage.Entrypoint + " " + stage.Command + " " + strings.Join(spec.Container.Command, " ") + "\n" + p.scriptsOf(stage))
 			p.reportDocumentedCron()
@@ -307,6 +310,10 @@ func (p *project) checkSettings(dockerfile string, stage Stage, env map[string]s
 		if find(`^[^#\n]*\b(sed) `, image) == "" {
 			p.reportLocalURLs(sources)
 		}
+		p.reportLocalDefaults(sources, func(name string) bool { // only the application's own address, unless a script chooses it
+			return find(`((?:^|_)(?:PUBLIC|SITE|APP|ROOT|EXTERNAL)_URL|BASE_URL)$`, name) == "" || find(`(API|OLLAMA|LLM)`, name) != "" ||
+				slices.ContainsFunc(findAll(`\b`+name+`=(.*)`, image), func(value string) bool { return !strings.Contains(value, "localhost") })
+		})
 	}
 	if !strings.Contains(image, "SECRET") {
 		p.noteDefaultSecrets(sources)

@@ -305,3 +305,31 @@ func TestCarrierWaveFallbackIsReported(t *testing.T) {
 		"by the environment": {choose("Rails.env.production?"), []string{"!stores uploads"}},
 	})
 }
+
+func TestHostOfAnUnusedComposeFileIsReported(t *testing.T) {
+	const warning = "connects to the host store, a service of compose.yaml"
+	compose := files("compose.yaml", "services:\n  store:\n    image: postgres:18\n  web:\n    build: .")
+	checkCases(t, map[string]productionCase{
+		"URL":             {compose + expressWith("connect('postgres://shop@store:5432/shop')"), []string{"app.js " + warning}},
+		"setting":         {compose + expressWith("") + files("config/shop.yaml", "db:\n  host: store"), []string{warning}},
+		"default":         {compose + expressWith("connect({host: 'store', ...parse(process.env.DATABASE_URL)})"), []string{"!" + warning}},
+		"not a database":  {compose + expressWith("get({host: 'web'})"), []string{"!connects to the host"}},
+		"only for Docker": {compose + expressWith("") + files("docker/shop.yaml", "host: store"), []string{"!" + warning}},
+	})
+	tree := treeOf(compose + files("docker/shop.yaml", `address: "store"`))
+	for lines, warns := range map[string]bool{"COPY docker/shop.yaml /etc/": true, "COPY docker/shop.yaml /etc/\nCMD sed -i s/store/a/ /etc/shop.yaml": false, "": false} {
+		if got := SourceWarnings("FROM example/base\n"+lines, tree, specWithPort(), nil); strings.Contains(strings.Join(got, ""), warning) != warns {
+			t.Errorf("%q: got %q", lines, got)
+		}
+	}
+}
+
+func TestImageWithItsOwnAddressOnLocalhostIsReported(t *testing.T) {
+	tree := treeOf(files("main.go", `a, b := getEnv("SHOP_BASE_URL", "http://localhost:8080"), getEnv("SEARCH_URL", "http://localhost:9200")`))
+	for lines, warns := range map[string]bool{"CMD /shop": true, "ENV SHOP_BASE_URL=/\nCMD /shop": false, "CMD SHOP_BASE_URL=$KONTIKI_PUBLIC_URL /shop": false} {
+		got := SourceWarnings("FROM alpine\nCOPY . .\n"+lines, tree, specWithPort(), nil)
+		if strings.Contains(strings.Join(got, ""), "on localhost: SHOP_BASE_URL;") != warns || !warns && len(got) > 0 {
+			t.Errorf("%q: got %q", lines, got)
+		}
+	}
+}
