@@ -41,7 +41,7 @@ func clapVariables(text string) (names []string) {
 // noteVariables names the variables that the code reads without a default. It is not a warning, because detection does not see
 // the stored variables. image is the text that may set them.
 func (p *project) noteVariables(sources []sourceFile, image string) {
-	var names []string
+	var names, optional []string
 	settings := ""
 	for _, s := range sources {
 		if extension(s.name) == ".py" && s.hasAny("environ", "from_envvar") {
@@ -61,6 +61,8 @@ func (p *project) noteVariables(sources []sourceFile, image string) {
 			for _, field := range findAll(`^([A-Z][A-Z0-9_]+: z\..*)(?:,|\.transform\(.*\{)$`, s.text) {
 				if name, rule, _ := strings.Cut(field, ":"); find(`(default|optional|nullish|catch)`, rule) == "" && name != "NODE_ENV" {
 					names = append(names, name)
+				} else {
+					optional = append(optional, name) // the code may also copy it into the schema's input
 				}
 			}
 		}
@@ -69,7 +71,7 @@ func (p *project) noteVariables(sources []sourceFile, image string) {
 		p.because("Flask reads its settings from the file that the variable %s names; if the project does not have it, add a file for production and set its path with kontiki env set", settings)
 	}
 	words := regexp.MustCompile(`\W+`).Split(image, -1)
-	p.noteUnset(slices.DeleteFunc(names, func(name string) bool { return slices.Contains(words, name) }))
+	p.noteUnset(slices.DeleteFunc(names, func(name string) bool { return slices.Contains(words, name) || slices.Contains(optional, name) }))
 }
 
 // noteUnset names the variables that are not set and that no earlier note requires.
@@ -186,9 +188,9 @@ func (p *project) requireVariable(name, how string) {
 	}
 }
 
-// isToolConfig reports whether a file configures a build or test tool, as vite.config.ts does.
+// isToolConfig reports whether a file configures a build or test tool, as vite.config.ts and jest.setup.js do.
 func isToolConfig(name string) bool {
-	return !strings.Contains(name, "/") && strings.Contains(name, ".config.")
+	return !strings.Contains(name, "/") && (strings.Contains(name, ".config.") || slices.Contains([]string{"jest", "vitest", "playwright"}, name[:max(0, strings.IndexByte(name, '.'))]))
 }
 
 // noteAuthVariables names the variables that Auth.js reads itself, and requires in production behind a proxy.

@@ -108,3 +108,11 @@ func TestVariablesInSymfonySettingsAreNoted(t *testing.T) {
 		"key: '%env(SHOP_KEY)%'\nurl: '%env(resolve:SHOP_URL)%'\ntitle: '%env(default::SHOP_TITLE)%'")
 	checkCases(t, map[string]productionCase{"settings": {app, []string{"without a default: SHOP_KEY, SHOP_URL;", "if the source has one"}}})
 }
+
+func TestOptionalVariablesAndTestKeysAreNotNamed(t *testing.T) {
+	checkCases(t, map[string]productionCase{
+		"optional in the schema": {expressWith("z.object({\nPUBLIC_URL: z.string().optional(),\nSHOP_KEY: z.string(),\n}).parse({\nPUBLIC_URL: process.env.PUBLIC_URL,\n})"),
+			[]string{"without a default: SHOP_KEY;"}},
+		"setup of tests": {expressWith("") + files("jest.setup.js", "process.env.JWT_SECRET = 'abc'"), []string{"!secret key"}},
+	})
+}
