@@ -54,7 +54,8 @@ func detectNode(p *project) error {
 	if root.dir != p.dir {
 		p.workspace = root.dir
 		bin = path.Join(appDir, relative(root.dir, p.dir), "node_modules/.bin") + ":" + bin
-		if decode[packageJSON](root, "package.json").Scripts["build"] != "" { // also builds the packages that the application depends on
+		// The root's script also builds the packages that the application depends on, unless it builds an image.
+		if script := decode[packageJSON](root, "package.json").Scripts["build"]; script != "" && find(`^(docker|podman)[ -]`, script) == "" {
 			p.build = []string{"(cd " + appDir + " && " + manager + " run build)"}
 		}
 	}

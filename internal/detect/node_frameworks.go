@@ -170,11 +170,12 @@ func (p *project) reportPrerenderedQueries(manifest packageJSON) {
 	}
 }
 
-// hasFunctions reports whether the project has serverless functions for Netlify or Vercel.
+// hasFunctions reports whether the project has serverless functions for Netlify, Vercel or Firebase.
 func (p *project) hasFunctions() bool {
 	const setting = `^(?:\[functions\][^\[]*?^[ \t]*directory|[ \t]*functions)[ \t]*=[ \t]*["']([\w./-]+)`
 	dir := path.Join(".", cmp.Or(find(setting, p.read("netlify.toml")), "netlify/functions"))
-	return p.glob(dir+"/*", dir+"/*/*") != nil || p.has("vercel.json") && p.glob("api/*.[jt]s") != nil
+	return p.glob(dir+"/*", dir+"/*/*") != nil || p.has("vercel.json") && p.glob("api/*.[jt]s") != nil ||
+		find(`("functions")\s*:\s*[\[{]`, p.read("firebase.json")) != ""
 }
 
 // reportDevelopmentProxy warns about a back end that the site reaches only through the proxy of its development server.

@@ -306,3 +306,16 @@ func TestPackagesForOtherSystemsDoNotLimitNode(t *testing.T) {
 	}
 	checkCases(t, cases)
 }
+
+func TestSiteBesideOtherTools(t *testing.T) {
+	const site = `{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "7"}}`
+	workspace := func(script string) string {
+		return files("package.json", `{"workspaces": ["ui"], "scripts": {"build": "`+script+`"}}`, "ui/package.json", site, "ui/index.html", "")
+	}
+	checkCases(t, map[string]productionCase{
+		"root builds packages": {workspace("turbo build"), []string{"build command: (cd /app && npm run build)"}},
+		"root builds an image": {workspace("docker build ."), []string{"build command: npm run build"}},
+		"Firebase functions":   {files("package.json", site, "firebase.json", `{"functions": [{"source": "functions"}]}`), []string{"functions do not run"}},
+		"Firebase hosting":     {files("package.json", site, "firebase.json", `{"hosting": {}}`), []string{"!functions do not run"}},
+	})
+}
