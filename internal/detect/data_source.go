@@ -419,9 +419,14 @@ func (p *project) reportHiddenData(sources []sourceFile) {
 	inMemory := slices.IndexFunc(sources, func(s sourceFile) bool {
 		return find(`(?:^|/)(application)\.`, s.name) != "" && find(`(url ?[=:] ?["']?jdbc:(?:h2|hsqldb):mem)`, s.text) != ""
 	})
+	variable := springURL
+	if inMemory >= 0 {
+		variable = p.springVariable(sources[inMemory].name, ":mem")
+		_, elsewhere = p.spec.Env[variable]
+	}
 	if inMemory >= 0 && !elsewhere && first(`(jdbc:(?:[^h]|\w+:[^m])|url ?[=:] ?["']?\$)`) < 0 {
-		p.warn("%s keeps the database in memory, so its data is lost on each restart. Set SPRING_DATASOURCE_URL to a database server, or add volumes: [\"data:/data\"] to kontiki.yaml "+
-			"and replace mem: in the URL with file:/data/. With JPA, also set spring.jpa.hibernate.ddl-auto to update", sources[inMemory].name)
+		p.warn("%s keeps the database in memory, so its data is lost on each restart. Set %s to a database server, or add volumes: [\"data:/data\"] to kontiki.yaml "+
+			"and replace mem: in the URL with file:/data/. With JPA, also set spring.jpa.hibernate.ddl-auto to update", sources[inMemory].name, errs.Clip(variable))
 	} else if i := slices.IndexFunc(sources, sourceFile.configuresMemorySQLite); i >= 0 && first(`(?i)((?:env|getenv).{0,40}(?:database|db_|sql))`) < 0 {
 		p.warn("%s keeps the database in memory, so its data is lost on each restart. Add volumes: [\"data:/data\"] to kontiki.yaml, "+
 			"and change the URL to sqlite:////data/app.db", sources[i].name)
@@ -473,7 +478,7 @@ func (p *project) findPropertyDirectories(sources []sourceFile) {
 		for _, m := range placeholder.FindAllStringSubmatch(route.ReplaceAllString(s.text, ""), 10) {
 			replaced := slices.Contains(keys, m[1]) || slices.Contains(keys, m[1][strings.LastIndex(m[1], ".")+1:]) // YAML nests the key
 			if !replaced && find(generatedDirs, m[2])+find(remote, m[1]) == "" {
-				p.addGuess(m[2], s.name, "${"+strings.ToUpper(strings.NewReplacer(".", "_", "-", "").Replace(m[1])))
+				p.addGuess(m[2], s.name, "${"+propertyVariable(m[1]))
 			}
 		}
 	}

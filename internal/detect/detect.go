@@ -103,7 +103,11 @@ func suggestPaths(names []string) string {
 		hint = "To deploy an application in a subfolder, set build.context to one of: " + errs.ClipTo(strings.Join(slices.Compact(folders), ", "), 200)
 	}
 	if dockerfiles != nil {
-		hint += ". To use a Dockerfile, set build.context to its folder or build.dockerfile to its path: " + errs.ClipTo(strings.Join(dockerfiles, ", "), 200)
+		hint += ". To use a Dockerfile, set "
+		if slices.ContainsFunc(dockerfiles, func(name string) bool { return path.Base(name) == "Dockerfile" }) { // no other name is a default
+			hint += "build.context to its folder or "
+		}
+		hint += "build.dockerfile to its path: " + errs.ClipTo(strings.Join(dockerfiles, ", "), 200)
 	}
 	return hint
 }
@@ -153,6 +157,10 @@ func Detect(tree fs.FS, spec fsm.Spec) (*Plan, error) {
 	plan, err := detect(limited, spec)
 	if limited.err != nil {
 		return nil, limited.err
+	}
+	if e, ok := err.(*errs.Error); ok && strings.Contains(e.Hint, "add a Dockerfile") {
+		extended := *e
+		err = extended.WithHint("%s%s", e.Hint, suggestDockerfile(tree, spec))
 	}
 	return plan, err
 }

@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -65,7 +66,7 @@ func composeDoubt(tree fs.FS, spec fsm.Spec, file, finding string) *Doubt {
 		return nil
 	}
 	return &Doubt{fsm.ShapeCompose, fmt.Sprintf(finding, application, file),
-		fmt.Sprintf("to deploy the application without those services, %s. To deploy only the services, pass -f %s or set compose in kontiki.yaml", useAuto, file)}
+		fmt.Sprintf("to deploy the application without those services, %s. To deploy only the services, pass -f %s or set compose in kontiki.yaml%s", useAuto, file, suggestDockerfile(tree, spec))}
 }
 
 // SuggestBuild extends the error of a default compose file if tree holds an application that can be deployed without it.
@@ -79,11 +80,26 @@ func SuggestBuild(failed error, tree fs.FS, spec fsm.Spec) error {
 		return failed
 	}
 	e := *errs.From(failed)
-	extended := e.WithHint("%s. If the compose file is only for development, deploy the application (%s) without it: %s", e.Hint, plan.Stack, useAuto)
+	extended := e.WithHint("%s. If the compose file is only for development, deploy the application (%s) without it: %s%s", e.Hint, plan.Stack, useAuto, suggestDockerfile(tree, spec))
 	if ambiguous != nil { // the live deployment may still decide it
 		return &fsm.AmbiguousError{Accepts: ambiguous.Accepts, Err: extended}
 	}
 	return extended
+}
+
+// suggestDockerfile returns a sentence that names a Dockerfile with another name at the top of the build context, or "".
+func suggestDockerfile(tree fs.FS, spec fsm.Spec) string {
+	p := project{tree: &limitedTree{tree: tree}, dir: cmp.Or(spec.Build.Context, ".")}
+	return nameDockerfile(p.dir, p.glob("Containerfile", "Dockerfile.*", "*.Dockerfile"))
+}
+
+// nameDockerfile is like suggestDockerfile for the paths of the files in dir.
+func nameDockerfile(dir string, names []string) string {
+	i := slices.IndexFunc(names, func(name string) bool { return path.Dir(name) == "." && isDockerfile(name) && !isForDevelopment(name) })
+	if i < 0 {
+		return ""
+	}
+	return ". If " + errs.Clip(path.Join(dir, names[i])) + " builds the application, you can set build.dockerfile in kontiki.yaml to it instead"
 }
 
 // ProcfileOf returns the path of the Procfile that belongs to a spec's build.
@@ -114,7 +130,7 @@ func UnusedProcfile(text, dockerfile string, spec fsm.Spec) []string {
 		return nil
 	}
 	advice := " To use them, " + strings.Join(fixes, "; ") + "."
-	if stage.lacksSource(dockerfile) { // the commands would not find the application
+	if stage.lacksSource(dockerfile) || len(stage.copies) > 0 && stage.copiesOnlyManifests(dockerfile) { // the commands would not find the application
 		advice = ""
 	}
 	return []string{fmt.Sprintf("the source has a Dockerfile, so these lines of its Procfile are ignored: %s.%s To use the Procfile instead of the Dockerfile, %s",

@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -55,4 +56,42 @@ func TestRouteErrorSuggestsTheApplicationAndStaysAmbiguous(t *testing.T) {
 
 func treeOf(input string) fstest.MapFS {
 	return parseCase(input, func(text string) []byte { return []byte(text) })
+}
+
+func TestProcfileHintOmitsCommandIfOnlyManifestsAreCopied(t *testing.T) {
+	for copied, suggests := range map[string]bool{"COPY Gemfile Gemfile.lock ./": false, "COPY Gemfile ./\nCOPY . .": true} {
+		if got := UnusedProcfile("web: puma", "FROM ruby\n"+copied, fsm.DefaultSpec()); strings.Contains(got[0], `"command"`) != suggests {
+			t.Errorf("%q: got %q", copied, got)
+		}
+	}
+}
+
+func TestHintsNameAContainerfile(t *testing.T) {
+	spec := fsm.DefaultSpec()
+	for file, named := range map[string]bool{"Containerfile": true, "Dockerfile.prod": true, "Dockerfile.dev": false} {
+		server := treeOf(nodeFiles("express", "start", "node app.js") + files(file, ""))
+		_, noStart := Detect(treeOf(files("package.json", "{}", file, "")), spec)
+		for _, err := range []error{noStart, ComposeDoubt(server, spec, "compose.yaml").Err(), SuggestBuild(errs.New(errs.Invalid, "no route"), server, spec)} {
+			if hint := errs.From(err).Hint; strings.Contains(hint, "If "+file+" builds") != named {
+				t.Errorf("%s: got %q", file, hint)
+			}
+		}
+		if !errors.Is(noStart, errNoStart) {
+			t.Errorf("%s: got %v", file, noStart)
+		}
+	}
+	if hint := suggestPaths([]string{"ops/Containerfile"}); !strings.HasSuffix(hint, "set build.dockerfile to its path: ops/Containerfile") {
+		t.Errorf("got %q", hint)
+	}
+}
+
+func TestSpringHintNamesTheVariableOfTheProperty(t *testing.T) {
+	const silent = "!SPRING_DATASOURCE_URL"
+	yaml := files("pom.xml", "spring-boot-maven-plugin", "src/main/resources/application.yml",
+		"server:\n  port: 1\nspring:\n  datasource:\n    hikari:\n      size: 1\n    main:\n      jdbc-url: jdbc:mysql://localhost/shop")
+	checkCases(t, map[string]productionCase{
+		"R2DBC":     {springWith("a=b\nspring.r2dbc.url=r2dbc:postgresql://localhost/shop"), []string{"variable SPRING_R2DBC_URL", silent}},
+		"YAML":      {yaml, []string{"variable SPRING_DATASOURCE_MAIN_JDBCURL", silent}},
+		"in memory": {springWith("shop.url=jdbc:h2:mem:shop"), []string{"Set SHOP_URL to", silent}},
+	})
 }

@@ -166,6 +166,35 @@ func (p *project) gradleVersion() string {
 	return find(`^distributionUrl.*gradle-(\d{1,2}\.\d{1,2})`, p.read("gradle/wrapper/gradle-wrapper.properties"))
 }
 
+// springURL is the variable for Spring Boot's default data source.
+const springURL = "SPRING_DATASOURCE_URL"
+
+// springVariable returns the variable that overrides the first property whose line in a settings file contains text, or else springURL.
+func (p *project) springVariable(file, text string) string {
+	var keys []string
+	var indents []int
+	setting := regexp.MustCompile(`^([ \t]*)([\w.-]+) *[:=]`)
+	for line := range strings.Lines(p.read(file)) {
+		m := setting.FindStringSubmatch(line)
+		if m == nil {
+			continue
+		}
+		depth, _ := slices.BinarySearch(indents, len(m[1]))
+		if extension(file) == ".properties" { // only YAML nests keys
+			depth = 0
+		}
+		if keys, indents = append(keys[:depth], m[2]), append(indents[:depth], len(m[1])); strings.Contains(line, text) {
+			return propertyVariable(strings.Join(keys, "."))
+		}
+	}
+	return springURL
+}
+
+// propertyVariable returns the name of the variable that overrides a property of Spring Boot.
+func propertyVariable(key string) string {
+	return strings.ToUpper(strings.NewReplacer(".", "_", "-", "").Replace(key))
+}
+
 // noteSpringProfiles names the profiles of an application that has no settings or no data source outside them, unless something selects one.
 // It warns if the application would fall back to a database in memory.
 func (p *project) noteSpringProfiles() {

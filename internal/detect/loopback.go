@@ -67,10 +67,15 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 			continue
 		}
 		if slices.Contains(p.names, "Spring Boot") && extension(s.name) != ".java" {
-			if slices.ContainsFunc(slices.Collect(maps.Keys(p.spec.Env)), func(name string) bool { return strings.HasPrefix(name, "SPRING_") }) {
+			variable := p.springVariable(s.name, address)
+			if slices.ContainsFunc(slices.Collect(maps.Keys(p.spec.Env)), func(name string) bool { return strings.HasPrefix(name, "SPRING_") || name == variable }) {
 				continue
 			}
-			fix = "override the address with variables, such as SPRING_DATASOURCE_URL (a jdbc: URL), SPRING_DATASOURCE_USERNAME and SPRING_DATASOURCE_PASSWORD"
+			if variable == springURL {
+				fix = "override the address with variables, such as SPRING_DATASOURCE_URL (a jdbc: URL), SPRING_DATASOURCE_USERNAME and SPRING_DATASOURCE_PASSWORD"
+			} else if found == nil {
+				fix = "override the address with the variable " + errs.Clip(variable)
+			}
 		} else if scheme := strings.ToLower(find(`^(\w+)`, address)); found == nil && scheme == "redis" {
 			create, fix = "Create one with kontiki db add PROJECT redis", "read its address from a variable such as REDIS_URL"
 		} else if found == nil && scheme == "mongodb" { // kontiki db add has no such engine
@@ -96,7 +101,9 @@ func (p *project) reportLocalDatabase(sources []sourceFile) {
 func (p *project) reportComposeHosts(sources []sourceFile, dockerfile string) {
 	const host = `(?i)(?:(?:mongodb|postgres(?:ql)?|mysql|mariadb|redis)(?:\+\w+)?://(?:[^\s/]*@)?|@tcp\(|(?:host(?:name)?|addr(?:ess)?)["'\]]* ?(?:=>|[:=]) ?["']|^[\w.]*host ?[:=] ?)([\w-]+)(?:[:/"']|$)`
 	file := cmp.Or(p.glob(composeFiles...)...)
-	if file == "" || slices.ContainsFunc(sources, func(s sourceFile) bool { return s.hasAny("BaseSettings", "from_prefixed_env", "AutomaticEnv(", "envconfig") }) {
+	if file == "" || slices.ContainsFunc(sources, func(s sourceFile) bool {
+		return s.hasAny("BaseSettings", "from_prefixed_env", "AutomaticEnv(", "envconfig")
+	}) {
 		return
 	}
 	compose := p.read(file)

@@ -82,7 +82,7 @@ func SiteDoubt(files Files) (*Doubt, error) {
 	generator, prepare := unbuiltBy(names, index, files.Unbuilt())
 	for _, name := range suspects {
 		if code := serverCode[extension(name)]; isServerCode(name, texts[name], links) {
-			run := "to run the application, " + howToRun(code.language, names)
+			run := "to run the application, " + howToRun(code.language, names) + nameDockerfile(".", names)
 			if generator == "Jekyll" && prepare != "" { // without a Gemfile, the server would serve the site's templates
 				run = "to build the Jekyll site, " + prepare + useAuto
 			}

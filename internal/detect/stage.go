@@ -158,13 +158,18 @@ func (s Stage) lacksSource(dockerfile string) bool {
 	return bareImage.MatchString(s.base) && !strings.Contains(s.base, "onbuild") && len(s.copies) == 0 && find(fetches, lineBreak.ReplaceAllString(dockerfile, " ")) == ""
 }
 
+// copiesOnlyManifests reports whether a stage copies nothing but lists of dependencies.
+func (s Stage) copiesOnlyManifests(dockerfile string) bool {
+	const manifest = `^(Gemfile|Pipfile|package(?:-lock)?\*?\.json|composer\.|requirements|pyproject\.toml|go\.(?:mod|sum)|.*\.lock$)`
+	return find(`(--mount|git clone|onbuild)`, dockerfile) == "" && !slices.ContainsFunc(s.copies, func(step copyStep) bool {
+		return step.from == nil || slices.ContainsFunc(step.from, func(from string) bool { return find(manifest, path.Base(from)) == "" })
+	})
+}
+
 // onlyMountsSource reports whether a stage copies only lists of dependencies, and the compose file mounts the source as its working directory.
 func (p *project) onlyMountsSource(dockerfile string, stage Stage) bool {
-	const manifest = `^(Gemfile|Pipfile|package(?:-lock)?\*?\.json|composer\.|requirements|pyproject\.toml|go\.(?:mod|sum)|.*\.lock$)`
 	file := cmp.Or(p.glob(composeFiles...)...)
-	return len(stage.workdir) > 1 && find(`(--mount|git clone|onbuild)`, dockerfile) == "" && !slices.ContainsFunc(stage.copies, func(step copyStep) bool {
-		return step.from == nil || slices.ContainsFunc(step.from, func(from string) bool { return find(manifest, path.Base(from)) == "" })
-	}) && slices.ContainsFunc(composeServices(p.read(file)), func(service string) bool {
+	return len(stage.workdir) > 1 && stage.copiesOnlyManifests(dockerfile) && slices.ContainsFunc(composeServices(p.read(file)), func(service string) bool {
 		return p.buildsDockerfile(file, service) && slices.Contains(findAll(`^ *- ["']?\./?:(/[\w./-]*\w)`, service), stage.workdir)
 	})
 }
@@ -404,7 +409,7 @@ func (p *project) reportVolumeOwner(dockerfile string, stage Stage) {
 // reportNoCommand warns about an image that only provides tools, and names another Dockerfile that starts something.
 func (p *project) reportNoCommand() {
 	fix := "To run the application, "
-	others := p.glob("Dockerfile?*", "*.Dockerfile", "*/Dockerfile*")
+	others := p.glob("Dockerfile?*", "*.Dockerfile", "*/Dockerfile*", "Containerfile")
 	for _, name := range others[:min(len(others), 10)] {
 		if s := ParseStage(p.read(name), ""); len(s.ports) > 0 && s.Entrypoint+s.Command != "" && !isAuxiliary(name) && find(`(?i)(dev|test|local)`, name) == "" {
 			fix = "If " + name + " builds the application, set build.dockerfile in kontiki.yaml to it. Otherwise "

@@ -283,9 +283,9 @@ func TestMountedSettingsThatAVariableNamesAreReported(t *testing.T) {
 func TestDefaultOfAGoFlagIsCheckedInAnImage(t *testing.T) {
 	tree := treeOf(files("go.mod", "module shop", "cmd/shop/main.go", `dir := flag.String("data-dir", "records", "")`))
 	for command, warns := range map[string]bool{
-		`CMD ["/shop", "-addr", ":8080"]`:   true,
-		`CMD ["/shop", "-data-dir", "/a"]`:  false,
-		"CMD /shop $OPTIONS":                false,
+		`CMD ["/shop", "-addr", ":8080"]`:  true,
+		`CMD ["/shop", "-data-dir", "/a"]`: false,
+		"CMD /shop $OPTIONS":               false,
 		"VOLUME /records\nCMD [\"/shop\"]": false,
 	} {
 		got := SourceWarnings("FROM scratch\nCOPY --from=build /shop /shop\n"+command, tree, specWithPort(), nil)

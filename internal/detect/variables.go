@@ -169,7 +169,7 @@ func (p *project) noteFixedSecrets(sources []sourceFile) {
 				found = append(found, s.name)
 			}
 		} else if key := find(property, s.text); key != "" {
-			variable := strings.ToUpper(strings.NewReplacer(".", "_", "-", "").Replace(key))
+			variable := propertyVariable(key)
 			if _, set := p.spec.Env[variable]; !set {
 				found = append(found, s.name+" (the variable "+variable+" overrides it)")
 			}
