@@ -111,8 +111,8 @@ func (p *project) reportComposeHosts(sources []sourceFile, dockerfile string) {
 		return find(`^ +image: *["']?(?:\S*/)?(postgres|postgis|mysql|mariadb|mongo|redis|valkey)(?:[:"'\s]|$)`, service) == ""
 	})
 	for _, s := range sources {
-		// Variables override all of Spring's settings.
-		if len(databases) == 0 || !s.mayRunInProduction() || find(`(?i)(docker|deploy|k8s|helm|ansible|(?:^|/)ci\b)`, s.name) != "" && !strings.Contains(dockerfile, s.name) || within(s.name, "src/main/resources") {
+		unused := find(`(?i)(docker|deploy|k8s|helm|ansible|(?:^|/)ci\b|^(?:archive|backup|old)/)`, s.name) != "" && !strings.Contains(dockerfile, s.name)
+		if len(databases) == 0 || unused || !s.mayRunInProduction() || within(s.name, "src/main/resources") { // variables override all of Spring's settings
 			continue
 		}
 		for _, name := range findAll(host, s.text) {
