@@ -67,9 +67,32 @@ func (x *session) database(ctx context.Context, start api.ExecMessage) (int, err
 		if err := x.started(); err != nil {
 			return 0, err
 		}
-		return 0, x.sendDump(ctx, server)
+		err = x.sendDump(ctx, server)
+	default:
+		err = x.importDump(ctx, server, start.Database)
 	}
-	return 0, x.importDump(ctx, server, start.Database)
+	return 0, withInterruptionHint(err, x.cfg.State(), x.Workload)
+}
+
+// withInterruptionHint names an operation that may have stopped the database, because its client then reports only a lost connection.
+func withInterruptionHint(err error, s *fsm.State, w *fsm.Deployment) error {
+	p := s.Project(w.Project)
+	if err == nil || p == nil || errs.From(err).Field != "" {
+		return err
+	}
+	var operation string
+	switch now := s.Deployment(w.ID); {
+	case p.Restore.Moving():
+		operation = "a volume move"
+	case now == nil || !now.Live() || slices.ContainsFunc(slices.Collect(s.WorkloadsOf(p.Name)), func(next *fsm.Deployment) bool {
+		return next.Status == fsm.StatusRunning && s.Excludes(next, now)
+	}):
+		operation = "a deployment"
+	default:
+		return err
+	}
+	e := *errs.From(err)
+	return e.WithHint("%s", strings.TrimSuffix(operation+" may have stopped the database, so check kontiki status "+p.Name+"; "+e.Hint, "; "))
 }
 
 // dumpStall limits how long a dump waits for its client. A migration waits for the dump's locks, and the application's queries for the migration.

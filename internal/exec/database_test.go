@@ -97,3 +97,20 @@ func TestASessionSaysWhyItsDatabaseIsUnavailable(t *testing.T) {
 	l.Must(t, fsm.DeploymentCancel{ID: restore.ID})
 	want("is stopped")
 }
+
+func TestAFailedImportNamesTheDeploymentThatStoppedTheDatabase(t *testing.T) {
+	r := fsmtest.NewReplicated(t, 1)
+	r.Deploy(fsmtest.PostgresServices("", "1", "1"))
+	db, failure := r.Workload("db"), errs.New(errs.Conflict, "exit code 137")
+	hint := func(err error) string { return errs.From(withInterruptionHint(err, r.State(), db)).Hint }
+	if got := hint(failure); got != "" {
+		t.Errorf("while the database runs, the hint is %q", got)
+	}
+	r.ReplaceDatabase(fsmtest.PostgresServices("", "2", "2"))
+	if got := hint(failure); !strings.HasPrefix(got, "a deployment may have stopped the database") {
+		t.Errorf("while the database is replaced, the hint is %q", got)
+	}
+	if got := hint(errs.New(errs.Conflict, "the database has tables").WithField("replace")); got != "" {
+		t.Errorf("a refusal has the hint %q", got)
+	}
+}

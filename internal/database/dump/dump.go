@@ -242,5 +242,5 @@ func (s Server) cleanUp(ctx context.Context) {
 // unchanged adds to an error that the live data is still in use.
 func unchanged(err error) error {
 	e := *errs.From(err)
-	return e.WithHint("%s", strings.TrimSuffix("the database is unchanged; "+e.Hint, "; "))
+	return e.WithHint("the database is unchanged; %s", cmp.Or(e.Hint, "try again when the cause is resolved"))
 }
