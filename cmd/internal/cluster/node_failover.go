@@ -274,6 +274,9 @@ func renderFailover(node string, plans []fsm.FailoverPlan) string {
 		for _, name := range p.RolledForward() {
 			lines = append(lines, "    ~ roll the database in volume "+name+" forward to its last archived commit")
 		}
+		if rest := slices.DeleteFunc(slices.Clone(p.Volumes), func(name string) bool { return slices.Contains(p.RolledForward(), name) }); len(rest) > 0 {
+			lines = append(lines, "    ! later writes to "+strings.Join(rest, ", ")+" are lost")
+		}
 		for _, warning := range p.Warnings() {
 			lines = append(lines, "    ! "+warning)
 		}
