@@ -109,7 +109,7 @@ func (t *trashCmd) selected(ctx context.Context, c *client.Client, ids []string)
 		return nil, err
 	}
 	if len(ids) == 0 && len(trash.Items) == 0 {
-		return nil, errs.New(errs.NotFound, "the trash has no entries of project %q", t.project).
+		return nil, errs.New(errs.NotFound, "the trash has no entries of project %q that you can access", t.project).
 			WithHint("list the entries: kontiki volume trash list. Those of deleted projects require a role on the whole cluster")
 	}
 	if len(ids) == 0 {

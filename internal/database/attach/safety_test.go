@@ -547,7 +547,7 @@ func TestAnOldCommitWarnsOfTheFormerDatabaseAfterItsSuccessorIsRemoved(t *testin
 	}
 	s.deploy(service("web"))
 	s.remove("")
-	if got := warnings(); !strings.Contains(got, "which #1 used last. Services that connect to it again lack all later writes") {
+	if got := warnings(); !strings.Contains(got, "which #1 used last. If services have used another database since") {
 		t.Errorf("the warnings are %q", got)
 	}
 }
