@@ -92,6 +92,8 @@ func TestSpringHintNamesTheVariableOfTheProperty(t *testing.T) {
 	checkCases(t, map[string]productionCase{
 		"R2DBC":     {springWith("a=b\nspring.r2dbc.url=r2dbc:postgresql://localhost/shop"), []string{"variable SPRING_R2DBC_URL", silent}},
 		"YAML":      {yaml, []string{"variable SPRING_DATASOURCE_MAIN_JDBCURL", silent}},
+		"mail":      {springWith("spring.mail.host=localhost\nspring.datasource.url=jdbc:postgresql://localhost/shop"), []string{"SPRING_DATASOURCE_URL", "!SPRING_MAIL_HOST"}},
+		"Flyway":    {springWith("spring.flyway.url=jdbc:h2:mem:shop\nspring.datasource.url=jdbc:h2:mem:shop"), []string{"Set SPRING_DATASOURCE_URL to"}},
 		"in memory": {springWith("shop.url=jdbc:h2:mem:shop"), []string{"Set SHOP_URL to", silent}},
 	})
 }

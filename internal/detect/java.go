@@ -169,8 +169,10 @@ func (p *project) gradleVersion() string {
 // springURL is the variable for Spring Boot's default data source.
 const springURL = "SPRING_DATASOURCE_URL"
 
-// springVariable returns the variable that overrides the first property whose line in a settings file contains text, or else springURL.
+// springVariable returns the variable that overrides a property whose line in a settings file contains text. It prefers springURL, which
+// is also the default, and then the first property.
 func (p *project) springVariable(file, text string) string {
+	var found []string
 	var keys []string
 	var indents []int
 	setting := regexp.MustCompile(`^([ \t]*)([\w.-]+) *[:=]`)
@@ -184,10 +186,13 @@ func (p *project) springVariable(file, text string) string {
 			depth = 0
 		}
 		if keys, indents = append(keys[:depth], m[2]), append(indents[:depth], len(m[1])); strings.Contains(line, text) {
-			return propertyVariable(strings.Join(keys, "."))
+			found = append(found, propertyVariable(strings.Join(keys, ".")))
 		}
 	}
-	return springURL
+	if found == nil || slices.Contains(found, springURL) {
+		return springURL
+	}
+	return found[0]
 }
 
 // propertyVariable returns the name of the variable that overrides a property of Spring Boot.

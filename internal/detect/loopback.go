@@ -112,7 +112,7 @@ func (p *project) reportComposeHosts(sources []sourceFile, dockerfile string) {
 	})
 	for _, s := range sources {
 		unused := find(`(?i)(docker|deploy|k8s|helm|ansible|(?:^|/)ci\b|^(?:archive|backup|old)/)`, s.name) != "" && !strings.Contains(dockerfile, s.name)
-		if len(databases) == 0 || unused || !s.mayRunInProduction() || within(s.name, "src/main/resources") { // variables override all of Spring's settings
+		if len(databases) == 0 || unused || !s.mayRunInProduction() || within(s.name, "src/main/resources") || s.name == "config/database.yml" { // variables override these settings of Spring and Rails
 			continue
 		}
 		for _, name := range findAll(host, s.text) {

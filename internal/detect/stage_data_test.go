@@ -314,6 +314,7 @@ func TestHostOfAnUnusedComposeFileIsReported(t *testing.T) {
 		"setting":         {compose + expressWith("") + files("config/shop.yaml", "db:\n  host: store"), []string{warning}},
 		"default":         {compose + expressWith("connect({host: 'store', ...parse(process.env.DATABASE_URL)})"), []string{"!" + warning}},
 		"not a database":  {compose + expressWith("get({host: 'web'})"), []string{"!connects to the host"}},
+		"Rails":           {compose + expressWith("") + files("config/database.yml", "production:\n  host: store"), []string{"!" + warning}},
 		"archived":        {compose + expressWith("") + files("archive/a.js", "connect({host: 'store'})"), []string{"!" + warning}},
 		"only for Docker": {compose + expressWith("") + files("docker/shop.yaml", "host: store"), []string{"!" + warning}},
 	})

@@ -190,7 +190,7 @@ func (p *project) requireVariable(name, how string) {
 
 // isToolConfig reports whether a file configures a build or test tool, as vite.config.ts and jest.setup.js do.
 func isToolConfig(name string) bool {
-	return !strings.Contains(name, "/") && (strings.Contains(name, ".config.") || slices.Contains([]string{"jest", "vitest", "playwright"}, name[:max(0, strings.IndexByte(name, '.'))]))
+	return !strings.Contains(name, "/") && (strings.Contains(name, ".config.") || find(`^(jest|vitest|playwright)\.[\w-]+\.`, name) != "")
 }
 
 // noteAuthVariables names the variables that Auth.js reads itself, and requires in production behind a proxy.
