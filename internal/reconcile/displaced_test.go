@@ -124,3 +124,17 @@ func TestAServiceIsNotHealthyWhileItRestartsAfterAFailedDeployment(t *testing.T)
 		}
 	}
 }
+
+func TestAnInferredStatusIsFollowedByAPoll(t *testing.T) {
+	for reason, polls := range map[string]bool{reasonRestarting + "#2 did not go live": true, "the container is starting": false} {
+		r := fsmtest.NewReplicated(t, 1)
+		r.Deploy(fsmtest.PostgresServices("", "1", "1"))
+		note := fsm.HealthNote{Deployment: r.Workload("db").ID, Status: fsm.HealthStarting, Instances: []fsm.InstanceNote{{Node: "n1", Status: fsm.HealthStarting, Reason: reason}}}
+		r.Must(t, note)
+		var schedule pollSchedule
+		schedule.recordHealth(note, r.Workload("db").ModifyIndex)
+		if schedule.pollChanged(r.Workload("db"), time.Now()); (len(schedule.at) > 0) != polls {
+			t.Errorf("%s: the polls are %v", reason, schedule.at)
+		}
+	}
+}

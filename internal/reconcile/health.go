@@ -219,7 +219,7 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 		x.Status, x.Reason = fsm.HealthUnknown, "not checked yet"
 	case x.Status.Serving():
 		if failed := p.failedStandIn(d, x); failed != nil {
-			x.Status, x.Reason = fsm.HealthStarting, fmt.Sprintf("restarting, because deployment #%d did not go live", failed.Number)
+			x.Status, x.Reason = fsm.HealthStarting, fmt.Sprintf("%s#%d did not go live", reasonRestarting, failed.Number)
 		}
 	}
 	if failures >= crashLoopFailures && x.Status != fsm.HealthUnknown && h != nil && !x.Finished() {
@@ -227,8 +227,11 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 	}
 }
 
-// failedStandIn returns the failed workload whose status an instance still has, or nil. The node does not report on the instance until
-// it has stopped that workload's container and started the instance again.
+// reasonRestarting begins the reason of a status that is inferred from a pending repair, and not from a report.
+const reasonRestarting = "restarting, because deployment "
+
+// failedStandIn returns the failed workload whose status an instance still has, or nil. That workload's container is being stopped,
+// and a pending repair starts the instance again.
 func (p *planner) failedStandIn(d *fsm.Deployment, x *fsm.Instance) *fsm.Deployment {
 	if d.Replicated() || !p.open(x.Node, fsm.RepairPlace, d.ID, "") {
 		return nil

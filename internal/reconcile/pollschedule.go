@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/fsm"
@@ -202,10 +203,11 @@ func (l *pollSchedule) pollChanged(d *fsm.Deployment, now time.Time) {
 	}
 }
 
-// recordHealth records a committed health update, so that pollChanged does not mistake it for a repair.
+// recordHealth records a committed health update, so that pollChanged does not mistake it for a repair. An inferred status
+// does require a poll, because its repair may have ended before the update.
 func (l *pollSchedule) recordHealth(b fsm.Body, index uint64) {
 	note, ok := b.(fsm.HealthNote)
-	if !ok {
+	if !ok || slices.ContainsFunc(note.Instances, func(i fsm.InstanceNote) bool { return strings.HasPrefix(i.Reason, reasonRestarting) }) {
 		return
 	}
 	if l.own == nil {
