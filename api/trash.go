@@ -56,8 +56,11 @@ type DeletedVolume struct {
 	Path    string `json:"path,omitempty"`
 	Stale   bool   `json:"stale,omitempty"`
 	Missing bool   `json:"missing,omitempty"`
-	// Unreachable is set if the node is away or lost, or did not respond. The trash then has the data only if the node returns.
+	// Unreachable is set if the node is away, lost or did not respond, and no reachable standby has the data. The trash then has
+	// the data only if the node returns.
 	Unreachable bool `json:"unreachable,omitempty"`
+	// CanFailOver is set if a failover could first restore the unreachable volume on another node.
+	CanFailOver bool `json:"can_fail_over,omitempty"`
 	// Standbys lists the nodes that have a standby's copy of the volume. The copies go to the trash with their project, and
 	// otherwise become stale volumes.
 	Standbys []string `json:"standbys,omitempty"`

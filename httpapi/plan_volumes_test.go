@@ -65,7 +65,7 @@ func TestDeletePlanNamesTheVolumesOfServices(t *testing.T) {
 	if got := plan()[0]; !got.Estimated || *got.Size != 4096 {
 		t.Errorf("after a snapshot, the plan is %+v", got)
 	}
-	if g.must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway}); !plan()[0].Unreachable {
+	if g.must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway}); !plan()[0].Unreachable || plan()[0].CanFailOver {
 		t.Errorf("while the node is away, the plan is %+v", plan())
 	}
 	g.must(t, fsm.ProjectDelete{Name: "shop"})

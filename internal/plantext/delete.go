@@ -1,7 +1,7 @@
 package plantext
 
 import (
-	"slices"
+	"fmt"
 	"strings"
 
 	"kontiki/api"
@@ -27,25 +27,18 @@ func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 	if project.LastSnapshot > 0 {
 		b.add(End, "delete all snapshots of the project's volumes; copies in S3 expire after 7 days")
 	}
-	for _, node := range unreachableNodes(volumes) {
-		if project.LastSnapshot > 0 {
-			b.add(Warning, "node %s is unreachable, so its volumes are lost unless it returns: their snapshots on other nodes are deleted. "+
-				"To keep that data in the trash, first run: kontiki node failover %s %s", node, node, project.Name)
-		} else {
-			b.add(Warning, "node %s is unreachable, so its volumes can be restored only if it returns", node)
+	for _, v := range volumes.Items {
+		switch lost := fmt.Sprintf("volume %s is lost unless node %s returns", v.Name, v.Node); {
+		case !v.Unreachable || v.Stale || volumes.Permanent:
+		case v.CanFailOver:
+			b.add(Warning, "%s; to keep its last snapshot in the trash, first run: kontiki node failover %s %s", lost, v.Node, project.Name)
+		case project.LastSnapshot > 0:
+			b.add(Warning, "%s; first export a snapshot of it, if there is one: kontiki volume snapshots %s", lost, project.Name)
+		default:
+			b.add(Warning, "%s", lost)
 		}
 	}
 	return b
-}
-
-// unreachableNodes returns the unreachable nodes with current data that the plan moves to the trash, and of which no standby has a copy.
-func unreachableNodes(plan api.VolumeDeletePlan) (nodes []string) {
-	for _, v := range plan.Items {
-		if v.Unreachable && !plan.Permanent && !v.Stale && len(v.Standbys) == 0 && !slices.Contains(nodes, v.Node) {
-			nodes = append(nodes, v.Node)
-		}
-	}
-	return nodes
 }
 
 // VolumeDelete renders the plan for deleting volumes.

@@ -3,6 +3,7 @@ package volumes
 import (
 	"context"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -70,6 +71,13 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 		measure(v, old.Generation)
 	}
 	wg.Wait()
+	for i := range records {
+		v := &out.Items[i]
+		if v.Unreachable = v.Unreachable && len(state.StandbyNodes(p.Name, v.Name)) == 0; v.Unreachable {
+			plan := state.PlanFailover(p, v.Node, "", 0)
+			v.CanFailOver = plan.Refused == nil && slices.Contains(plan.Volumes, v.Name)
+		}
+	}
 	return c.Reply(http.StatusOK, out)
 }
 
