@@ -81,7 +81,7 @@ func returningVolumes(s *fsm.State, p *fsm.Project, added []fsm.VolumeUse) (chan
 		}
 		message := fmt.Sprintf("return to volume %s, which #%d used last", u.Name, last.Number)
 		if last.RunsDatabase() {
-			message += ". If services have used another database since, they lack those writes when they connect to it again, and write to this former database" + keptURLs(s, p.Name)
+			message += ". Services that reconnect write to this former database, which lacks anything that they have since written to another" + keptURLs(s, p.Name)
 		}
 		changes = append(changes, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVolume, Name: u.Name, Warning: true, Message: message})
 	}

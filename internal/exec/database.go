@@ -82,17 +82,17 @@ func withInterruptionHint(err error, s *fsm.State, w *fsm.Deployment) error {
 	}
 	var operation string
 	switch now := s.Deployment(w.ID); {
-	case p.Restore.Moving():
+	case p.Restore.Moving() && (p.Restore.Phase == fsm.RestoreStopping || p.Restore.Phase == fsm.RestoreWriting):
 		operation = "a volume move"
 	case now == nil || !now.Live() || slices.ContainsFunc(slices.Collect(s.WorkloadsOf(p.Name)), func(next *fsm.Deployment) bool {
-		return next.Status == fsm.StatusRunning && s.Excludes(next, now)
+		return next.Status == fsm.StatusRunning && next.Phase.Order() > fsm.PhaseBuilding.Order() && s.Excludes(next, now)
 	}):
-		operation = "a deployment"
+		operation = "a deployment, restore or stop"
 	default:
 		return err
 	}
 	e := *errs.From(err)
-	return e.WithHint("%s", strings.TrimSuffix(operation+" may have stopped the database, so check kontiki status "+p.Name+"; "+e.Hint, "; "))
+	return e.WithHint("%s", strings.TrimSuffix(operation+" may have interrupted the database, so check kontiki status "+p.Name+"; "+e.Hint, "; "))
 }
 
 // dumpStall limits how long a dump waits for its client. A migration waits for the dump's locks, and the application's queries for the migration.
@@ -179,7 +179,7 @@ func (x *session) importDump(ctx context.Context, server dump.Server, o api.Data
 		if err := x.replicateImport(ctx, server.Log, time.Minute+time.Since(began)); err != nil {
 			return err
 		}
-	case len(s.VolumeSnapshots(p.Name)) > 0:
+	case slices.ContainsFunc(s.VolumeSnapshots(p.Name), (*fsm.VolumeSnapshot).Replicated):
 		fmt.Fprintf(server.Log, "warning: a failover could undo the import until the next snapshot; to create one now, run kontiki volume snapshot %s\n", p.Name)
 	}
 	if result.Snapshot = snapshot; snapshot != 0 {

@@ -107,7 +107,7 @@ func TestAFailedImportNamesTheDeploymentThatStoppedTheDatabase(t *testing.T) {
 		t.Errorf("while the database runs, the hint is %q", got)
 	}
 	r.ReplaceDatabase(fsmtest.PostgresServices("", "2", "2"))
-	if got := hint(failure); !strings.HasPrefix(got, "a deployment may have stopped the database") {
+	if got := hint(failure); !strings.HasPrefix(got, "a deployment, restore or stop may have") {
 		t.Errorf("while the database is replaced, the hint is %q", got)
 	}
 	if got := hint(errs.New(errs.Conflict, "the database has tables").WithField("replace")); got != "" {

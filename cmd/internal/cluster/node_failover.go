@@ -41,7 +41,7 @@ commits cannot be replayed, the database starts without them, and the command ex
 Make sure that the node's machine is off. A node that is only cut off from the cluster keeps running these services, unless they have
 automatic failover. If the node returns, it stops them and keeps their data as stale volumes.
 
-It requires the viewer role on the cluster and the operator role on each project. If you interrupt the command, the failovers that
+The command requires the viewer role on the cluster and the operator role on each project. If you interrupt it, the failovers that
 have started continue.`,
 		Example: "  kontiki node failover n2 --dry-run\n  kontiki node failover n2\n  kontiki node failover n2 db --to n3 --snapshot 12",
 		RunE: func(c *cobra.Command, args []string) error {

@@ -547,7 +547,7 @@ func TestAnOldCommitWarnsOfTheFormerDatabaseAfterItsSuccessorIsRemoved(t *testin
 	}
 	s.deploy(service("web"))
 	s.remove("")
-	if got := warnings(); !strings.Contains(got, "which #1 used last. If services have used another database since") {
+	if got := warnings(); !strings.Contains(got, "which #1 used last. Services that reconnect write") {
 		t.Errorf("the warnings are %q", got)
 	}
 }
