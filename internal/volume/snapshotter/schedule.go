@@ -60,7 +60,9 @@ func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 		next := max(v.CreatedAt+fsm.Time(policy.Every), v.FinishedAt+fsm.Time(min(policy.Every/4, maxGap)))
 		return v.Status == fsm.SnapshotComplete && (!covered || now >= next)
 	}
-	return !p.SnapshotsByDefault(s.ActiveOf(p).Spec) || now >= p.CreatedAt+firstDefaultDelay || p.CreatedAt.Ahead(now)
+	// Volumes that a new project has from the trash are already initialized.
+	restored := len(s.VolumeSnapshots(p.Name)) == 0 && slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Epoch > 0 })
+	return restored || !p.SnapshotsByDefault(s.ActiveOf(p).Spec) || now >= p.CreatedAt+firstDefaultDelay || p.CreatedAt.Ahead(now)
 }
 
 // The snapshots of several projects can overlap so that one is always pending. Each time that they have prevented garbage collection

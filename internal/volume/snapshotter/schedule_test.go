@@ -111,6 +111,19 @@ func TestScheduleCoversNewVolumesAtOnce(t *testing.T) {
 	}
 }
 
+func TestDataFromTheTrashDoesNotWaitForItsFirstSnapshot(t *testing.T) {
+	log := withDefaultSchedule(t)
+	spec := log.State().ActiveOf(log.State().Project("db")).Spec
+	isDue := func() bool { s := log.State(); return due(s, s.Project("db"), "n1", s.LogTime) }
+	fresh := isDue()
+	log.Must(t, fsm.ProjectDelete{Name: "db"})
+	log.Must(t, fsm.TrashRestore{Project: "db", IDs: []string{log.State().Trash()[0].ID}})
+	log.DeployImage(t, "db", "n1", spec)
+	if fresh || !isDue() {
+		t.Errorf("due for new volumes: %t, and for restored ones: %t", fresh, isDue())
+	}
+}
+
 func TestSnapshotFailsIfItsDeploymentStopsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := withDefaultSchedule(t)
