@@ -80,7 +80,9 @@ func newProjectDelete(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete <name>", Short: "Delete a project and all its deployments", Args: cobra.ExactArgs(1),
 		Long: `Deletes a project with its deployments and snapshots. Its volumes are kept in the trash for 7 days, together with its
-variables; see kontiki volume trash. A new project with the same name starts with empty volumes and no variables.`,
+variables; see kontiki volume trash. A new project with the same name starts with empty volumes and no variables.
+
+The trash keeps a volume only on its own node. If that node is down and may not return, run kontiki node failover first.`,
 		RunE: a.WithClient(p.run),
 	}
 	cli.AddYesFlag(c, &p.yes)
