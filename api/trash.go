@@ -56,11 +56,14 @@ type DeletedVolume struct {
 	Path    string `json:"path,omitempty"`
 	Stale   bool   `json:"stale,omitempty"`
 	Missing bool   `json:"missing,omitempty"`
-	// Unreachable is set if the node is away, lost or did not respond, and no reachable standby has the data. The trash then has
-	// the data only if the node returns.
+	// Unreachable is set if the node is away, lost or did not respond, and no reachable standby has the data. Unless the node
+	// returns, the trash then has only Snapshot.
 	Unreachable bool `json:"unreachable,omitempty"`
-	// CanFailOver is set if a failover could first restore the unreachable volume on another node.
+	// CanFailOver is set if a failover would recover newer data of the unreachable volume than Snapshot has.
 	CanFailOver bool `json:"can_fail_over,omitempty"`
+	// Snapshot is the number of the snapshot that the trash keeps on other nodes when the project is deleted, or 0.
+	Snapshot   uint64   `json:"snapshot,omitempty"`
+	SnapshotAt fsm.Time `json:"snapshot_at,omitzero"`
 	// Standbys lists the nodes that have a standby's copy of the volume. The copies go to the trash with their project, and
 	// otherwise become stale volumes.
 	Standbys []string `json:"standbys,omitempty"`

@@ -269,6 +269,9 @@ func applyTrashExport(t *tx, _ Command, b TrashExport) (any, error) {
 		return nil, TrashEntryNotFound(b.ID)
 	case e.Purging:
 		return nil, errs.New(errs.Conflict, "trash entry %s is being purged", e.ID)
+	case t.state().Node(e.Node) == nil:
+		return nil, errs.New(errs.Conflict, "trash entry %s has only a snapshot, because node %s was removed", e.ID, e.Node).
+			WithHint("restore the entry, and then export the snapshot with kontiki volume export")
 	}
 	return nil, nil
 }

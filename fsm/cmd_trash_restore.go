@@ -9,7 +9,7 @@ import (
 
 // TrashRestore makes trash entries the volumes of the project with their project's name, and creates that project if necessary.
 // No data is copied. The project's current volumes of the same names go to the trash. Variables that were deleted with the
-// data are restored too.
+// data are restored too, and so is its last snapshot. The volume of an entry that has nothing else is recorded as missing.
 type TrashRestore struct {
 	Project string   `cbor:"project"`
 	IDs     []string `cbor:"ids"`
@@ -17,6 +17,8 @@ type TrashRestore struct {
 	KeepVariables bool `cbor:"keep_variables,omitempty"`
 	// Same has the project's variables that have the values of the deleted ones, although their ciphertexts differ.
 	Same map[string]Sealed `cbor:"same,omitempty"`
+	// Missing has the IDs of the entries whose node has just failed to find their Docker volume.
+	Missing []string `cbor:"missing,omitempty"`
 }
 
 // Kind implements Body.
@@ -62,12 +64,12 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 			return nil, nil, TrashEntryNotFound(id)
 		case e.Purging:
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s is being purged", id)
-		case e.Missing:
-			return nil, nil, e.MissingError()
+		case b.lacksData(e) && e.Snapshot == nil:
+			return nil, nil, e.missingError()
 		case e.Reason == trashedByRestore && !e.Recorded && !e.Measured: // see mayHaveUnrecorded
 			return nil, nil, errs.New(errs.Conflict, "node %s has not confirmed yet that trash entry %s has any data", e.Node, id).
 				WithHint("try again when kontiki volume trash list shows its size")
-		case !s.staying(e.Node):
+		case !b.lacksData(e) && !s.staying(e.Node):
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s is on node %s, which is being removed", id, e.Node).WithHint("download its files: kontiki volume trash export %s", id)
 		case slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.is(e.Name, e.Node) }):
 			return nil, nil, errs.New(errs.Invalid, "more than one entry was specified for volume %q on node %s", e.Name, e.Node).WithField("ids").WithHint("choose one of them")
@@ -81,7 +83,7 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 	}
 	p := s.Project(b.Project)
 	if p == nil {
-		return entries, nil, nil
+		return entries, nil, b.checkSnapshots(s, entries)
 	}
 	if names := b.conflictingVariables(p, entries); len(names) > 0 && !b.KeepVariables {
 		return nil, nil, errs.New(errs.Conflict, "project %q has new values for %s, but the restored data may need the deleted ones", p.Name, strings.Join(names, ", ")).
@@ -95,6 +97,10 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 		return nil, nil, err
 	}
 	for _, e := range entries {
+		if b.lacksData(e) && slices.ContainsFunc(replaced, func(r VolumeRecord) bool { return r.Name == e.Name }) {
+			return nil, nil, errs.New(errs.Conflict, "trash entry %s cannot replace the current data, because it has only a snapshot", e.ID).
+				WithHint("move the project's current volumes to the trash first: kontiki projects delete %s", p.Name)
+		}
 		if len(replaced) > 0 && !s.isReady(e.Node) {
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s cannot replace the current data, because node %s is unreachable", e.ID, e.Node).WithHint("start the node, and try again")
 		}
@@ -116,11 +122,11 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 			return nil, nil, err
 		}
 	}
-	return entries, replaced, nil
+	return entries, replaced, b.checkSnapshots(s, entries)
 }
 
-// MissingError returns the error for a restore of an entry whose node cannot find the data.
-func (e *TrashEntry) MissingError() error {
+// missingError returns the error for a restore of an entry whose node cannot find the data.
+func (e *TrashEntry) missingError() error {
 	return errs.New(errs.Conflict, "cannot restore trash entry %s: its Docker volume is no longer on node %s", e.ID, e.Node).
 		WithHint("if Docker's disk is not mounted, mount it, restart Docker and try again in a minute. If the volume was removed, for example by "+
 			"docker volume prune, restore the other entries by ID and this volume from a backup, and remove the entry: kontiki volume trash purge %s", e.ID)
@@ -199,7 +205,13 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 		t.putGeneration(b.Project, VolumeGeneration{Name: e.Name, Node: e.Node, Generation: e.Generation})
 		added := e.Added && slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.Name == e.Name && !o.Added })
 		t.editVolumes(b.Project, func(p *Project) {
-			*p.record(e.Name, e.Node) = VolumeRecord{Name: e.Name, Node: e.Node, Path: e.Path, Epoch: epoch + 1, Added: added}
+			r := VolumeRecord{Name: e.Name, Node: e.Node, Path: e.Path, Epoch: epoch + 1, Added: added}
+			if t.state().Node(e.Node) == nil {
+				r.Missing, r.MissingAt = nodeRemoved, t.now
+			} else if b.lacksData(e) {
+				r.Missing, r.MissingAt = "its Docker volume was removed while it was in the trash", t.now
+			}
+			*p.record(e.Name, e.Node) = r
 			writer := e.WrittenBy
 			writer.Restored = true
 			p.setWriter(e.Name, writer)
@@ -209,8 +221,11 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	restored := map[string][]string{}
 	for _, e := range entries {
 		t.inheritSnapshotKey(e)
+		t.adoptSnapshot(e, b.lacksData(e) || !t.state().isReady(e.Node))
 		t.followRestored(e)
-		nodes, restored[e.Node] = with(nodes, e.Node), append(restored[e.Node], e.Name)
+		if !b.lacksData(e) {
+			nodes, restored[e.Node] = with(nodes, e.Node), append(restored[e.Node], e.Name)
+		}
 	}
 	for _, node := range nodes {
 		if len(t.state().VolumeSnapshots(b.Project)) > 0 { // they no longer protect the current data

@@ -47,8 +47,10 @@ type TrashEntry struct {
 	DeletedAt Time  `json:"deleted_at"`
 	ExpiresAt Time  `json:"expires_at"`
 	Purging   bool  `json:"purging,omitempty"` // the node has yet to remove the data
-	// Missing is set while the node cannot find data that the project had. The data may return, for example with a disk.
+	// Missing is set while the node cannot find data that the project had, which may return with a disk, and once the node is removed.
 	Missing bool `json:"missing,omitempty"`
+	// Snapshot is the last snapshot of a deleted project's volume. The nodes keep their copies of it, but create no new ones.
+	Snapshot *VolumeSnapshot `json:"snapshot,omitempty"`
 	// Modified is the data's latest modification time when it was measured. Changed is set if it had changed when the entry was to
 	// expire. The entry may then be from a restored state, and the volume may have been in use again since.
 	Modified Time `json:"-" cbor:"modified,omitempty"`
@@ -127,9 +129,9 @@ func (s *State) HasVolumeData(project, name, node string, generation uint64) boo
 // that awaits its first restore cannot.
 func (r VolumeRecord) mayExist() bool { return r.Missing == "" || r.ID != "" || r.Epoch > 0 }
 
-// addTrash stores a new entry, unless its data is gone with its node.
+// addTrash stores a new entry, unless its data is gone with its node and it has no snapshot.
 func (t *tx) addTrash(e TrashEntry) {
-	if t.state().Node(e.Node) == nil {
+	if e.Missing = t.state().Node(e.Node) == nil; e.Missing && e.Snapshot == nil {
 		return
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s %s %s %d", t.index, e.Project, e.Name, e.Node, e.Generation))
@@ -146,6 +148,9 @@ func (t *tx) trashRecord(p *Project, r VolumeRecord, reason string) {
 	}
 	if v := t.state().LatestSnapshot(p.Name, r.Name, r.Node); v != nil {
 		e.Size = v.Sizes[r.Name]
+	}
+	if reason == TrashedWithProject { // otherwise the snapshots stay with the project
+		e.Snapshot = t.state().snapshotForTrash(p, r)
 	}
 	t.addTrash(e)
 }
@@ -221,9 +226,13 @@ func (t *tx) trashProject(p *Project) {
 	}
 }
 
-// purgeTrash orders an entry's node to remove its data.
+// purgeTrash orders an entry's node to remove its data, and releases its snapshot.
 func (t *tx) purgeTrash(e TrashEntry) {
-	e.Purging, e.Env, e.SnapshotKey = true, nil, nil
+	if t.state().Node(e.Node) == nil {
+		erase(t, tableTrash, &e)
+		return
+	}
+	e.Purging, e.Env, e.SnapshotKey, e.Snapshot = true, nil, nil, nil
 	put(t, tableTrash, &e, &e.Indexes)
 }
 
@@ -290,15 +299,6 @@ func (t *tx) dropGeneration(e *TrashEntry) {
 	p := *old
 	p.VolumeGenerations = slices.DeleteFunc(slices.Clone(p.VolumeGenerations), func(g VolumeGeneration) bool { return g == raised })
 	put(t, tableProjects, &p, &p.Indexes)
-}
-
-// forgetTrashNode drops the entries of a removed node.
-func (t *tx) forgetTrashNode(node string) {
-	for _, e := range t.state().Trash() {
-		if e.Node == node {
-			erase(t, tableTrash, e)
-		}
-	}
 }
 
 // startRetention keeps an entry for TrashRetention from now.

@@ -28,6 +28,7 @@ func applyClusterUptime(t *tx, _ Command, b ClusterUptime) (any, error) {
 	c := *old
 	c.Uptime = max(c.Uptime, b.Uptime)
 	put(t, tableCluster, &c, new(Indexes)) // a new ModifyIndex would make a concurrent change of the settings fail
+	t.expireOrphanedTrash()
 	return nil, nil
 }
 

@@ -51,7 +51,7 @@ type Recovery struct {
 	// Volumes lists the volumes with data on the removed nodes. The projects that own these volumes stay stopped until an
 	// operator restores the data or accepts empty volumes.
 	Volumes []LostVolumes `json:"volumes"`
-	// Stale and Trash list the stale volumes and the trash entries on the removed nodes, which can no longer be restored.
+	// Stale and Trash list the stale volumes and the trash entries that are lost with the removed nodes. A trash entry's snapshot may remain.
 	Stale []LostVolumes `json:"stale_volumes,omitempty"`
 	Trash []LostVolumes `json:"trash,omitempty"`
 	// Unmanaged lists the services with data in a host path or driver volume on the removed nodes. The recovery stops them.
@@ -171,10 +171,8 @@ func describeRecovery(s *fsm.State, self string, kept ...string) Recovery {
 			}
 		}
 	}
-	for _, e := range s.Trash() {
-		if !stays(e.Node) && !e.Purging {
-			r.Trash = append(r.Trash, LostVolumes{e.Project, e.Node, []string{e.Name}})
-		}
+	for _, e := range s.TrashLosses(stays) {
+		r.Trash = append(r.Trash, LostVolumes{e.Project, e.Node, []string{e.Name}})
 	}
 	r.Unmanaged = unmanagedServices(s, append([]string{self}, kept...)...)
 	r.Databases = slices.Compact(r.Databases)

@@ -3,6 +3,7 @@ package plantext
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"kontiki/api"
 	"kontiki/internal/base/bytesize"
@@ -25,14 +26,22 @@ func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 		b.add(End, "delete its pull request previews and their volumes")
 	}
 	if project.LastSnapshot > 0 {
-		b.add(End, "delete all snapshots of the project's volumes; copies in S3 expire after 7 days")
+		kept := ""
+		if !volumes.Permanent {
+			kept = ", except the last one of each, which goes to the trash"
+		}
+		b.add(End, "delete all snapshots of the project's volumes%s; copies in S3 expire after 7 days", kept)
 	}
 	for _, v := range volumes.Items {
-		switch lost := fmt.Sprintf("volume %s is lost unless node %s returns", v.Name, v.Node); {
+		lost := fmt.Sprintf("volume %s is lost unless node %s returns", v.Name, v.Node)
+		if v.Snapshot != 0 {
+			lost = fmt.Sprintf("volume %s loses its writes after %s (snapshot %d) unless node %s returns", v.Name, v.SnapshotAt.Std().UTC().Format(time.RFC3339), v.Snapshot, v.Node)
+		}
+		switch {
 		case !v.Unreachable || v.Stale || volumes.Permanent:
 		case v.CanFailOver:
-			b.add(Warning, "%s; to keep its last snapshot in the trash, first run: kontiki node failover %s %s", lost, v.Node, project.Name)
-		case project.LastSnapshot > 0:
+			b.add(Warning, "%s; to keep the newest recoverable data, first run: kontiki node failover %s %s", lost, v.Node, project.Name)
+		case project.LastSnapshot > 0 && v.Snapshot == 0:
 			b.add(Warning, "%s; first export a snapshot of it, if there is one: kontiki volume snapshots %s", lost, project.Name)
 		default:
 			b.add(Warning, "%s", lost)
@@ -71,7 +80,9 @@ func deletedVolumes(plan api.VolumeDeletePlan, standbys string) []Line {
 		if v.Path != "" {
 			details = v.Path + ", " + details
 		}
-		if plan.Permanent || v.Missing {
+		if v.Missing && v.Snapshot != 0 {
+			b.add(End, "move snapshot %d of %s (%s) to the trash for 7 days", v.Snapshot, what, details)
+		} else if plan.Permanent || v.Missing {
 			b.add(End, "permanently delete %s (%s)", what, details)
 		} else {
 			b.add(End, "move %s (%s) to the trash for 7 days", what, details)

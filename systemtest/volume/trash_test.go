@@ -3,8 +3,11 @@ package volume
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -82,4 +85,54 @@ func TestSystemTrash(t *testing.T) {
 	if left := c.OwnedBy(t, "db", "volume ls"); len(left) > 0 {
 		t.Errorf("the volumes %v are left", left)
 	}
+}
+
+// The trash keeps a deleted project's last snapshot through garbage collection, so the data survives the loss of its Docker volume.
+func TestSystemTrashKeepsTheLastSnapshot(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1]})
+	n, image := c.Nodes[0], harness.AppImage(t, "v1")
+	spec := api.Spec{Health: harness.QuickHealthCheck(), StopGrace: new(fsm.Millis(1000)), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
+	run := func(args ...string) string { return c.CLI(t, n, args...) }
+	awaitCollected := func(v fsm.VolumeSnapshot) {
+		t.Helper()
+		harness.Await(t, fmt.Sprint("the files of snapshot ", v.Number, " to be removed"), time.Minute, func() error {
+			files, err := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*", "*", strings.TrimPrefix(v.Root, "sha256:")))
+			if len(files) > 0 {
+				err = fmt.Errorf("%s exists", files[0])
+			}
+			return err
+		})
+	}
+	c.AwaitStatus(t, c.DeployImage(t, "db", image, spec), fsm.StatusActive)
+	for _, content := range []string{"first", "second"} {
+		writeFileIn(t, n, "db", "/data/file", content)
+		run("volume", "snapshot", "db")
+	}
+	snapshots, err := c.Client(t).Snapshots(t.Context(), "db")
+	if err != nil || len(snapshots.Items) != 2 {
+		t.Fatalf("the snapshots are %+v: %v", snapshots, err)
+	}
+	slices.SortFunc(snapshots.Items, func(a, b fsm.VolumeSnapshot) int { return cmp.Compare(a.Number, b.Number) })
+	run("projects", "delete", "db", "--yes")
+	awaitCollected(snapshots.Items[0])
+	harness.Await(t, "the volume to be unused", time.Minute, func() error {
+		if trash, err := c.Client(t).Trash(t.Context(), "db"); err != nil || !trash.Items[0].Measured || len(c.OwnedBy(t, "db", "ps -a")) > 0 {
+			return fmt.Errorf("the trash has %+v: %v", trash, err)
+		}
+		return nil
+	})
+	harness.DockerFields(t, append([]string{"volume", "rm"}, c.OwnedBy(t, "db", "volume ls")...)...)
+
+	next := "volume restore db --snapshot 2 --volume data"
+	if out := run("volume", "trash", "restore", "--project", "db", "--yes"); !strings.Contains(out, "next: kontiki "+next) {
+		t.Fatalf("the restore does not name the snapshot: %s", out)
+	}
+	run(strings.Fields(next + " --yes")...)
+	c.AwaitStatus(t, c.DeployImage(t, "db", image, spec), fsm.StatusActive)
+	awaitFile(t, n, "db", "/data/file", "second")
+
+	run("projects", "delete", "db", "--yes")
+	purgeTrash(t, c)
+	awaitCollected(snapshots.Items[1])
 }

@@ -79,10 +79,8 @@ func newProjectDelete(a *cli.App) *cobra.Command {
 	p := &projectDeleteCmd{app: a}
 	c := &cobra.Command{
 		Use: "delete <name>", Short: "Delete a project and all its deployments", Args: cobra.ExactArgs(1),
-		Long: `Deletes a project with its deployments and snapshots. Its volumes are kept in the trash for 7 days, together with its
-variables; see kontiki volume trash. A new project with the same name starts with empty volumes and no variables.
-
-The trash keeps a volume only on its own node. If that node is down and may not return, run kontiki node failover first.`,
+		Long: `Deletes a project with its deployments and snapshots. Its volumes are kept in the trash for 7 days, together with their
+last snapshot and its variables; see kontiki volume trash. A new project with the same name starts with empty volumes and no variables.`,
 		RunE: a.WithClient(p.run),
 	}
 	cli.AddYesFlag(c, &p.yes)

@@ -122,7 +122,7 @@ func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, p
 	skipped := slices.DeleteFunc(trash.Items, func(e api.TrashEntry) bool {
 		// A volume that was deleted with the project may be newer than the backup.
 		relevant := e.Reason == fsm.TrashedWithProject || slices.ContainsFunc(project.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name })
-		return e.Purging || e.Missing || strings.HasPrefix(e.Reason, fsm.TrashedStale) || !relevant
+		return e.Purging || e.Missing && e.Snapshot == nil || strings.HasPrefix(e.Reason, fsm.TrashedStale) || !relevant
 	})
 	var ids []string
 	for i, e := range skipped {

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -39,7 +40,7 @@ func newVolumeTrash(a *cli.App) *cobra.Command {
 		Long: `Makes trash entries the volumes of their project again, on the node that has the data. If the project no longer exists, it
 is created, and its next deployment uses the volumes. If it has volumes of the same names, stop it first; those volumes
 then go to the trash. A deleted project's variables are restored too. If some have been set again, remove them first,
-or pass --keep-variables.`,
+or pass --keep-variables. The volumes' last snapshot returns with them. If a volume is lost, restore it from that snapshot afterwards.`,
 		Example: "  kontiki volume trash restore --project shop\n  kontiki volume trash restore 3f9a1c07b2e4",
 	}, t.restore)
 	restore.Flags().StringVar(&t.project, "project", "", "restore the volumes, except stale ones, that the project with this `name` had when it was last deleted")
@@ -81,9 +82,13 @@ func (t *trashCmd) list(ctx context.Context, c *client.Client, args []string) er
 		if e.Purging {
 			expires = "purging"
 		}
-		rows = append(rows, []string{e.ID, e.Project, cli.Visible(e.Name), e.Node, TrashSize(e), cli.Age(e.DeletedAt), expires, cli.Visible(e.Reason)})
+		snapshot := ""
+		if e.Snapshot != nil {
+			snapshot = cli.Age(e.Snapshot.DataTime())
+		}
+		rows = append(rows, []string{e.ID, e.Project, cli.Visible(e.Name), e.Node, TrashSize(e), snapshot, cli.Age(e.DeletedAt), expires, cli.Visible(e.Reason)})
 	}
-	return t.app.Table([]string{"id", "project", "volume", "node", "size", "age", "expires", "reason?"}, rows)
+	return t.app.Table([]string{"id", "project", "volume", "node", "size", "snapshot?", "age", "expires", "reason?"}, rows)
 }
 
 // TrashSize describes an entry's size in the words of the plan that deleted it; see plantext.VolumeDelete.
@@ -208,7 +213,10 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	for _, e := range entries {
 		ids = append(ids, e.ID)
 		t.app.Notice("- restore volume %s on %s (%s, deleted %s)", cli.Visible(e.Name), e.Node, TrashSize(e), cli.Age(e.DeletedAt))
-		if e.Unreachable {
+		switch {
+		case e.Missing && e.Snapshot != nil:
+			t.app.Notice("! only snapshot %d of volume %s remains, from %s", e.Snapshot.Number, cli.Visible(e.Name), cli.Age(e.Snapshot.DataTime()))
+		case e.Unreachable:
 			t.app.Notice("! node %s is unreachable, so volume %s cannot be used until it returns", e.Node, cli.Visible(e.Name))
 		}
 	}
@@ -231,8 +239,16 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	}
 	limited, cancel := context.WithTimeout(ctx, copyWait)
 	defer cancel()
+	var steps []string
 	for _, e := range entries {
 		data := restored{project: project, node: e.Node, volumes: []string{e.Name}, after: current.LastSnapshot}
+		if e.Snapshot != nil {
+			data.after = max(data.after, e.Snapshot.Number)
+			if step := snapshotStep(e, volumes); step != "" {
+				steps = append(steps, step)
+				continue
+			}
+		}
 		if err := data.awaitCopy(limited, t.app, c); err != nil {
 			return err
 		}
@@ -244,7 +260,8 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	if current.Stopped() && len(variables) == 0 { // start would not use restored variables
 		next = "kontiki start " + project
 	}
-	var steps []string
+	slices.Sort(steps)
+	steps = slices.Compact(steps)
 	for _, e := range entries {
 		mounted := slices.ContainsFunc(volumes.Items, func(v api.Volume) bool { return v.Name == e.Name && v.Needed })
 		if add := e.WrittenBy.AddCommand(project, e.Name); add != "" && !mounted && !slices.Contains(steps, add) {
@@ -253,6 +270,21 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	}
 	t.app.Say("Restored %s into project %s.\n  next: %s", cli.Count(len(ids), "volume", "volumes"), project, strings.Join(append(steps, next), "\n  then: "))
 	return nil
+}
+
+// snapshotStep says how to get the data of a restored entry from its snapshot. It returns "" if the volume itself is available.
+func snapshotStep(e api.TrashEntry, volumes api.Volumes) string {
+	i := slices.IndexFunc(volumes.Items, func(v api.Volume) bool { return v.Name == e.Name && v.Node == e.Node })
+	if i < 0 || volumes.Items[i].Snapshot == nil {
+		return ""
+	}
+	switch v := volumes.Items[i]; {
+	case v.Lost():
+		return cmp.Or(v.RollForward, fmt.Sprintf("kontiki volume restore %s --snapshot %d --volume %s", e.Project, v.Snapshot.Number, cli.Visible(e.Name)))
+	case e.Unreachable && v.ReplicatedSnapshot != nil:
+		return fmt.Sprintf("start node %s. If it is permanently lost, run kontiki peers remove %[1]s, and restore the snapshot as shown by kontiki volume list %s", e.Node, e.Project)
+	}
+	return ""
 }
 
 func (t *trashCmd) purge(ctx context.Context, c *client.Client, args []string) error {

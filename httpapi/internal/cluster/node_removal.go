@@ -124,10 +124,8 @@ func addStoredData(state *fsm.State, out *api.PeerRemoval) {
 			}
 		}
 	}
-	for _, e := range state.Trash() {
-		if e.Node == out.Node && !e.Purging {
-			out.Trash = append(out.Trash, e.Project+"/"+e.Name)
-		}
+	for _, e := range state.TrashLosses(func(id string) bool { return id != out.Node }) {
+		out.Trash = append(out.Trash, e.Project+"/"+e.Name)
 	}
 	for d := range state.DeploymentsIn(fsm.StatusActive) {
 		if d.Stopped && slices.Contains(state.UnmanagedDataNodes(d), out.Node) {

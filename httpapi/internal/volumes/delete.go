@@ -60,6 +60,9 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 	for i, r := range records {
 		v := &out.Items[i]
 		*v = api.DeletedVolume{Name: r.Name, Node: r.Node, Path: r.Path, Missing: r.Missing != "", Standbys: state.StandbyVolumes(p.Name, r.Name)}
+		if last := state.SurvivingSnapshot(p, r); last != nil && c.Query["name"] == "" {
+			v.Snapshot, v.SnapshotAt = last.Number, last.DataTime()
+		}
 		if known := s.describeVolume(state, p, r); known.Size > 0 && !v.Missing { // a volume that was empty at its last snapshot may have data now
 			v.Size, v.Estimated = &known.Size, true
 		}
@@ -75,7 +78,8 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 		v := &out.Items[i]
 		if v.Unreachable = v.Unreachable && len(state.StandbyNodes(p.Name, v.Name)) == 0; v.Unreachable {
 			plan := state.PlanFailover(p, v.Node, "", 0)
-			v.CanFailOver = plan.Refused == nil && slices.Contains(plan.Volumes, v.Name)
+			v.CanFailOver = plan.Refused == nil && slices.Contains(plan.Volumes, v.Name) &&
+				(plan.Snapshot.Number > v.Snapshot || slices.Contains(plan.RolledForward(), v.Name))
 		}
 	}
 	return c.Reply(http.StatusOK, out)

@@ -80,21 +80,21 @@ func (s *Handlers) authorizeTrash(c *rest.Call, ids ...string) error {
 	return nil
 }
 
-// checkTrashData returns an error if an entry's node reports that the data is gone, so that a restore does not replace a volume
+// missingEntries returns the entries whose node reports that the data is gone, so that a restore does not replace a volume
 // with nothing. If the node cannot tell now, it reports a missing volume before a service starts.
-func (s *Handlers) checkTrashData(c *rest.Call, ids []string) error {
+func (s *Handlers) missingEntries(c *rest.Call, ids []string) (missing []string) {
 	ctx, cancel := context.WithTimeout(c.Request.Context(), measureTimeout)
 	defer cancel()
 	for _, id := range ids {
 		e := c.Replica.State().TrashEntry(id)
-		if e == nil || s.VolumeReader == nil {
+		if e == nil || e.Missing || s.VolumeReader == nil {
 			continue
 		}
 		if _, err := s.VolumeReader.Size(ctx, e.Project, e.Name, e.Node, e.Generation); errs.CodeOf(err) == errs.NotFound {
-			return e.MissingError()
+			missing = append(missing, id)
 		}
 	}
-	return nil
+	return missing
 }
 
 func (s *Handlers) RestoreTrash(c *rest.Call, in api.TrashRestore) error {
@@ -105,10 +105,8 @@ func (s *Handlers) RestoreTrash(c *rest.Call, in api.TrashRestore) error {
 	if err := s.authorizeTrash(c, in.IDs...); err != nil {
 		return err
 	}
-	if err := s.checkTrashData(c, in.IDs); err != nil {
-		return err
-	}
-	if _, err := c.Propose(fsm.TrashRestore{Project: project, IDs: in.IDs, KeepVariables: in.KeepVariables, Same: sameVariables(c, project, in.IDs)}, c.Doc); err != nil {
+	b := fsm.TrashRestore{Project: project, IDs: in.IDs, KeepVariables: in.KeepVariables, Same: sameVariables(c, project, in.IDs), Missing: s.missingEntries(c, in.IDs)}
+	if _, err := c.Propose(b, c.Doc); err != nil {
 		return err
 	}
 	return s.replyVolumes(c, c.Replica.State())

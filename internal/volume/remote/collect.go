@@ -211,16 +211,20 @@ func (u *Uploader) expireDirectory(ctx context.Context, project string, dir dire
 	return removeProject(ctx, dir)
 }
 
-// stillNeeded reports whether a project that was restored under its name may depend on the directory of the deleted one: for
-// snapshots, for their WAL, or because a volume from the trash is on an unavailable node and has no newer snapshot.
+// stillNeeded reports whether the trash, or a project that was restored under its name, may depend on the directory of a deleted
+// project: for snapshots, for their WAL, or because a volume from the trash is on an unavailable node and has no newer snapshot.
 func stillNeeded(s *fsm.State, project, url string) bool {
 	snapshots := s.VolumeSnapshots(project)
-	if slices.ContainsFunc(snapshots, func(v *fsm.VolumeSnapshot) bool { return v.S3 == url || slices.Contains(v.WALDirectories(), url) }) {
+	uses := func(v *fsm.VolumeSnapshot) bool {
+		return v != nil && (v.S3 == url || slices.Contains(v.WALDirectories(), url))
+	}
+	unavailable := func(node string) bool { return s.Node(node) == nil || s.Node(node).State != fsm.NodeReady }
+	if slices.ContainsFunc(snapshots, uses) ||
+		slices.ContainsFunc(s.Trash(), func(e *fsm.TrashEntry) bool { return uses(e.Snapshot) && (e.Missing || unavailable(e.Node)) }) {
 		return true
 	}
 	return slices.ContainsFunc(s.Volumes(s.Project(project)), func(r fsm.VolumeRecord) bool {
-		n := s.Node(r.Node)
-		return (n == nil || n.State != fsm.NodeReady) &&
+		return unavailable(r.Node) &&
 			!slices.ContainsFunc(snapshots, func(v *fsm.VolumeSnapshot) bool { return v.S3 != "" && slices.Contains(v.Volumes, r.Name) })
 	})
 }

@@ -33,11 +33,16 @@ func (m *Snapshotter) Import(ctx context.Context, project, volume string, strip 
 	return start(result.Root)
 }
 
-// importRoots returns the roots of the archives that are being restored.
-func importRoots(s *fsm.State) (roots []string) {
+// otherRoots returns the roots that no project's snapshot lists: those of archives that are being restored, and those in the trash.
+func otherRoots(s *fsm.State) (roots []string) {
 	for p := range s.Projects("") {
 		if p.Restore.Active() && p.Restore.Snapshot == 0 {
 			roots = append(roots, p.Restore.Root)
+		}
+	}
+	for _, e := range s.Trash() {
+		if e.Snapshot != nil {
+			roots = append(roots, e.Snapshot.Root)
 		}
 	}
 	return roots

@@ -365,7 +365,7 @@ func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
 			fmt.Fprintln(sum, v.CreateIndex, v.ModifyIndex, v.Number)
 			creating = creating || v.Node == m.Node && v.Status == fsm.SnapshotPending
 		}
-		fmt.Fprintln(sum, m.imports.Load(), importRoots(s))
+		fmt.Fprintln(sum, m.imports.Load(), otherRoots(s))
 		return string(sum.Sum(nil)), creating
 	}
 	abandoned := w.abandoned
@@ -410,7 +410,7 @@ func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
 			keep[v.Root] = true
 		}
 	}
-	for _, root := range importRoots(s) {
+	for _, root := range otherRoots(s) {
 		if m.hasRoot(&fsm.VolumeSnapshot{Root: root}) {
 			keep[root] = true
 		}
