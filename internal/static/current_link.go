@@ -65,6 +65,10 @@ func (s *Sites) LeaveCurrent(ctx context.Context, project, deployment string) er
 		return err
 	}
 	defer leave()
+	return s.leaveCurrent(project, deployment)
+}
+
+func (s *Sites) leaveCurrent(project, deployment string) error {
 	if ok, err := realDir(s.project(project)); err != nil || !ok {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -159,8 +160,7 @@ func (s *Sites) RemoveRelease(ctx context.Context, project, deployment string) e
 		return err
 	}
 	defer leave()
-	dir := s.releases(project)
-	for _, d := range []string{s.project(project), dir} {
+	for _, d := range []string{s.project(project), s.releases(project)} {
 		if ok, err := realDir(d); err != nil || !ok {
 			return err
 		}
@@ -173,6 +173,11 @@ func (s *Sites) RemoveRelease(ctx context.Context, project, deployment string) e
 	if code := errs.CodeOf(err); err != nil && code != errs.NotFound && code != errs.Conflict {
 		return err
 	}
+	return s.removeRelease(project, deployment)
+}
+
+func (s *Sites) removeRelease(project, deployment string) error {
+	dir := s.releases(project)
 	if err := s.removeFileList(project, deployment); err != nil {
 		return err
 	}
@@ -202,7 +207,37 @@ func (s *Sites) RemoveProject(ctx context.Context, project string) error {
 		return err
 	}
 	defer s.server.forget(s.project(project))
-	return s.remove(s.project(project), filepath.Join(s.static, oldPrefix+project+"-"+rand.Text()))
+	inv, err := s.Inventory(project)
+	if err != nil {
+		return err
+	}
+	if inv.Current != "" {
+		if err := s.leaveCurrent(project, inv.Current); err != nil {
+			return err
+		}
+	}
+	for _, deployment := range inv.Releases {
+		if err := s.removeRelease(project, deployment); err != nil {
+			return err
+		}
+	}
+	return s.removeDirectories(project)
+}
+
+// removeDirectories removes what is left of a project without releases. A directory that has other files stays.
+func (s *Sites) removeDirectories(project string) error {
+	dir := s.project(project)
+	failed := errors.Join(removeTree(filepath.Join(dir, fileListDir)), removeTree(filepath.Join(dir, etagsDir)), removeAll(dir, linkPrefix))
+	if ok, _ := realDir(s.releases(project)); ok { // Inventory has reported any error
+		failed = errors.Join(failed, removeAll(s.releases(project), tempPrefix, oldPrefix))
+	}
+	for _, d := range []string{s.releases(project), dir} {
+		s.durable.forget(d)
+		if err := syscall.Rmdir(d); err != nil && err != syscall.ENOENT && err != syscall.ENOTEMPTY && err != syscall.ENOTDIR {
+			failed = errors.Join(failed, disk.Error(err, "remove %s", d))
+		}
+	}
+	return errors.Join(failed, disk.SyncDir(s.static))
 }
 
 // remove renames path to old before deleting it, so that a partly deleted directory is never visible.

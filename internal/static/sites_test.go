@@ -322,6 +322,30 @@ func TestForeignFilesAreMovedAside(t *testing.T) {
 	}
 }
 
+func TestRemovingAProjectKeepsOtherFiles(t *testing.T) {
+	data := t.TempDir()
+	s := openSites(t, data)
+	activate(t, s, "p", "D")
+	others := []string{data + "/static/p/notes.txt", data + "/static/p/releases/.aside-D-1"}
+	for _, path := range others {
+		if err := os.WriteFile(path, nil, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.RemoveProject(t.Context(), "p"); err != nil {
+		t.Fatal(err)
+	}
+	wantInventory(t, s, Inventory{Project: "p"})
+	if left, _ := filepath.Glob(data + "/static/p/*"); len(left) != 2 {
+		t.Errorf("the directory has %v", left)
+	}
+	for _, path := range others {
+		if _, err := os.Lstat(path); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 func TestRemovingDoesNotFollowLinks(t *testing.T) {
 	outside := t.TempDir()
 	if err := siteOf("D").extract(filepath.Join(outside, "releases", "D")); err != nil {
