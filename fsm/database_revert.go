@@ -73,11 +73,16 @@ func (s *State) AwaitsRevertTurn(w *Deployment, node string) bool {
 
 // RevertedBy returns the failed workload whose update of a replicated database a repair undoes, or nil if it is another repair.
 func (s *State) RevertedBy(r *Repair) *Deployment {
-	if r.Kind != RepairPlace || r.Object != "" {
+	if live := s.Deployment(r.Deployment); live == nil || !live.Replicated() {
 		return nil
 	}
+	return s.FailureBehind(r)
+}
+
+// FailureBehind returns the failed workload whose predecessor a repair starts again, or nil if it is another repair.
+func (s *State) FailureBehind(r *Repair) *Deployment {
 	live := s.Deployment(r.Deployment)
-	if live == nil || !live.Replicated() {
+	if r.Kind != RepairPlace || r.Object != "" || live == nil {
 		return nil
 	}
 	for w := range s.WorkloadsOf(r.Project) {

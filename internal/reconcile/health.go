@@ -238,13 +238,11 @@ func (p *planner) failedStandIn(d *fsm.Deployment, x *fsm.Instance) *fsm.Deploym
 	}
 	started := func(s fsm.Step) bool { return s.Node == x.Node && s.Phase.Order() > fsm.PhaseCopyingFiles.Order() }
 	for r := range p.s.PendingRepairs(x.Node) {
-		if r.Kind != fsm.RepairPlace || r.Deployment != d.ID || r.OrderedAt < x.Since {
+		if r.Deployment != d.ID || r.OrderedAt < x.Since {
 			continue
 		}
-		for w := range p.s.WorkloadsOf(d.Project) { // the command that ended the workload also ordered the repair
-			if w.Service == d.Service && w.Status.InVain() && w.FinishedAt == r.OrderedAt && slices.ContainsFunc(w.Steps, started) {
-				return w
-			}
+		if w := p.s.FailureBehind(r); w != nil && slices.ContainsFunc(w.Steps, started) {
+			return w
 		}
 	}
 	return nil
