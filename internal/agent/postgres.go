@@ -217,7 +217,7 @@ func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, l
 		return err
 	}
 	if unsupervised && env["POSTGRES_PASSWORD"] != liveEnv["POSTGRES_PASSWORD"] {
-		log.warn(fsm.MetadataDatabaseWarning, "POSTGRES_PASSWORD has changed, but an existing database keeps its password. Change it with ALTER ROLE, or set x-kontiki.postgres: archived")
+		log.warn(fsm.MetadataDatabaseWarning, "POSTGRES_PASSWORD differs from the previous deployment's, but an existing database keeps its password. Unless it already has this one, set it with ALTER ROLE, or set x-kontiki.postgres: archived")
 	}
 	if unmanaged && env["PGDATA"] != liveEnv["PGDATA"] { // CheckDataDirectory inspects only managed volumes
 		log.warn(fsm.MetadataVolumeWarning, "PGDATA has changed. Unless the host path or driver volume has the database there, PostgreSQL creates an empty one")
