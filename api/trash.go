@@ -64,6 +64,8 @@ type DeletedVolume struct {
 	// Snapshot is the number of the snapshot that the trash keeps on other nodes when the project is deleted, or 0.
 	Snapshot   uint64   `json:"snapshot,omitempty"`
 	SnapshotAt fsm.Time `json:"snapshot_at,omitzero"`
+	// WALArchived is set if deleting the project deletes the nodes' archive of the volume's database, which has the commits after Snapshot.
+	WALArchived bool `json:"wal_archived,omitempty"`
 	// Standbys lists the nodes that have a standby's copy of the volume. The copies go to the trash with their project, and
 	// otherwise become stale volumes.
 	Standbys []string `json:"standbys,omitempty"`

@@ -430,7 +430,7 @@ func (b DatabaseRemove) Derive(s *State) (*Deployment, error) {
 	case s.hasOneService(p.Name):
 		return nil, errs.New(errs.Conflict, "database %s is the only service of project %q", w.Service, p.Name).
 			WithHint("to keep its snapshots and WAL, first add a database with another --name and --variable. "+
-				"Otherwise delete the project, which moves the data to the trash and permanently deletes its snapshots: kontiki projects delete %s", p.Name)
+				"Otherwise delete the project, which moves the data and its last snapshot to the trash and permanently deletes the other snapshots: kontiki projects delete %s", p.Name)
 	default:
 		return s.databaseOperation(s.ActiveOf(p), b.ID, OperationRemoveDatabase, w.Service), nil
 	}

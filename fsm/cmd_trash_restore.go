@@ -99,15 +99,19 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 	for _, e := range entries {
 		if b.lacksData(e) && slices.ContainsFunc(replaced, func(r VolumeRecord) bool { return r.Name == e.Name }) {
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s cannot replace the current data, because it has only a snapshot", e.ID).
-				WithHint("move the project's current volumes to the trash first: kontiki projects delete %s", p.Name)
+				WithHint("%s", b.startOver())
 		}
 		if len(replaced) > 0 && !s.isReady(e.Node) {
-			return nil, nil, errs.New(errs.Conflict, "trash entry %s cannot replace the current data, because node %s is unreachable", e.ID, e.Node).WithHint("start the node, and try again")
+			hint := "start the node, and try again"
+			if e.Snapshot != nil {
+				hint += ". If it is permanently lost, " + b.startOver()
+			}
+			return nil, nil, errs.New(errs.Conflict, "trash entry %s cannot replace the current data, because node %s is unreachable", e.ID, e.Node).WithHint("%s", hint)
 		}
 		if db, err := s.checkWriter(p.Name, e.Name, e.WrittenBy); err != nil && db.Attached != "" { // any other is running, which is refused below
 			remove := "`kontiki db remove " + p.Name + " " + db.Service + "`"
 			if s.hasOneService(p.Name) {
-				remove = "`kontiki projects delete " + p.Name + "` (which permanently deletes the project's snapshots)"
+				remove = "`kontiki projects delete " + p.Name + "` (which deletes the project's snapshots, except the last one)"
 			}
 			next := "run `" + db.addCommand(p.Name, e.WrittenBy.Engine) + " --reuse-volume`"
 			if e.WrittenBy.Declared {
@@ -123,6 +127,11 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 		}
 	}
 	return entries, replaced, b.checkSnapshots(s, entries)
+}
+
+// startOver says how to restore entries that cannot replace the current volumes.
+func (b TrashRestore) startOver() string {
+	return "move the current volumes to the trash with `kontiki projects delete " + b.Project + "`, and then run: kontiki volume trash restore " + strings.Join(b.IDs, " ")
 }
 
 // missingError returns the error for a restore of an entry whose node cannot find the data.
@@ -209,7 +218,7 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 			if t.state().Node(e.Node) == nil {
 				r.Missing, r.MissingAt = nodeRemoved, t.now
 			} else if b.lacksData(e) {
-				r.Missing, r.MissingAt = "its Docker volume was removed while it was in the trash", t.now
+				r.ID, r.Missing, r.MissingAt = e.VolumeID, r.Mismatch(FoundVolume{}), t.now
 			}
 			*p.record(e.Name, e.Node) = r
 			writer := e.WrittenBy
@@ -220,7 +229,6 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	var nodes []string
 	restored := map[string][]string{}
 	for _, e := range entries {
-		t.inheritSnapshotKey(e)
 		t.adoptSnapshot(e, b.lacksData(e) || !t.state().isReady(e.Node))
 		t.followRestored(e)
 		if !b.lacksData(e) {
@@ -233,14 +241,6 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 		}
 	}
 	return nil, nil
-}
-
-// inheritSnapshotKey makes a project that has no snapshots yet continue those of the entry's deleted project.
-func (t *tx) inheritSnapshotKey(e *TrashEntry) {
-	if p := *t.state().Project(e.Project); p.SnapshotKey == nil && e.SnapshotKey != nil {
-		p.SnapshotKey, p.LastSnapshot = e.SnapshotKey, max(p.LastSnapshot, e.LastSnapshot)
-		put(t, tableProjects, &p, &p.Indexes)
-	}
 }
 
 // mayHaveUnrecorded reports whether a failed deployment may have created the volume without its node having recorded it yet.

@@ -31,6 +31,8 @@ type Project struct {
 	DefaultSnapshots bool `json:"default_snapshots,omitempty" level:"9,optional"`
 	// SnapshotKey encrypts the snapshots of the project's volumes. It is created with the first one.
 	SnapshotKey *Sealed `json:"snapshot_key,omitempty"`
+	// SnapshotKeyFrom is the CreateIndex of the deleted project whose key this is. After a key rotation, equal keys look different.
+	SnapshotKeyFrom uint64 `json:"-" cbor:"snapshot_key_from,omitempty" level:"9,optional"`
 	// LastSnapshot is the number of the newest snapshot.
 	LastSnapshot uint64 `json:"last_snapshot,omitempty"`
 	// SnapshotUploadError is why the project's snapshots cannot be stored in S3, or "".

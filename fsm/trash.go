@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -58,6 +59,8 @@ type TrashEntry struct {
 	// Recorded is set if the project listed the data as a volume or a stale volume. Other entries may never have had any.
 	Recorded bool `json:"-" cbor:"recorded,omitempty"`
 	Added    bool `json:"-" cbor:"added,omitempty"` // see VolumeRecord
+	// VolumeID is the VolumeRecord.ID, by which a volume that is restored while it is missing is recognized if its disk returns.
+	VolumeID string `json:"-" cbor:"volume_id,omitempty"`
 	// Env holds the variables that the project had when it was deleted, because its data may be useless without them.
 	Env map[string]Sealed `json:"-" cbor:"env,omitempty"`
 	// SnapshotKey and LastSnapshot are those of the deleted project. A backup finds its project's later snapshots by that key.
@@ -150,7 +153,7 @@ func (t *tx) trashRecord(p *Project, r VolumeRecord, reason string) {
 		e.Size = v.Sizes[r.Name]
 	}
 	if reason == TrashedWithProject { // otherwise the snapshots stay with the project
-		e.Snapshot = t.state().snapshotForTrash(p, r)
+		e.Snapshot, e.VolumeID = t.state().snapshotForTrash(p, r), r.ID
 	}
 	t.addTrash(e)
 }
@@ -218,12 +221,27 @@ func (t *tx) trashProject(p *Project) {
 	for _, v := range p.StaleVolumes {
 		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: TrashedStale + v.Reason, Purging: v.Deleting, Recorded: true, WrittenBy: v.WrittenBy})
 	}
+	env := t.state().variablesForTrash(p)
 	for _, old := range t.state().trashOf(p.Name) {
 		if e := *old; e.ProjectIndex == p.CreateIndex && !e.Purging {
-			e.Env, e.SnapshotKey, e.LastSnapshot = p.Env, p.SnapshotKey, p.LastSnapshot
+			e.Env, e.SnapshotKey, e.LastSnapshot = env, p.SnapshotKey, p.LastSnapshot
 			put(t, tableTrash, &e, &e.Indexes)
 		}
 	}
+}
+
+// variablesForTrash returns the project's variables, and those that its live deployment has from flags, such as a database's password.
+func (s *State) variablesForTrash(p *Project) map[string]Sealed {
+	live := s.ActiveOf(p)
+	if live == nil {
+		return p.Env
+	}
+	env := s.CurrentEnv(p, live)
+	maps.DeleteFunc(env, func(name string, _ Sealed) bool { return live.SetBy[EnvKey(name)] == SetByFile })
+	if env = envOver(env, p.Env); checkEnv(env, s.Level()) != nil { // they could not be restored
+		return p.Env
+	}
+	return env
 }
 
 // purgeTrash orders an entry's node to remove its data, and releases its snapshot.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"kontiki/errs"
@@ -18,9 +19,10 @@ func (s *State) snapshotForTrash(p *Project, r VolumeRecord) *VolumeSnapshot {
 	return nil
 }
 
-// SurvivingSnapshot returns the snapshot that the trash would keep for a volume, if another node than the volume's has a copy.
+// SurvivingSnapshot returns the snapshot that the trash would keep for a volume, if it does not depend on the node of an existing volume.
 func (s *State) SurvivingSnapshot(p *Project, r VolumeRecord) *VolumeSnapshot {
-	if v := s.snapshotForTrash(p, r); v != nil && s.UsesTrash(p) && s.withoutOutdated(p).volume(r.Name, r.Node) >= 0 && len(without(v.Copies, r.Node)) > 0 {
+	if v := s.snapshotForTrash(p, r); v != nil && s.UsesTrash(p) && s.withoutOutdated(p).volume(r.Name, r.Node) >= 0 &&
+		(r.Missing != "" || len(without(v.Copies, r.Node)) > 0) {
 		return v
 	}
 	return nil
@@ -80,15 +82,9 @@ func (b TrashRestore) lacksData(e *TrashEntry) bool {
 
 // checkSnapshots returns an error if the restore would discard a snapshot that may be the only copy of an entry's data.
 func (b TrashRestore) checkSnapshots(s *State, entries []*TrashEntry) error {
-	var key *Sealed // the project's key after the restore
-	if p := s.Project(b.Project); p != nil {
-		key = p.SnapshotKey
-	}
+	p := *cmp.Or(s.Project(b.Project), &Project{})
 	for _, e := range entries {
-		if key == nil {
-			key = e.SnapshotKey
-		}
-		if e.Snapshot != nil && (b.lacksData(e) || !s.isReady(e.Node)) && !s.canAdopt(e, key) {
+		if p.inheritSnapshotKey(e); e.Snapshot != nil && (b.lacksData(e) || !s.isReady(e.Node)) && !s.canAdopt(&p, e) {
 			return errs.New(errs.Conflict, "cannot restore trash entry %s: its volume on node %s is unavailable, and its snapshot cannot be combined with those of another project named %q", e.ID, e.Node, e.Project).
 				WithHint("start the node, or restore the entries of only one deletion while no project has that name")
 		}
@@ -96,36 +92,59 @@ func (b TrashRestore) checkSnapshots(s *State, entries []*TrashEntry) error {
 	return nil
 }
 
-// canAdopt reports whether the entry's snapshot can be one of its namesake's, whose snapshots have the given key.
-func (s *State) canAdopt(e *TrashEntry, key *Sealed) bool {
-	if e.Snapshot == nil || e.SnapshotKey == nil || key == nil {
-		return false
+// inheritSnapshotKey makes a project that has no snapshots yet continue those of the entry's deleted project.
+func (p *Project) inheritSnapshotKey(e *TrashEntry) {
+	if p.SnapshotKey == nil && e.SnapshotKey != nil {
+		p.SnapshotKey, p.SnapshotKeyFrom = e.SnapshotKey, e.ProjectIndex
 	}
-	if v := s.VolumeSnapshot(e.Project, e.Snapshot.Number); v != nil { // this proves that the keys are equal, even after a key rotation
-		return v.Root == e.Snapshot.Root
+	if p.hasKeyOf(e) {
+		p.LastSnapshot = max(p.LastSnapshot, e.LastSnapshot)
 	}
-	return key.equal(*e.SnapshotKey)
 }
 
-// adoptSnapshot returns a restored entry's snapshot to the project, as the start of the volume's lineage. unavailable is set if
-// the volume's own data cannot be read now.
+// hasKeyOf reports whether the project is known to have the snapshot key of the entry's deleted project.
+func (p *Project) hasKeyOf(e *TrashEntry) bool {
+	return p.SnapshotKey != nil && e.SnapshotKey != nil && (p.SnapshotKeyFrom == e.ProjectIndex || p.SnapshotKey.equal(*e.SnapshotKey))
+}
+
+// canAdopt reports whether the entry's snapshot can be one of p's.
+func (s *State) canAdopt(p *Project, e *TrashEntry) bool {
+	if e.Snapshot == nil || !p.hasKeyOf(e) {
+		return false
+	}
+	known := s.VolumeSnapshot(e.Project, e.Snapshot.Number)
+	return known == nil || known.Root == e.Snapshot.Root
+}
+
+// adoptSnapshot returns a restored entry's snapshot to the project, as the start of the volume's lineage. The snapshot lists only the
+// volumes that have been restored. unavailable is set if the volume's own data cannot be read now.
 func (t *tx) adoptSnapshot(e *TrashEntry, unavailable bool) {
-	s := t.state()
-	if !s.canAdopt(e, s.Project(e.Project).SnapshotKey) {
+	p := *t.state().Project(e.Project)
+	p.inheritSnapshotKey(e)
+	put(t, tableProjects, &p, &p.Indexes)
+	if !t.state().canAdopt(&p, e) {
 		return
 	}
 	v := *e.Snapshot
-	if known := s.VolumeSnapshot(e.Project, v.Number); known != nil { // another entry had it too
-		v = *known
-	} else {
-		v.Discarded, v.Damaged, v.Indexes = slices.Sorted(slices.Values(v.Volumes)), nil, Indexes{}
-		// The nodes have deleted the project's WAL. That in S3 is worth keeping only in place of the volume.
-		if !unavailable || v.S3 == "" {
-			v.S3, v.OtherS3, v.Bases, v.Forked = "", nil, nil, nil
-		}
-	}
-	if v.Discarded = without(v.Discarded, e.Name); len(v.Discarded) == 0 {
+	v.Volumes, v.Discarded, v.Shrunk, v.Damaged, v.S3, v.OtherS3, v.Bases, v.Forked, v.Indexes = nil, nil, nil, nil, "", nil, nil, nil, Indexes{}
+	v = *cmp.Or(t.state().VolumeSnapshot(e.Project, v.Number), &v) // another entry may have had it too
+	if v.Volumes, v.Discarded = with(v.Volumes, e.Name), without(v.Discarded, e.Name); len(v.Discarded) == 0 {
 		v.Discarded = nil
+	}
+	// The nodes have deleted the project's WAL. That in S3 is worth keeping only in place of the volume.
+	if unavailable && e.Snapshot.S3 != "" && !v.HasBase(e.Name) {
+		v.S3 = cmp.Or(v.S3, e.Snapshot.S3)
+		for _, b := range e.Snapshot.Bases {
+			if b.Volume == e.Name {
+				v.Bases, v.OtherS3 = append(slices.Clone(v.Bases), b), e.Snapshot.OtherS3
+			}
+		}
+		if v.HasBase(e.Name) && v.S3 != e.Snapshot.S3 {
+			v.OtherS3 = append(slices.Clone(v.OtherS3), e.Snapshot.S3)
+		}
+		if slices.Contains(e.Snapshot.Forked, e.Name) {
+			v.Forked = with(v.Forked, e.Name)
+		}
 	}
 	put(t, tableVolumeSnapshots, &v, &v.Indexes)
 	t.editVolumes(e.Project, func(p *Project) { p.record(e.Name, e.Node).Base = v.Number })

@@ -73,13 +73,13 @@ func TestADeletedProjectSurvivesTheLossOfItsNode(t *testing.T) {
 	}
 }
 
-func TestASnapshotFromTheTrashIsCurrentOnlyForTheRestoredVolumes(t *testing.T) {
+func TestASnapshotFromTheTrashHasOnlyTheRestoredVolumes(t *testing.T) {
 	l := newTrashLog(t)
 	l.Must(t, fsm.ProjectDelete{Name: "db"})
 	ids := l.wantTrash("data:1[n1 n2]", "files:1[n1 n2]").IDs
 	l.Must(t, fsm.TrashRestore{Project: "db", IDs: ids[:1]})
-	if v := l.State().VolumeSnapshot("db", 1); !slices.Equal(v.Discarded, []string{"files"}) {
-		t.Errorf("snapshot 1 is outdated for %v", v.Discarded)
+	if v := l.State().VolumeSnapshot("db", 1); !slices.Equal(v.Volumes, []string{"data"}) {
+		t.Errorf("snapshot 1 has %v", v.Volumes)
 	}
 	if v := l.State().VolumeSnapshot("db", 3); v == nil || v.Trigger != fsm.SnapshotPostRestore {
 		t.Errorf("the writes after snapshot 1 get the snapshot %+v", v)
@@ -125,7 +125,8 @@ func TestAnEntryEndsWithTheLastCopyOfItsSnapshot(t *testing.T) {
 
 func TestAPrunedEntryIsRestoredAsAMissingVolume(t *testing.T) {
 	l := newTrashLog(t)
-	l.Must(t, fsm.ProjectDelete{Name: "db"})
+	found := fsm.VolumesReport{Project: "db", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data", ID: "original"}}}
+	l.Must(t, found, fsm.ProjectDelete{Name: "db"})
 	restore := l.wantTrash("data:1[n1 n2]", "files:1[n1 n2]")
 	restore.Missing = restore.IDs[:1]
 	l.Must(t, restore)
@@ -134,6 +135,53 @@ func TestAPrunedEntryIsRestoredAsAMissingVolume(t *testing.T) {
 	}
 	if v := l.State().VolumeSnapshot("db", 3); !slices.Equal(v.Volumes, []string{"files"}) {
 		t.Errorf("the next snapshot has %v", v.Volumes)
+	}
+	if l.Must(t, found); l.project().Volumes[0].Missing != "" {
+		t.Errorf("the disk has returned, but the volume is %+v", l.project().Volumes[0])
+	}
+}
+
+func TestSnapshotNumbersFromTheTrashAreNotUsedAgain(t *testing.T) {
+	l := newTrashLog(t)
+	l.Must(t, fsm.ProjectDelete{Name: "db"})
+	l.Must(t, fsm.TrashRestore{Project: "db", IDs: l.wantTrash("data:1[n1 n2]", "files:1[n1 n2]").IDs[:1]})
+	l.Must(t, fsm.SnapshotCopy{Ref: l.finish(0, ""), Node: "n2"}, fsm.ProjectDelete{Name: "db"})
+	restore := l.wantTrash("files:1[n1 n2]", "data:3[n1 n2]")
+	restore.Missing = restore.IDs[1:]
+	l.Must(t, restore)
+	if v := l.State().VolumeSnapshot("db", 3); v.Status != fsm.SnapshotComplete || l.project().LastSnapshot != 4 {
+		t.Errorf("snapshot 3 is %+v, and the last one is %d", v, l.project().LastSnapshot)
+	}
+}
+
+func TestOnlyALostDatabaseKeepsItsWALFromTheTrash(t *testing.T) {
+	for _, lost := range []int{0, 1} {
+		l := newTrashLog(t)
+		l.Must(t, fsm.SnapshotCreate{Project: "db"})
+		ref, base := l.State().VolumeSnapshot("db", 3).Ref(), fsm.DatabaseBase{Service: "postgres", Volume: "files", Archive: "a", Timeline: 1, Time: 1}
+		l.Must(t, fsm.SnapshotReport{Ref: ref, Root: l.State().VolumeSnapshot("db", 1).Root, Bases: []fsm.DatabaseBase{base}},
+			fsm.SnapshotCopy{Ref: ref, Node: "n2"}, fsm.SnapshotS3Copy{Ref: ref, S3: "s3://bucket/db"}, fsm.ProjectDelete{Name: "db"})
+		restore := l.wantTrash("data:3[n1 n2]", "files:3[n1 n2]")
+		restore.Missing = restore.IDs[lost : lost+1]
+		l.Must(t, restore)
+		if v := l.State().VolumeSnapshot("db", 3); v.HasBase("files") != (lost == 1) || v.S3 == "" {
+			t.Errorf("without %s, the snapshot is %+v", l.project().Volumes[lost].Name, v)
+		}
+	}
+}
+
+func TestEntriesOfOneDeletionShareTheirSnapshotsAfterAKeyRotation(t *testing.T) {
+	l := newTrashLog(t)
+	l.Must(t, fsm.ProjectDelete{Name: "db"})
+	l.removeLost("n1")
+	ids := l.wantTrash("data:1[n2]", "files:1[n2]").IDs
+	l.Must(t, fsm.SecretKey{Key: "k2"})
+	for _, e := range l.State().Trash() {
+		l.Must(t, fsm.SecretReseal{Object: "trash:" + e.ID, Values: []fsm.Reseal{{Old: *e.SnapshotKey, New: fsm.Sealed{Key: "k2", Box: []byte(e.ID)}}}})
+	}
+	l.Must(t, fsm.TrashRestore{Project: "db", IDs: ids})
+	if v := l.State().VolumeSnapshot("db", 1); len(v.Volumes) != 2 {
+		t.Errorf("the snapshot has %v", v.Volumes)
 	}
 }
 

@@ -152,6 +152,19 @@ func TestTrashKeepsTheVariablesOfADeletedProject(t *testing.T) {
 	}
 }
 
+func TestTrashKeepsTheVariablesFromADeploymentsFlags(t *testing.T) {
+	m := forTrash(t)
+	create := exclusive(1)
+	create.Spec.Env = map[string]Sealed{"PASSWORD": box("flag"), "MODE": box("file")}
+	create.SetBy = SetBy{EnvKey("MODE"): SetByFile}
+	m.serve(create, "n1")
+	m.ok(ProjectDelete{Name: "blog"})
+	m.ok(TrashRestore{Project: "blog", IDs: m.wantTrash("data@n1/0")})
+	if env := m.state().Project("blog").Env; len(env) != 1 || !env["PASSWORD"].equal(box("flag")) {
+		t.Errorf("the project has the variables %v", names(env))
+	}
+}
+
 func TestVolumeDelete(t *testing.T) {
 	m := forTrash(t)
 	m.serve(exclusive(1), "n1")

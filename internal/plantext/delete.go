@@ -13,7 +13,9 @@ import (
 func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 	var b lines
 	what := "no live deployment"
-	if project.Active != "" {
+	if project.Stopped() {
+		what = "stopped"
+	} else if project.Active != "" {
 		what = "currently live"
 	}
 	b.add(End, "delete project %s (%s) and all its deployments", project.Name, what)
@@ -33,6 +35,9 @@ func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 		b.add(End, "delete all snapshots of the project's volumes%s; copies in S3 expire after 7 days", kept)
 	}
 	for _, v := range volumes.Items {
+		if v.WALArchived {
+			b.add(End, "delete the archived WAL of volume %s, so that only node %s has its commits after the last snapshot", v.Name, v.Node)
+		}
 		lost := fmt.Sprintf("volume %s is lost unless node %s returns", v.Name, v.Node)
 		if v.Snapshot != 0 {
 			lost = fmt.Sprintf("volume %s loses its writes after %s (snapshot %d) unless node %s returns", v.Name, v.SnapshotAt.Std().UTC().Format(time.RFC3339), v.Snapshot, v.Node)

@@ -18,6 +18,7 @@ func TestADeletionWarnsOfVolumesOnAnUnreachableNode(t *testing.T) {
 		"with newer data":   {api.DeletedVolume{Unreachable: true, Snapshot: 1, CanFailOver: true}, 1, "first run: kontiki node failover n2 shop"},
 		"with snapshots":    {api.DeletedVolume{Unreachable: true}, 1, "first export a snapshot"},
 		"without snapshots": {api.DeletedVolume{Unreachable: true}, 0, "returns}"},
+		"with WAL":          {api.DeletedVolume{Unreachable: true, WALArchived: true}, 0, "delete the archived WAL"},
 		"stale":             {api.DeletedVolume{Unreachable: true, Stale: true}, 1, ""},
 		"reachable":         {api.DeletedVolume{}, 1, ""},
 	} {

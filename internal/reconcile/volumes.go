@@ -30,7 +30,7 @@ func (p *planner) recoveryHint(d *fsm.Deployment, node string) string {
 		return "restart the node, or deploy again once a standby has been promoted: kontiki db members " + d.Project + " " + d.Service
 	} else if live != nil && live.HasVolumes() && len(p.s.VolumeNodes(live)) > 1 { // replicas do not fail over
 		return "restart the node. To continue without it, power it off, run kontiki node remove " + node + ", and export a snapshot of its replica if you need that data"
-	} else if live == nil && len(p.s.PlanFailover(p.s.Project(d.Project), node, "", 0).Volumes) == 0 { // neither do unused volumes
+	} else if !d.Live() && len(p.s.PlanFailover(p.s.Project(d.Project), node, "", 0).Volumes) == 0 { // neither do unused volumes
 		return "restart the node. If it is permanently lost, run kontiki peers remove " + node + ", and restore a snapshot: kontiki volume snapshots " + d.Project
 	}
 	return "restart the node. To recover its services from snapshots instead, power it off and run: kontiki node failover " + node

@@ -27,6 +27,7 @@ type ledger struct {
 	untracked map[string]int
 	// snapshots holds the promise of each snapshot of the current project, by number.
 	snapshots map[uint64]*promise
+	trashed   map[string]contents // of the snapshots in the trash, by entry
 	backup    map[string]contents // the promise of the backup that the user restores
 	migrated  map[uint64]fsm.Time // when each deployment's migration changed the database, by number
 	schema    fsm.Time            // the same for the last one that went live
@@ -59,7 +60,7 @@ func (w *world) startModels() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.ledger = &ledger{engines: e, state: w.nodes[0].fsm.State(), writes: []write{{}}, want: map[string]contents{}, forks: map[string]int{},
-		untracked: map[string]int{}, snapshots: map[uint64]*promise{}, migrated: map[uint64]fsm.Time{}}
+		untracked: map[string]int{}, snapshots: map[uint64]*promise{}, trashed: map[string]contents{}, migrated: map[uint64]fsm.Time{}}
 	e.auditor = &auditor{engines: e, settings: map[string]settings{}, variables: map[string]currentVariable{}}
 	w.book.observe.Store(new(func(s *fsm.State, requests []fsm.Body) {
 		e.mu.Lock()
@@ -194,6 +195,11 @@ func (l *ledger) observeRequest(before *fsm.State, b fsm.Body) {
 	was := before.Project("shop")
 	switch b := b.(type) {
 	case fsm.ProjectDelete:
+		for _, t := range l.state.Trash() {
+			if t.Snapshot != nil && before.TrashEntry(t.ID) == nil {
+				l.trashed[t.ID] = l.snapshots[t.Snapshot.Number].contents[t.Name]
+			}
+		}
 		clear(l.snapshots)
 		clear(l.migrated)
 		l.schema = 0
@@ -214,6 +220,7 @@ func (l *ledger) observeRequest(before *fsm.State, b fsm.Body) {
 			l.fork(t.Name, contents{v.content, v.content})
 			l.w.tally.count("restores from the trash")
 		}
+		l.observeAdoption(t)
 	case fsm.TrashPurge:
 		t := before.TrashEntry(b.ID)
 		l.allowRemoval(t.Node, t.Name, t.Generation)
@@ -224,6 +231,22 @@ func (l *ledger) observeRequest(before *fsm.State, b fsm.Body) {
 			l.fork(name, c)
 		}
 	}
+}
+
+// observeAdoption records that a snapshot from the trash has what it had before the deletion.
+func (l *ledger) observeAdoption(t *fsm.TrashEntry) {
+	if t.Snapshot == nil {
+		return
+	}
+	v := l.state.VolumeSnapshot("shop", t.Snapshot.Number)
+	if v == nil || v.Root != t.Snapshot.Root || !slices.Contains(v.Volumes, t.Name) {
+		return
+	}
+	if l.snapshots[v.Number] == nil {
+		l.snapshots[v.Number] = &promise{contents: map[string]contents{}, forks: map[string]int{}, complete: true}
+	}
+	l.snapshots[v.Number].contents[t.Name], l.snapshots[v.Number].forks[t.Name] = l.trashed[t.ID], -1
+	l.w.tally.count("snapshots from the trash")
 }
 
 func (l *ledger) allowRemoval(node, name string, generation uint64) {

@@ -92,7 +92,7 @@ func TestSystemTrashKeepsTheLastSnapshot(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1]})
 	n, image := c.Nodes[0], harness.AppImage(t, "v1")
-	spec := api.Spec{Health: harness.QuickHealthCheck(), StopGrace: new(fsm.Millis(1000)), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
+	spec := api.Spec{Health: harness.QuickHealthCheck(), StopGrace: new(fsm.Millis(1000)), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "files", Path: "/files"}}}
 	run := func(args ...string) string { return c.CLI(t, n, args...) }
 	awaitCollected := func(v fsm.VolumeSnapshot) {
 		t.Helper()
@@ -107,6 +107,7 @@ func TestSystemTrashKeepsTheLastSnapshot(t *testing.T) {
 	c.AwaitStatus(t, c.DeployImage(t, "db", image, spec), fsm.StatusActive)
 	for _, content := range []string{"first", "second"} {
 		writeFileIn(t, n, "db", "/data/file", content)
+		writeFileIn(t, n, "db", "/files/file", content)
 		run("volume", "snapshot", "db")
 	}
 	snapshots, err := c.Client(t).Snapshots(t.Context(), "db")
@@ -116,8 +117,9 @@ func TestSystemTrashKeepsTheLastSnapshot(t *testing.T) {
 	slices.SortFunc(snapshots.Items, func(a, b fsm.VolumeSnapshot) int { return cmp.Compare(a.Number, b.Number) })
 	run("projects", "delete", "db", "--yes")
 	awaitCollected(snapshots.Items[0])
-	harness.Await(t, "the volume to be unused", time.Minute, func() error {
-		if trash, err := c.Client(t).Trash(t.Context(), "db"); err != nil || !trash.Items[0].Measured || len(c.OwnedBy(t, "db", "ps -a")) > 0 {
+	var trash api.Trash
+	harness.Await(t, "the volumes to be unused", time.Minute, func() error {
+		if trash, err = c.Client(t).Trash(t.Context(), "db"); err != nil || !trash.Items[0].Measured || len(c.OwnedBy(t, "db", "ps -a")) > 0 {
 			return fmt.Errorf("the trash has %+v: %v", trash, err)
 		}
 		return nil
@@ -125,12 +127,15 @@ func TestSystemTrashKeepsTheLastSnapshot(t *testing.T) {
 	harness.DockerFields(t, append([]string{"volume", "rm"}, c.OwnedBy(t, "db", "volume ls")...)...)
 
 	next := "volume restore db --snapshot 2 --volume data"
-	if out := run("volume", "trash", "restore", "--project", "db", "--yes"); !strings.Contains(out, "next: kontiki "+next) {
+	if out := run("volume", "trash", "restore", trash.Items[0].ID, "--yes"); !strings.Contains(out, "next: kontiki "+next) {
 		t.Fatalf("the restore does not name the snapshot: %s", out)
 	}
 	run(strings.Fields(next + " --yes")...)
 	c.AwaitStatus(t, c.DeployImage(t, "db", image, spec), fsm.StatusActive)
 	awaitFile(t, n, "db", "/data/file", "second")
+	if got, err := harness.Get(n, harness.Host("db"), "/read?path=/files/file"); err == nil && got == "second" {
+		t.Error("the snapshot has also brought back the volume that stayed in the trash")
+	}
 
 	run("projects", "delete", "db", "--yes")
 	purgeTrash(t, c)

@@ -141,7 +141,7 @@ func (r *recoverCmd) show(found node.Recovery) error {
 	}
 	list(title, found.Volumes)
 	list("stale volumes that will be lost", found.Stale)
-	list("trash entries that will be lost, except for a snapshot on a remaining node", found.Trash)
+	list("trash entries that lose their data", found.Trash)
 	if err := r.app.Table(nil, rows); err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ func TestRecoveryPlanListsAllDataOnRemovedNodes(t *testing.T) {
 	})
 	got := strings.Join(strings.Fields(out.String()), " ")
 	for _, want := range []string{"volumes that will be lost -", "stale volumes that will be lost old of project shop, on node n2",
-		"trash entries that will be lost deleted of project blog, on node n3", "! shop db will be stopped"} {
+		"trash entries that lose their data deleted of project blog, on node n3", "! shop db will be stopped"} {
 		if err != nil || !strings.Contains(got, want) {
 			t.Errorf("the plan lacks %q: %v\n%s", want, err, &out)
 		}

@@ -143,12 +143,14 @@ func lastDeletion(entries []api.TrashEntry) (last, earlier []api.TrashEntry) {
 	return last, earlier
 }
 
-// onlyStale returns the stale entries of the deleted volumes that have no other entry, because their own node had left the cluster.
+// onlyStale returns the stale entries of the deleted volumes whose current data is unavailable, because its node is down or removed.
 func onlyStale(entries []api.TrashEntry) []api.TrashEntry {
 	stale := func(e api.TrashEntry) bool { return strings.HasPrefix(e.Reason, fsm.TrashedStale) }
 	return slices.DeleteFunc(slices.Clone(entries), func(e api.TrashEntry) bool {
 		return !stale(e) || e.Purging || !e.ProjectDeleted ||
-			slices.ContainsFunc(entries, func(o api.TrashEntry) bool { return o.Name == e.Name && o.ProjectIndex == e.ProjectIndex && !stale(o) })
+			slices.ContainsFunc(entries, func(o api.TrashEntry) bool {
+				return o.Name == e.Name && o.ProjectIndex == e.ProjectIndex && !stale(o) && !o.Missing && !o.Unreachable
+			})
 	})
 }
 
@@ -176,7 +178,7 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	}
 	if len(args) == 0 {
 		for _, e := range onlyStale(entries) {
-			t.app.Notice("warning: this does not restore volume %s, because the trash has only stale copies of it, such as a standby's. To use the one on node %s, run: kontiki volume trash restore %s",
+			t.app.Notice("warning: the current data of volume %s is unavailable, and this skips its stale copy on node %s. A standby's copy is usually newer than any snapshot; to use it, run: kontiki volume trash restore %s",
 				e.Name, e.Node, e.ID)
 		}
 		var earlier []api.TrashEntry
@@ -228,7 +230,7 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		t.app.Notice("- keep the current values of %s, and permanently discard the deleted ones", cli.Visible(strings.Join(kept, ", ")))
 	}
 	if current.LastSnapshot > 0 && slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.ProjectDeleted }) {
-		t.app.Notice("! backups from before the deletion may not find this project's snapshots, so create a new one afterwards: kontiki backup")
+		t.app.Notice("! unless this project continues the deleted one, the entries' snapshots are discarded and earlier backups do not find its snapshots; create a new backup afterwards: kontiki backup")
 	}
 	if err := t.app.Confirm(t.yes, fmt.Sprintf("Restore these volumes into project %s?", project)); err != nil {
 		return err
@@ -245,7 +247,9 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		if e.Snapshot != nil {
 			data.after = max(data.after, e.Snapshot.Number)
 			if step := snapshotStep(e, volumes); step != "" {
-				steps = append(steps, step)
+				if steps = append(steps, step); !e.Unreachable {
+					t.app.Notice("warning: node %s cannot find volume %s, and its snapshot lacks the later writes. If Docker's disk is not mounted, mount it and deploy instead", e.Node, cli.Visible(e.Name))
+				}
 				continue
 			}
 		}
@@ -282,7 +286,7 @@ func snapshotStep(e api.TrashEntry, volumes api.Volumes) string {
 	case v.Lost():
 		return cmp.Or(v.RollForward, fmt.Sprintf("kontiki volume restore %s --snapshot %d --volume %s", e.Project, v.Snapshot.Number, cli.Visible(e.Name)))
 	case e.Unreachable && v.ReplicatedSnapshot != nil:
-		return fmt.Sprintf("start node %s. If it is permanently lost, run kontiki peers remove %[1]s, and restore the snapshot as shown by kontiki volume list %s", e.Node, e.Project)
+		return fmt.Sprintf("start node %s. If it is permanently lost, run kontiki peers remove %[1]s, and then kontiki volume list %s, which shows how to restore the snapshot", e.Node, e.Project)
 	}
 	return ""
 }

@@ -63,6 +63,7 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 		if last := state.SurvivingSnapshot(p, r); last != nil && c.Query["name"] == "" {
 			v.Snapshot, v.SnapshotAt = last.Number, last.DataTime()
 		}
+		v.WALArchived = c.Query["name"] == "" && state.LatestBase(p.Name, r.Name, r.Node) != nil
 		if known := s.describeVolume(state, p, r); known.Size > 0 && !v.Missing { // a volume that was empty at its last snapshot may have data now
 			v.Size, v.Estimated = &known.Size, true
 		}

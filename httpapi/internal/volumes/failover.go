@@ -34,6 +34,9 @@ func (s *Handlers) PlanFailover(c *rest.Call, state *fsm.State) error {
 		}
 	}
 	if state.Node(node) == nil && (len(out.Items) == 0 || len(out.Items[0].Volumes) == 0) { // the volumes of a removed node can still fail over
+		if state.Removed(node) {
+			return errs.New(errs.NotFound, "node %s was removed, and no service uses a volume that it had", node).WithHint("to restore unused volumes, see: kontiki volume list")
+		}
 		return fsm.NotFound("node", node)
 	}
 	for _, plan := range out.Items {

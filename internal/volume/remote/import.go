@@ -340,6 +340,11 @@ func addEarlierSnapshots(ctx context.Context, generation directory, names []stri
 		for _, v := range c.Snapshots {
 			if slices.ContainsFunc(v.Volumes, func(volume string) bool { return last[[2]string{volume, v.Node}] == v.Number }) {
 				v.S3 = cmp.Or(v.S3, dir.url)
+				// The trash may have returned the same snapshot for its other volumes.
+				if i := slices.IndexFunc(b.Snapshots, func(o fsm.VolumeSnapshot) bool { return o.Number == v.Number && o.Root == v.Root }); i >= 0 {
+					v.Discarded = slices.Compact(slices.Sorted(slices.Values(slices.Concat(v.Discarded, b.Snapshots[i].Discarded))))
+					b.Snapshots = slices.Delete(b.Snapshots, i, i+1)
+				}
 				b.Snapshots, b.Last = append(b.Snapshots, v), max(b.Last, v.Number)
 			}
 		}

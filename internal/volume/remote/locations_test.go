@@ -110,7 +110,7 @@ func TestADeletedProjectThatWasDatedAheadDoesNotHideItsSuccessor(t *testing.T) {
 	c.snapshot("db", "after the restore")
 	must(t, c.sync("db"))
 	imported, err := c.restored(backup).importSnapshots("")
-	if err != nil || len(imported.Projects) != 1 || imported.Projects[0].Volumes[0].Snapshot != 2 {
+	if err != nil || len(imported.Projects) != 1 || imported.Projects[0].Volumes[0].Snapshot != c.State().Project("db").LastSnapshot {
 		t.Errorf("imported %+v: %v", imported, err)
 	}
 }

@@ -916,10 +916,10 @@ func TestABackupFindsTheSnapshotsAfterATrashRestore(t *testing.T) {
 			t.Errorf("imported %+v, want snapshot %d: %v", imported, number, err)
 		}
 	}
-	want(2) // the new directory has no snapshot yet
+	want(2) // from the trash
 	c.deploy("db")
 	c.snapshot("db", "after the restore")
-	want(3)
+	want(4) // the restore has requested snapshot 3
 }
 
 func TestABackupFindsTheSnapshotsOfVolumesThatStayedInTheTrash(t *testing.T) {
@@ -948,13 +948,13 @@ func TestABackupFindsTheSnapshotsOfVolumesThatStayedInTheTrash(t *testing.T) {
 	key, err := c.uploader.Key.Project("db")
 	must(t, err)
 	for p, want := range map[*fsm.Project]int{project: 2, c.State().Project("db"): 1} {
-		if b, _, err := c.uploader.FindProject(t.Context(), p, key, layout.OwnGeneration(c.State())); err != nil || len(b.Snapshots) != want || len(b.Volumes) != want {
+		if b, _, err := c.uploader.FindProject(t.Context(), p, key, layout.OwnGeneration(c.State())); err != nil || len(b.Snapshots) != 2 || len(b.Volumes) != want {
 			t.Errorf("for the volumes %+v, found %+v: %v", p.Volumes, b, err)
 		}
 	}
 	next := c.restored(backup)
 	_, err = next.importSnapshots("")
-	want := []fsm.Recovery{{Volume: "data", Node: "n1", Snapshot: 3}, {Volume: "uploads", Node: "n1", Snapshot: 2}}
+	want := []fsm.Recovery{{Volume: "data", Node: "n1", Snapshot: 4}, {Volume: "uploads", Node: "n1", Snapshot: 2}}
 	if got := next.State().Project("db").Recoveries; err != nil || !slices.Equal(got, want) {
 		t.Errorf("the recoveries are %+v, want %+v: %v", got, want, err)
 	}
