@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/docker/docker/api/types/container"
-
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
@@ -105,7 +103,7 @@ func TestSystemSourceFoldersFollowTheDataRoot(t *testing.T) {
 	}
 	dockerd.MoveRoot(t)
 	eventually(t, "the engine responds", func() bool { return e.Ping(t.Context()) == nil })
-	if err := e.API.ContainerStart(t.Context(), old.Container, container.StartOptions{}); err != nil {
+	if err := e.StartContainer(t.Context(), old.Container); err != nil {
 		t.Fatal(err)
 	}
 
