@@ -44,6 +44,8 @@ type VolumeDeletePlan struct {
 	Permanent bool `json:"permanent,omitempty"`
 	// ServesS3 is set if the project serves the S3 endpoint that stores the cluster's backups or snapshots.
 	ServesS3 bool `json:"serves_s3,omitempty"`
+	// Limited is set if the caller could not restore the deleted project's volumes, which requires the operator role on the whole cluster.
+	Limited bool `json:"limited,omitempty"`
 	// Digest identifies what deleting the project would delete. A deletion with this plan_digest fails with errs.Conflict if that
 	// has changed. It is omitted for one volume, and until the cluster's upgrade is finished.
 	Digest string `json:"digest,omitempty"`

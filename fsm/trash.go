@@ -231,6 +231,7 @@ func (t *tx) trashProject(p *Project) {
 }
 
 // variablesForTrash returns the project's variables, and those that its live deployment has from flags, such as a database's password.
+// If both have a name, it keeps the project's value, which may have been generated. The user can pass the flag again.
 func (s *State) variablesForTrash(p *Project) map[string]Sealed {
 	live := s.ActiveOf(p)
 	if live == nil {

@@ -73,6 +73,30 @@ func TestADeletedProjectSurvivesTheLossOfItsNode(t *testing.T) {
 	}
 }
 
+func TestAProjectCanBeDeletedAgainBeforeItsSnapshotIsRestored(t *testing.T) {
+	for _, removed := range []bool{true, false} {
+		l := newTrashLog(t)
+		l.Must(t, fsm.ProjectDelete{Name: "db"})
+		copies := "1[n1 n2]"
+		if removed {
+			l.removeLost("n1")
+			copies = "1[n2]"
+		}
+		for range 2 {
+			restore := l.wantTrash("data:"+copies, "files:"+copies)
+			restore.Missing = restore.IDs
+			l.Must(t, restore)
+			if missing, err := l.State().SelectMissing("db", "", ""); len(missing) != 2 {
+				t.Fatalf("the missing volumes are %v: %v", missing, err)
+			}
+			if l.State().SurvivingSnapshot(l.project(), l.project().Volumes[0]) == nil {
+				t.Error("the deletion plan does not name the snapshot")
+			}
+			l.Must(t, fsm.ProjectDelete{Name: "db"})
+		}
+	}
+}
+
 func TestASnapshotFromTheTrashHasOnlyTheRestoredVolumes(t *testing.T) {
 	l := newTrashLog(t)
 	l.Must(t, fsm.ProjectDelete{Name: "db"})

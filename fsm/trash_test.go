@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -154,14 +155,18 @@ func TestTrashKeepsTheVariablesOfADeletedProject(t *testing.T) {
 
 func TestTrashKeepsTheVariablesFromADeploymentsFlags(t *testing.T) {
 	m := forTrash(t)
+	m.ok(ProjectCreate{Name: "blog"})
+	m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"OVERRIDDEN": box("project")}})
 	create := exclusive(1)
-	create.Spec.Env = map[string]Sealed{"PASSWORD": box("flag"), "MODE": box("file")}
+	create.Spec.Env = map[string]Sealed{"PASSWORD": box("flag"), "OVERRIDDEN": box("flag"), "CHANGED": box("flag"), "MODE": box("file")}
 	create.SetBy = SetBy{EnvKey("MODE"): SetByFile}
 	m.serve(create, "n1")
+	m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"CHANGED": box("project")}})
 	m.ok(ProjectDelete{Name: "blog"})
 	m.ok(TrashRestore{Project: "blog", IDs: m.wantTrash("data@n1/0")})
-	if env := m.state().Project("blog").Env; len(env) != 1 || !env["PASSWORD"].equal(box("flag")) {
-		t.Errorf("the project has the variables %v", names(env))
+	want := map[string]Sealed{"PASSWORD": box("flag"), "OVERRIDDEN": box("project"), "CHANGED": box("project")}
+	if env := m.state().Project("blog").Env; !maps.EqualFunc(env, want, Sealed.equal) {
+		t.Errorf("the project has the variables %v", env)
 	}
 }
 

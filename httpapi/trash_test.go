@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
@@ -29,6 +30,11 @@ func TestProjectRightsDoNotReachADeletedNamesake(t *testing.T) {
 	}
 	operator := g.client(t, token.Secret, 0)
 
+	for c, want := range map[*client.Client]bool{admin: false, operator: true} {
+		if plan, err := c.PlanVolumeDelete(ctx, "shop", "", ""); err != nil || plan.Limited != want {
+			t.Errorf("the plan for a deletion is %+v, want limited %t: %v", plan, want, err)
+		}
+	}
 	all, err := admin.Trash(ctx, "")
 	if err != nil || all.Limited || len(all.Items) != 2 || !all.Items[0].ProjectDeleted || all.Items[1].ProjectDeleted || !slices.Equal(all.Items[0].Variables, []string{"KEY"}) {
 		t.Fatalf("an admin sees %+v: %v", all, err)

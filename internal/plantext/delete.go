@@ -30,9 +30,12 @@ func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 	if project.LastSnapshot > 0 {
 		kept := ""
 		if !volumes.Permanent {
-			kept = ", except the last one of each, which goes to the trash"
+			kept = ", except one of each volume, which goes to the trash"
 		}
 		b.add(End, "delete all snapshots of the project's volumes%s; copies in S3 expire after 7 days", kept)
+	}
+	if volumes.Limited && len(volumes.Items) > 0 {
+		b.add(Warning, "you cannot undo this: only an operator of the whole cluster can see and restore a deleted project's volumes")
 	}
 	for _, v := range volumes.Items {
 		if v.WALArchived {

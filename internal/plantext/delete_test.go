@@ -29,3 +29,12 @@ func TestADeletionWarnsOfVolumesOnAnUnreachableNode(t *testing.T) {
 		}
 	}
 }
+
+func TestADeletionWarnsACallerWhoCannotUndoIt(t *testing.T) {
+	for _, limited := range []bool{false, true} {
+		text := fmt.Sprint(ProjectDelete(api.Project{Name: "shop"}, api.VolumeDeletePlan{Items: []api.DeletedVolume{{Name: "data"}}, Limited: limited}))
+		if strings.Contains(text, "you cannot undo this") != limited {
+			t.Errorf("with limited %t: %s", limited, text)
+		}
+	}
+}

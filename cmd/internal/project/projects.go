@@ -114,7 +114,7 @@ func (p *projectDeleteCmd) run(ctx context.Context, c *client.Client, args []str
 	}
 	p.app.Say("deleted project %s", name)
 	if len(plan.Items) > 0 && !plan.Permanent {
-		p.app.Say("  to restore its volumes: kontiki volume trash restore --project %s\n  this requires the operator role on the whole cluster", name)
+		p.app.Say("  to restore its volumes: kontiki volume trash restore --project %s", name)
 	}
 	return nil
 }

@@ -34,6 +34,7 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 		stale = nil
 	}
 	out := api.VolumeDeletePlan{Items: make([]api.DeletedVolume, len(records)+len(stale)), Permanent: c.Query["name"] == "" && !state.UsesTrash(p)}
+	out.Limited = c.Query["name"] == "" && !out.Permanent && !c.Rights.Role("").Covers(fsm.Operator)
 	if c.Query["name"] == "" && state.Has(feature.PlanDigests) {
 		out.Digest = state.DeletionDigest(p)
 	}
