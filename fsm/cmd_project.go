@@ -217,12 +217,13 @@ func applyProjectDelete(t *tx, cmd Command, b ProjectDelete) (any, error) {
 
 // deleteProject deletes a project that has no running deployment.
 func (t *tx) deleteProject(p *Project) {
+	standbys := t.state().replicatingVolumes(p.Name)
 	for _, g := range collect(t.state().DatabaseGroupsOf(p.Name)) {
 		t.dropGroup(g)
 	}
 	p = t.state().Project(p.Name)
 	t.holdLastBackup(p)
-	t.trashProject(p)
+	t.trashProject(p, standbys)
 	if t.has(feature.ProjectAlerts) {
 		t.endAlerts(p.Name)
 	}

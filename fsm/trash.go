@@ -202,8 +202,8 @@ func (s *State) DeletionDigest(p *Project) string {
 
 // trashProject adds entries for the recorded and stale volumes of a project that is being deleted, and keeps its variables
 // and snapshot key with its entries. The nodes add any other volumes that they find. A preview's entries are purged instead, because the nodes
-// remove all of its volumes.
-func (t *tx) trashProject(p *Project) {
+// remove all of its volumes. standbys selects the stale volumes that were current until this deletion.
+func (t *tx) trashProject(p *Project, standbys []StaleVolumeDelete) {
 	if !t.state().UsesTrash(p) {
 		for _, old := range t.state().trashOf(p.Name) {
 			t.purgeTrash(*old)
@@ -219,7 +219,11 @@ func (t *tx) trashProject(p *Project) {
 		}
 	}
 	for _, v := range p.StaleVolumes {
-		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: TrashedStale + v.Reason, Purging: v.Deleting, Recorded: true, WrittenBy: v.WrittenBy})
+		reason := TrashedStale + v.Reason
+		if slices.Contains(standbys, StaleVolumeDelete{Name: v.Name, Node: v.Node, Generation: v.Generation}) {
+			reason = TrashedStandby
+		}
+		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: reason, Purging: v.Deleting, Recorded: true, WrittenBy: v.WrittenBy})
 	}
 	env := t.state().variablesForTrash(p)
 	for _, old := range t.state().trashOf(p.Name) {

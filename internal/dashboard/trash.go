@@ -25,15 +25,27 @@ type trashChoice struct {
 // Others returns the other restorable entries of e's project. If e was a current volume when the project was deleted, the rest
 // of those volumes are selected. They are distinct, because a project has one record for each volume and node.
 func (t trashList) Others(e api.TrashEntry) (out trashChoices) {
+	deletion := t.Deletion(e)
 	for _, o := range t.Items {
-		if o.Project != e.Project || o.Purging || o.Missing || o.Name == e.Name && o.Node == e.Node {
+		if o.Project != e.Project || o.Purging || o.Missing && o.Snapshot == nil || o.Name == e.Name && o.Node == e.Node {
 			continue
 		}
-		sameDeletion := e.Reason == fsm.TrashedWithProject && o.Reason == e.Reason && o.CreateIndex == e.CreateIndex
+		sameDeletion := e.WasCurrent() && (o.Name != e.Name || o.Reason == fsm.TrashedWithProject && e.Reason == o.Reason) &&
+			slices.ContainsFunc(deletion, func(d api.TrashEntry) bool { return d.ID == o.ID })
 		out.Items = append(out.Items, trashChoice{o, sameDeletion})
 		out.HasVariables = out.HasVariables || len(o.Variables) > 0
 	}
 	return out
+}
+
+// Substitute returns the node with the standby's copy that should be restored in place of e, or "".
+func (t trashList) Substitute(e api.TrashEntry) string {
+	for _, o := range t.Deletion(e) {
+		if e.Reason == fsm.TrashedWithProject && o.Reason == fsm.TrashedStandby && o.Name == e.Name {
+			return o.Node
+		}
+	}
+	return ""
 }
 
 // trashActions registers the trash page and its forms.

@@ -38,7 +38,9 @@ func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 		b.add(Warning, "you cannot undo this: only an operator of the whole cluster can see and restore a deleted project's volumes")
 	}
 	for _, v := range volumes.Items {
-		if v.WALArchived {
+		if v.WALArchived && len(v.Standbys) > 0 {
+			b.add(End, "delete the archived WAL of volume %s", v.Name)
+		} else if v.WALArchived {
 			b.add(End, "delete the archived WAL of volume %s, so that only node %s has its commits after the last snapshot", v.Name, v.Node)
 		}
 		lost := fmt.Sprintf("volume %s is lost unless node %s returns", v.Name, v.Node)

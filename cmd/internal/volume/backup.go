@@ -155,7 +155,7 @@ func (v *volumeRestoreCmd) replaceFromBackup(ctx context.Context, project string
 			"It has those if it was restored from a backup or the trash. If it was deployed again, kontiki projects restore restores them, with all volumes", cli.FirstNames(names))
 	}
 	for _, x := range records {
-		if warnOfArchive(v.app, x); x.RollForward == "" && x.Snapshot != nil && x.Snapshot.HasBase(name) {
+		if warnOfNewerData(v.app, x); x.RollForward == "" && x.Snapshot != nil && x.Snapshot.HasBase(name) {
 			noteLaterRecovery(v.app, project, name)
 		}
 	}

@@ -73,7 +73,7 @@ func (v *volumeImportCmd) run(ctx context.Context, project, volume, file string)
 	}
 	for _, x := range volumes.Items {
 		if x.Name == volume {
-			warnOfArchive(v.app, x)
+			warnOfNewerData(v.app, x)
 		}
 	}
 	archive, head := peek(archive)

@@ -123,7 +123,7 @@ func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []strin
 	}
 	if v.manual {
 		for _, lost := range missing {
-			warnOfArchive(v.app, lost)
+			warnOfNewerData(v.app, lost)
 		}
 		_, err = c.AdoptVolumes(ctx, project, api.VolumeAdopt{VolumeSelector: v.selector, To: v.to})
 	} else {
@@ -155,7 +155,7 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 		if s := lost.Snapshot; s != nil && s.Instant() > b.CreatedAt {
 			v.app.Notice("warning: snapshot %d has newer data, from %s. To use it instead, see: kontiki volume list %s", s.Number, s.Instant().Std().UTC().Format(time.RFC3339), project)
 		}
-		warnOfArchive(v.app, lost)
+		warnOfNewerData(v.app, lost)
 	}
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Restore these volumes of %s?", project)); err != nil {
 		return err

@@ -58,7 +58,7 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 	current, err := c.Volumes(ctx, target)
 	for _, x := range current.Items {
 		if target == project && v.preview == 0 && slices.Contains(s.Volumes, x.Name) && cmp.Or(v.selector.Name, x.Name) == x.Name {
-			if warnOfArchive(v.app, x); x.RollForward == "" && s.HasBase(x.Name) {
+			if warnOfNewerData(v.app, x); x.RollForward == "" && s.HasBase(x.Name) {
 				noteLaterRecovery(v.app, project, x.Name)
 			}
 		}

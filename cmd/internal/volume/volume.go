@@ -53,7 +53,9 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 			a.Say("\nTo restore %s, %s.", v.Name, cli.Visible(v.RestoreSteps))
 			continue
 		}
-		if v.RollForward != "" {
+		if v.RestoreStandby != "" {
+			a.Say("\nRestore %s from a standby's copy in the trash (recommended):\n  %s", v.Name, v.RestoreStandby)
+		} else if v.RollForward != "" {
 			a.Say("\nRestore %s up to its last archived commit (recommended):\n  %s", v.Name, v.RollForward)
 		}
 		switch {
@@ -86,8 +88,11 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 	return nil
 }
 
-// warnOfArchive warns before a missing volume gets other data than its database's WAL archive would give it.
-func warnOfArchive(a *cli.App, v api.Volume) {
+// warnOfNewerData warns before a missing volume gets older data than its database's standby or WAL archive would give it.
+func warnOfNewerData(a *cli.App, v api.Volume) {
+	if v.RestoreStandby != "" {
+		a.Notice("warning: a standby's copy of volume %s is in the trash, and is newer than the snapshots. To use it instead, run: %s", v.Name, v.RestoreStandby)
+	}
 	if v.RollForward != "" {
 		a.Notice("warning: the WAL archive of volume %s may have later commits. If it does, recover them instead with: %s", v.Name, v.RollForward)
 	}
@@ -147,7 +152,7 @@ func (v *volumeAcceptEmptyCmd) run(ctx context.Context, c *client.Client, args [
 	}
 	for _, m := range missing {
 		v.app.Say("- discard the data of volume %s on node %s", m.Name, m.Node)
-		warnOfArchive(v.app, m)
+		warnOfNewerData(v.app, m)
 	}
 	if err := v.app.Confirm(v.yes, fmt.Sprintf("Start %s with empty volumes in place of the missing data?", project)); err != nil {
 		return err
