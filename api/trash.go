@@ -24,37 +24,15 @@ type TrashEntry struct {
 	Variables []string `json:"variables,omitempty"`
 	// Unreachable is set if the node with the data is away or lost.
 	Unreachable bool `json:"unreachable,omitempty"`
+	// UndoesDeletion is set on the entries to restore for a deleted project. Of a replicated database's copies, only the best available one has it.
+	UndoesDeletion bool `json:"undoes_deletion,omitempty"`
 }
 
-// Available reports whether the entry's own data can be read, as far as is known.
-func (e TrashEntry) Available() bool { return !e.Missing && !e.Unreachable && !e.Purging }
-
-// WasCurrent reports whether the entry was a volume of its project, or a standby's copy of one, until the project was deleted.
-func (e TrashEntry) WasCurrent() bool {
-	return e.Reason == fsm.TrashedWithProject || e.Reason == fsm.TrashedStandby
-}
-
-// Deletion returns the entries that restore the volumes which were deleted with e's project at the same time as e. A standby's
-// copy takes the place of a primary's volume that is not available.
-func (t Trash) Deletion(e TrashEntry) (entries []TrashEntry) {
-	var standbys []TrashEntry
-	for _, o := range t.Items {
-		switch {
-		case o.Project != e.Project || o.CreateIndex != e.CreateIndex || o.Purging:
-		case o.Reason == fsm.TrashedWithProject:
-			entries = append(entries, o)
-		case o.Reason == fsm.TrashedStandby:
-			standbys = append(standbys, o)
-		}
-	}
-	for _, standby := range standbys {
-		if i := slices.IndexFunc(entries, func(o TrashEntry) bool { return o.Name == standby.Name }); i < 0 {
-			entries = append(entries, standby)
-		} else if !entries[i].Available() && standby.Available() {
-			entries[i] = standby
-		}
-	}
-	return entries
+// Deletion returns the entries that restore the volumes which were deleted with e's project at the same time as e.
+func (t Trash) Deletion(e TrashEntry) []TrashEntry {
+	return slices.DeleteFunc(slices.Clone(t.Items), func(o TrashEntry) bool {
+		return !o.UndoesDeletion || o.Project != e.Project || o.CreateIndex != e.CreateIndex
+	})
 }
 
 // TrashRestore is a request to make trash entries the volumes of their project again.

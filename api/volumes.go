@@ -42,8 +42,8 @@ type Volume struct {
 	MissingAt fsm.Time `json:"missing_at,omitzero"`
 	// RestoreError is why the automatic restore of a missing volume has failed or cannot start. It is retried.
 	RestoreError string `json:"restore_error,omitempty"`
-	// RestoreStandby is the command that restores a missing volume from a standby's copy in the trash, which is newer than Snapshot.
-	RestoreStandby string `json:"restore_standby,omitempty"`
+	// RestoreCopy is the command that restores a missing volume from another copy of its replicated database in the trash.
+	RestoreCopy string `json:"restore_copy,omitempty"`
 	// RestoreSteps is set if the automatic restore waits for a user, and says what to do.
 	RestoreSteps string `json:"restore_steps,omitempty"`
 	// Snapshot is the newest snapshot of the volume that can be restored.

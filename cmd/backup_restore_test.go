@@ -77,7 +77,7 @@ func TestVolumeRestoreUploadsEveryArchiveThatANodeNeeds(t *testing.T) {
 
 func TestProjectRestoreWarnsOfDataInTheTrash(t *testing.T) {
 	args := append([]string{"projects", "restore", "--no-snapshots", "shop"}, backupArgs(t, backup.Content{})...)
-	trash := api.Trash{Items: []api.TrashEntry{{ID: "kept", Name: "data", Reason: fsm.TrashedWithProject, Size: 4096, Measured: true, ExpiresAt: 86_400_000},
+	trash := api.Trash{Items: []api.TrashEntry{{ID: "kept", Name: "data", Reason: fsm.TrashedWithProject, UndoesDeletion: true, Size: 4096, Measured: true, ExpiresAt: 86_400_000},
 		{ID: "purging", Name: "data", Purging: true}, {ID: "other", Name: "other"}}}
 	// Without a terminal, the command ends at the confirmation.
 	code, _, messages := cmdline{args: args, env: respondingNode(t, func(*http.Request) any { return trash })}.run(t)

@@ -149,7 +149,7 @@ func TestARepeatedTrashRestoreDoesNotReplaceTheRestoredVolume(t *testing.T) {
 		if r.URL.Path == "/api/projects/shop" {
 			return fsm.Project{Name: "shop", Volumes: []fsm.VolumeRecord{{Name: "data", Epoch: 1}}}
 		}
-		return api.Trash{Items: []api.TrashEntry{{ID: "e1", Project: "shop", Name: "data", Reason: fsm.TrashedWithProject}}}
+		return api.Trash{Items: []api.TrashEntry{{ID: "e1", Project: "shop", Name: "data", Reason: fsm.TrashedWithProject, UndoesDeletion: true}}}
 	})
 	for selection, want := range map[string]string{"--project shop": "has already been restored", "e1": "move the current volume"} {
 		if _, _, problems := (cmdline{args: strings.Fields("volume trash restore --yes " + selection), env: env}).run(t); !strings.Contains(problems, want) {
@@ -163,19 +163,20 @@ func TestATrashRestoreChoosesTheCurrentCopyOfEachVolume(t *testing.T) {
 		return api.TrashEntry{ID: id, Project: "shop", Name: name, Node: "of-" + id, Reason: reason, CreateIndex: deletion, ProjectDeleted: true}
 	}
 	stale := fsm.TrashedStale + "moved"
-	for name, c := range map[string]struct{ args, unreachable, want, unwanted string }{
-		"the primary":            {"--project shop", "", "db on of-primary .*\n.* files on of-files", "standby|outdated|more than once"},
-		"a standby":              {"--project shop", "primary", "db on of-first .*\n! this is a standby's copy.*\n.* files on of-files", "of-old|of-primary|outdated"},
-		"a reachable standby":    {"--project shop", "primary first", "db on of-second", "of-old|of-first"},
-		"no standby":             {"--project shop", "primary first second", "(?s)skips entry stale .*db on of-primary", "of-old|of-first"},
-		"a part of the deletion": {"first", "", "stay in the trash: files\\.", "of-primary"},
-		"a stale copy":           {"stale files", "", "already outdated", "stay in the trash"},
+	for name, c := range map[string]struct{ args, chosen, unreachable, want, unwanted string }{
+		"the primary":            {"--project shop", "primary files", "", "db on of-primary .*\n.* files on of-files", "standby|outdated|more than once"},
+		"a standby":              {"--project shop", "first files", "primary", "db on of-first .*\n! this is a standby's copy.*\n.* files on of-files", "of-old|of-primary|outdated"},
+		"two deletions":          {"--project shop", "old primary", "", "more than once", "of-old"},
+		"no standby":             {"--project shop", "primary files", "primary first second", "(?s)skips entry stale .*db on of-primary", "of-old|of-first"},
+		"a part of the deletion": {"first", "primary files", "", "stay in the trash: files\\.", "of-primary"},
+		"a stale copy":           {"stale files", "primary files", "", "already outdated", "stay in the trash"},
 	} {
 		trash := api.Trash{Items: []api.TrashEntry{entry("old", "db", fsm.TrashedStandby, 1), entry("old-stale", "db", stale, 1), entry("stale", "db", stale, 2),
 			entry("first", "db", fsm.TrashedStandby, 2), entry("primary", "db", fsm.TrashedWithProject, 2), entry("second", "db", fsm.TrashedStandby, 2),
 			entry("files", "files", fsm.TrashedWithProject, 2)}}
 		for i, e := range trash.Items {
 			trash.Items[i].Unreachable = slices.Contains(strings.Fields(c.unreachable), e.ID)
+			trash.Items[i].UndoesDeletion = slices.Contains(strings.Fields(c.chosen), e.ID)
 		}
 		env := respondingNode(t, func(*http.Request) any { return trash })
 		_, _, plan := (cmdline{args: strings.Fields("volume trash restore " + c.args), env: env}).run(t)

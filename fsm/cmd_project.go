@@ -217,7 +217,7 @@ func applyProjectDelete(t *tx, cmd Command, b ProjectDelete) (any, error) {
 
 // deleteProject deletes a project that has no running deployment.
 func (t *tx) deleteProject(p *Project) {
-	standbys := t.state().replicatingVolumes(p.Name)
+	standbys := t.state().replicatingVolumes(p)
 	for _, g := range collect(t.state().DatabaseGroupsOf(p.Name)) {
 		t.dropGroup(g)
 	}

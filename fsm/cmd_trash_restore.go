@@ -65,7 +65,7 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 		case e.Purging:
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s is being purged", id)
 		case b.lacksData(e) && e.Snapshot == nil:
-			return nil, nil, e.missingError()
+			return nil, nil, s.missingError(e)
 		case e.Reason == trashedByRestore && !e.Recorded && !e.Measured: // see mayHaveUnrecorded
 			return nil, nil, errs.New(errs.Conflict, "node %s has not confirmed yet that trash entry %s has any data", e.Node, id).
 				WithHint("try again when kontiki volume trash list shows its size")
@@ -135,10 +135,14 @@ func (b TrashRestore) startOver() string {
 }
 
 // missingError returns the error for a restore of an entry whose node cannot find the data.
-func (e *TrashEntry) missingError() error {
+func (s *State) missingError(e *TrashEntry) error {
+	source := "a backup"
+	if others := slices.DeleteFunc(s.copiesOf(e), func(o *TrashEntry) bool { return o == e || !s.readable(o) }); len(others) > 0 {
+		source = "its other copy, entry " + others[0].ID
+	}
 	return errs.New(errs.Conflict, "cannot restore trash entry %s: its Docker volume is no longer on node %s", e.ID, e.Node).
 		WithHint("if Docker's disk is not mounted, mount it, restart Docker and try again in a minute. If the volume was removed, for example by "+
-			"docker volume prune, restore the other entries by ID and this volume from a backup, and remove the entry: kontiki volume trash purge %s", e.ID)
+			"docker volume prune, restore the other entries by ID and this volume from %s, and remove the entry: kontiki volume trash purge %s", source, e.ID)
 }
 
 // conflictingVariables returns the sorted names of the entries' variables that have been set again since the deletion.
@@ -200,6 +204,7 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 			return nil, err
 		}
 	}
+	t.supersedeCopies(entries, t.state().Project(b.Project))
 	var epoch uint64
 	for _, r := range replaced {
 		epoch = max(epoch, r.Epoch)

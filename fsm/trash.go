@@ -50,6 +50,8 @@ type TrashEntry struct {
 	Purging   bool  `json:"purging,omitempty"` // the node has yet to remove the data
 	// Missing is set while the node cannot find data that the project had, which may return with a disk, and once the node is removed.
 	Missing bool `json:"missing,omitempty"`
+	// SupersededIn is the CreateIndex of the project into which another copy of the entry's replicated database has been restored, or 0.
+	SupersededIn uint64 `json:"superseded_in,omitempty"`
 	// Snapshot is the last snapshot of a deleted project's volume. The nodes keep their copies of it, but create no new ones.
 	Snapshot *VolumeSnapshot `json:"snapshot,omitempty"`
 	// Modified is the data's latest modification time when it was measured. Changed is set if it had changed when the entry was to

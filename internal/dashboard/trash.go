@@ -25,13 +25,11 @@ type trashChoice struct {
 // Others returns the other restorable entries of e's project. If e was a current volume when the project was deleted, the rest
 // of those volumes are selected. They are distinct, because a project has one record for each volume and node.
 func (t trashList) Others(e api.TrashEntry) (out trashChoices) {
-	deletion := t.Deletion(e)
 	for _, o := range t.Items {
 		if o.Project != e.Project || o.Purging || o.Missing && o.Snapshot == nil || o.Name == e.Name && o.Node == e.Node {
 			continue
 		}
-		sameDeletion := e.WasCurrent() && (o.Name != e.Name || o.Reason == fsm.TrashedWithProject && e.Reason == o.Reason) &&
-			slices.ContainsFunc(deletion, func(d api.TrashEntry) bool { return d.ID == o.ID })
+		sameDeletion := e.WasCurrent() && o.UndoesDeletion && o.CreateIndex == e.CreateIndex && (o.Name != e.Name || e.UndoesDeletion)
 		out.Items = append(out.Items, trashChoice{o, sameDeletion})
 		out.HasVariables = out.HasVariables || len(o.Variables) > 0
 	}

@@ -10,7 +10,7 @@ import (
 
 func TestAVolumeWithOnlyASnapshotIsRestoredWithAStandbysCopy(t *testing.T) {
 	entry := func(name, node, reason string) api.TrashEntry {
-		e := api.TrashEntry{ID: name + "@" + node, Name: name, Node: node, Reason: reason, Missing: node == "n1"}
+		e := api.TrashEntry{ID: name + "@" + node, Name: name, Node: node, Reason: reason, Missing: node == "n1", UndoesDeletion: name == "files" || node == "n2"}
 		if e.Missing {
 			e.Snapshot = &fsm.VolumeSnapshot{}
 		}

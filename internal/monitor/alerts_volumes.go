@@ -61,7 +61,7 @@ func (o View) volumeAlerts() (out []api.Alert) {
 			}
 			steps = cmp.Or(steps, o.State.RecoverySteps(p, r))
 			missing = append(missing, fmt.Sprintf("volume %s is missing on node %s (%s)", r.Name, r.Node, reason))
-			commands = append(commands, cmp.Or(o.State.RollForwardCommand(p, r), failoverCommand(o.State, p, r), "a command from kontiki volume list "+p.Name))
+			commands = append(commands, cmp.Or(o.State.RestoreCopyCommand(p, r), o.State.RollForwardCommand(p, r), failoverCommand(o.State, p, r), "a command from kontiki volume list "+p.Name))
 			discard = fmt.Sprintf("kontiki volume accept-empty %s --volume %s --node %s", p.Name, r.Name, r.Node)
 		}
 		if len(missing) > 1 {

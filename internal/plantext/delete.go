@@ -39,7 +39,7 @@ func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 	}
 	for _, v := range volumes.Items {
 		if v.WALArchived && len(v.Standbys) > 0 {
-			b.add(End, "delete the archived WAL of volume %s", v.Name)
+			b.add(End, "delete the archived WAL of volume %s, so that only node %s and any standbys that have caught up have its commits after the last snapshot", v.Name, v.Node)
 		} else if v.WALArchived {
 			b.add(End, "delete the archived WAL of volume %s, so that only node %s has its commits after the last snapshot", v.Name, v.Node)
 		}

@@ -119,11 +119,11 @@ func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, p
 	if err != nil && errs.CodeOf(err) != errs.NotFound { // versions before 0.4.0 have no trash
 		return err
 	}
-	skipped := slices.DeleteFunc(slices.Clone(trash.Items), func(e api.TrashEntry) bool {
+	skipped := slices.DeleteFunc(trash.Items, func(e api.TrashEntry) bool {
 		// A volume that was deleted with the project may be newer than the backup.
 		relevant := e.WasCurrent() || slices.ContainsFunc(project.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name })
-		return e.Purging || e.Missing && e.Snapshot == nil || strings.HasPrefix(e.Reason, fsm.TrashedStale) || !relevant ||
-			e.WasCurrent() && !slices.ContainsFunc(trash.Deletion(e), func(o api.TrashEntry) bool { return o.ID == e.ID })
+		worse := e.SupersededIn != 0 || e.WasCurrent() && !e.UndoesDeletion || strings.HasPrefix(e.Reason, fsm.TrashedStale)
+		return e.Purging || e.Missing && e.Snapshot == nil || worse || !relevant
 	})
 	var ids []string
 	for i, e := range skipped {

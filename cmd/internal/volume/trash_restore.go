@@ -18,17 +18,17 @@ import (
 func (t *trashCmd) lastDeletion(trash api.Trash) (entries []api.TrashEntry, err error) {
 	var last, earlier api.TrashEntry
 	for _, e := range trash.Items {
-		if e.WasCurrent() && !e.Purging {
+		if e.UndoesDeletion {
 			last = e
 		}
 	}
 	entries = trash.Deletion(last)
 	for _, e := range trash.Items {
-		replaced := slices.ContainsFunc(entries, func(o api.TrashEntry) bool { return o.Name == e.Name && o.Available() })
+		replaced := slices.ContainsFunc(entries, func(o api.TrashEntry) bool { return o.Name == e.Name && !o.Missing && !o.Unreachable })
 		switch {
-		case e.CreateIndex < last.CreateIndex && e.Reason == fsm.TrashedWithProject && !e.Purging:
+		case e.CreateIndex < last.CreateIndex && e.UndoesDeletion:
 			earlier = e
-		case e.CreateIndex >= last.CreateIndex && strings.HasPrefix(e.Reason, fsm.TrashedStale) && e.Available() && !replaced:
+		case e.CreateIndex >= last.CreateIndex && strings.HasPrefix(e.Reason, fsm.TrashedStale) && !e.Purging && !e.Unreachable && !replaced:
 			t.app.Notice("warning: the current data of volume %s is unavailable. This skips entry %s on node %s, which is outdated but may be newer than the snapshot (%s)",
 				cli.Visible(e.Name), e.ID, e.Node, cli.Visible(e.Reason))
 		}
@@ -47,7 +47,7 @@ func (t *trashCmd) lastDeletion(trash api.Trash) (entries []api.TrashEntry, err 
 // omittedVolumes returns the names of the volumes that were deleted with the entries' project, and that it still lacks after their restore.
 func omittedVolumes(trash api.Trash, entries []api.TrashEntry, current []fsm.VolumeRecord) (names []string) {
 	for _, e := range trash.Items {
-		if e.Project == entries[0].Project && e.WasCurrent() && !e.Purging && !slices.Contains(names, e.Name) &&
+		if e.Project == entries[0].Project && e.UndoesDeletion && !slices.Contains(names, e.Name) &&
 			!slices.ContainsFunc(entries, func(o api.TrashEntry) bool { return o.Name == e.Name }) &&
 			!slices.ContainsFunc(current, func(r fsm.VolumeRecord) bool { return r.Name == e.Name }) {
 			names = append(names, e.Name)
@@ -110,6 +110,9 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 			t.app.Notice("! only snapshot %d of volume %s remains, from %s", e.Snapshot.Number, cli.Visible(e.Name), cli.Age(e.Snapshot.DataTime()))
 		case e.Unreachable:
 			t.app.Notice("! node %s is unreachable, so volume %s cannot be used until it returns", e.Node, cli.Visible(e.Name))
+		}
+		if e.SupersededIn != 0 {
+			t.app.Notice("! another copy of volume %s has been restored since the deletion, and this one lacks anything that was written to that", cli.Visible(e.Name))
 		}
 		if e.Reason == fsm.TrashedStandby {
 			t.app.Notice("! this is a standby's copy of volume %s, which can lack the last commits; any other copies, including the primary's, stay in the trash", cli.Visible(e.Name))
@@ -183,7 +186,7 @@ func snapshotStep(e api.TrashEntry, volumes api.Volumes) string {
 	}
 	switch v := volumes.Items[i]; {
 	case v.Lost():
-		return cmp.Or(v.RestoreStandby, v.RollForward, fmt.Sprintf("kontiki volume restore %s --snapshot %d --volume %s", e.Project, v.Snapshot.Number, cli.Visible(e.Name)))
+		return cmp.Or(v.RestoreCopy, v.RollForward, fmt.Sprintf("kontiki volume restore %s --snapshot %d --volume %s", e.Project, v.Snapshot.Number, cli.Visible(e.Name)))
 	case e.Unreachable && v.ReplicatedSnapshot != nil:
 		return fmt.Sprintf("start node %s. If it is permanently lost, run kontiki peers remove %[1]s, and then kontiki volume list %s, which shows how to restore the snapshot", e.Node, e.Project)
 	}

@@ -53,9 +53,10 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 			a.Say("\nTo restore %s, %s.", v.Name, cli.Visible(v.RestoreSteps))
 			continue
 		}
-		if v.RestoreStandby != "" {
-			a.Say("\nRestore %s from a standby's copy in the trash (recommended):\n  %s", v.Name, v.RestoreStandby)
-		} else if v.RollForward != "" {
+		if v.RestoreCopy != "" {
+			a.Say("\nRestore %s from its database's other copy in the trash (recommended; requires the operator role on the whole cluster):\n  %s", v.Name, v.RestoreCopy)
+		}
+		if v.RollForward != "" {
 			a.Say("\nRestore %s up to its last archived commit (recommended):\n  %s", v.Name, v.RollForward)
 		}
 		switch {
@@ -90,8 +91,8 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 
 // warnOfNewerData warns before a missing volume gets older data than its database's standby or WAL archive would give it.
 func warnOfNewerData(a *cli.App, v api.Volume) {
-	if v.RestoreStandby != "" {
-		a.Notice("warning: a standby's copy of volume %s is in the trash, and is newer than the snapshots. To use it instead, run: %s", v.Name, v.RestoreStandby)
+	if v.RestoreCopy != "" {
+		a.Notice("warning: another copy of volume %s is in the trash, and may have later commits. To use it instead, run: %s", v.Name, v.RestoreCopy)
 	}
 	if v.RollForward != "" {
 		a.Notice("warning: the WAL archive of volume %s may have later commits. If it does, recover them instead with: %s", v.Name, v.RollForward)

@@ -78,7 +78,7 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 	wg.Wait()
 	for i := range records {
 		v := &out.Items[i]
-		if v.Unreachable = v.Unreachable && len(state.StandbyNodes(p.Name, v.Name)) == 0; v.Unreachable {
+		if v.Unreachable = v.Unreachable && len(state.ReplicatingNodes(p.Name, v.Name)) == 0; v.Unreachable {
 			plan := state.PlanFailover(p, v.Node, "", 0)
 			v.CanFailOver = plan.Refused == nil && slices.Contains(plan.Volumes, v.Name) &&
 				(plan.Snapshot.Number > v.Snapshot || slices.Contains(plan.RolledForward(), v.Name))

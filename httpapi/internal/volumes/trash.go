@@ -45,7 +45,7 @@ func replyTrash(c *rest.Call, state *fsm.State, project string) error {
 	for _, e := range state.Trash() {
 		if (project == "" || e.Project == project) && mayAccess(c, state, e, fsm.Viewer) {
 			out.Items = append(out.Items, api.TrashEntry{TrashEntry: *e, ProjectDeleted: state.ProjectDeleted(e), Variables: slices.Sorted(maps.Keys(e.Env)),
-				Unreachable: unreachable(state, e.Node)})
+				Unreachable: unreachable(state, e.Node), UndoesDeletion: state.UndoesDeletion(e)})
 		}
 	}
 	return c.Reply(http.StatusOK, out)

@@ -607,53 +607,6 @@ func TestDeletionTrashesThePrimarysVolumeAsTheProjects(t *testing.T) {
 	}
 }
 
-func TestTheTrashKnowsWhichStandbysWereReplicating(t *testing.T) {
-	for name, c := range map[string]struct {
-		fault func(cluster)
-		want  []string
-	}{
-		"both":        {func(cluster) {}, []string{"n2", "n3"}},
-		"unreachable": {func(c cluster) { c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeAway}) }, []string{"n3"}},
-		"unhealthy": {func(c cluster) {
-			c.Must(t, fsm.HealthNote{Deployment: c.Workload("db").ID, Status: fsm.HealthDegraded, Instances: []fsm.InstanceNote{{Node: "n3", Status: fsm.HealthUnhealthy}}})
-		}, []string{"n2"}},
-	} {
-		db := cluster{fsmtest.NewReplicated(t, 3), t}
-		db.mustDeploy(replicated("1", "1"))
-		db.Protect("n2", "n3")
-		c.fault(db)
-		db.Must(t, fsm.ProjectDelete{Name: "shop"})
-		var got []string
-		for _, e := range db.State().Trash() {
-			if e.Reason == fsm.TrashedStandby {
-				got = append(got, e.Node)
-			}
-		}
-		if !slices.Equal(got, c.want) {
-			t.Errorf("%s: the standbys in the trash are on %v, want %v", name, got, c.want)
-		}
-	}
-}
-
-func TestAStandbyInTheTrashReplacesAPrimaryThatIsLostAfterItsRestore(t *testing.T) {
-	c := cluster{fsmtest.NewReplicated(t, 3), t}
-	c.mustDeploy(replicated("1", "1"))
-	c.Protect("n2", "n3")
-	c.Must(t, fsm.SnapshotKey{Project: "shop", Key: fsm.Sealed{Key: "k1", Box: []byte("key")}}, fsm.ProjectDelete{Name: "shop"})
-	trash := c.State().Trash()
-	c.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{trash[0].ID}}, fsm.NodeStatus{ID: "n3", State: fsm.NodeAway},
-		fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"})
-	p := c.State().Project("shop")
-	if got, want := c.State().RestoreStandbyCommand(p, p.Volumes[0]), "kontiki volume trash restore "+trash[1].ID; got != want {
-		t.Fatalf("the command is %q, want %q", got, want)
-	}
-	if got := c.State().RestoreStandbyCommand(&fsm.Project{Name: "shop"}, p.Volumes[0]); got != "" {
-		t.Errorf("another project with the name is offered %q", got)
-	}
-	c.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{trash[1].ID}})
-	c.want("", "n2", "")
-}
-
 func TestRemovingTheServiceEndsItsGroup(t *testing.T) {
 	c := failedOver(t, 3)
 	c.mustDeploy(replicated("2", "1")[:1])
