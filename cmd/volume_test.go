@@ -144,6 +144,20 @@ func TestTrashCommandsMarkAnEstimatedSize(t *testing.T) {
 	}
 }
 
+func TestAMissingVolumeIsOfferedItsNewerStaleCopies(t *testing.T) {
+	stale := func(node string, since fsm.Time) api.StaleVolume {
+		return api.StaleVolume{Name: "data", Node: node, Generation: 1, Since: since}
+	}
+	env := respondingNode(t, func(*http.Request) any {
+		return api.Volumes{Items: []api.Volume{{Project: "shop", Name: "data", Status: api.VolumeMissing, Snapshot: &fsm.VolumeSnapshot{Number: 1, CreatedAt: 2000}}},
+			Stale: []api.StaleVolume{stale("n2", 1000), stale("n3", 3000)}}
+	})
+	_, _, text := (cmdline{args: strings.Fields("volume list shop"), env: env}).run(t)
+	if !strings.Contains(text, "kontiki volume restore shop --stale --volume data --node n3 --generation 1") || strings.Contains(text, "--node n2") {
+		t.Error(text)
+	}
+}
+
 func TestARepeatedTrashRestoreDoesNotReplaceTheRestoredVolume(t *testing.T) {
 	env := respondingNode(t, func(r *http.Request) any {
 		if r.URL.Path == "/api/projects/shop" {
@@ -168,7 +182,8 @@ func TestATrashRestoreChoosesTheCurrentCopyOfEachVolume(t *testing.T) {
 		"a standby":              {"--project shop", "first files", "primary", "db on of-first .*\n! this is a standby's copy.*\n.* files on of-files", "of-old|of-primary|outdated"},
 		"two deletions":          {"--project shop", "old primary", "", "more than once", "of-old"},
 		"no standby":             {"--project shop", "primary files", "primary first second", "(?s)skips entry stale .*db on of-primary", "of-old|of-first"},
-		"a part of the deletion": {"first", "primary files", "", "stay in the trash: files\\.", "of-primary"},
+		"a part of the deletion": {"first", "primary files", "", "stay in the trash: files\\.", "restore volume db on of-primary"},
+		"a worse copy":           {"primary files", "first files", "primary", "best available copy of volume db is entry first", "stay in the trash"},
 		"a stale copy":           {"stale files", "primary files", "", "already outdated", "stay in the trash"},
 	} {
 		trash := api.Trash{Items: []api.TrashEntry{entry("old", "db", fsm.TrashedStandby, 1), entry("old-stale", "db", stale, 1), entry("stale", "db", stale, 2),

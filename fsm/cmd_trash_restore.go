@@ -73,6 +73,9 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s is on node %s, which is being removed", id, e.Node).WithHint("download its files: kontiki volume trash export %s", id)
 		case slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.is(e.Name, e.Node) }):
 			return nil, nil, errs.New(errs.Invalid, "more than one entry was specified for volume %q on node %s", e.Name, e.Node).WithField("ids").WithHint("choose one of them")
+		case slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.Name == e.Name && (o.hasOneCopy() || e.hasOneCopy()) }):
+			return nil, nil, errs.New(errs.Invalid, "more than one entry was specified for volume %q, and its database can start on only one", e.Name).
+				WithField("ids").WithHint("choose one of them; the others stay in the trash")
 		}
 		entries, names = append(entries, e), with(names, e.Name)
 	}

@@ -36,6 +36,11 @@ func (e *TrashEntry) WasCurrent() bool {
 	return (e.Reason == TrashedWithProject || e.Reason == TrashedStandby) && e.SupersededIn == 0 && !e.Purging
 }
 
+// hasOneCopy reports whether the entry is from a database that starts on one volume, as opposed to a service with one for each replica.
+func (e *TrashEntry) hasOneCopy() bool {
+	return e.Reason == TrashedStandby || e.WrittenBy.Engine != "" && !e.WrittenBy.Declared
+}
+
 // copiesOf returns the entries of the primary and the standbys that had e's database at its deletion, best first. It returns
 // nil for any other volume.
 func (s *State) copiesOf(e *TrashEntry) []*TrashEntry {

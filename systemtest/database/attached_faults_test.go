@@ -81,6 +81,11 @@ func TestADeletedDatabaseIsRecoveredFromAStandby(t *testing.T) {
 	harness.WantText(t, c.CLI(t, survivor, "volume", "trash", "restore", "--project", project, "--yes"), "a standby's copy", "--reuse-volume")
 	c.CLI(t, survivor, "db", "add", project, "postgres", "--image", image, "--reuse-volume")
 	deploy()
+	later := c.StartWriters(t, 20*time.Millisecond)
+	later.AwaitWrites(t, time.Now())
+	c.PowerOn(t, primary) // its volume must stay in the trash
+	c.AwaitReady(t, primary)
+	later.Check(t)
 	if missing := writers.Missing(t); len(missing) > 0 {
 		t.Fatalf("%d acknowledged commits are lost, the first of which is %+v", len(missing), missing[0])
 	}

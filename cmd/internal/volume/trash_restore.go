@@ -111,6 +111,11 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		case e.Unreachable:
 			t.app.Notice("! node %s is unreachable, so volume %s cannot be used until it returns", e.Node, cli.Visible(e.Name))
 		}
+		for _, o := range trash.Deletion(e) {
+			if o.Name == e.Name && e.WasCurrent() && !e.UndoesDeletion {
+				t.app.Notice("! the best available copy of volume %s is entry %s, on node %s", cli.Visible(e.Name), o.ID, o.Node)
+			}
+		}
 		if e.SupersededIn != 0 {
 			t.app.Notice("! another copy of volume %s has been restored since the deletion, and this one lacks anything that was written to that", cli.Visible(e.Name))
 		}
@@ -148,12 +153,12 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		data := restored{project: project, node: e.Node, volumes: []string{e.Name}, after: current.LastSnapshot}
 		if e.Snapshot != nil {
 			data.after = max(data.after, e.Snapshot.Number)
-			if step := snapshotStep(e, volumes); step != "" {
-				if steps = append(steps, step); !e.Unreachable {
-					t.app.Notice("warning: node %s cannot find volume %s, and its snapshot lacks the later writes. If Docker's disk is not mounted, mount it and deploy instead", e.Node, cli.Visible(e.Name))
-				}
-				continue
+		}
+		if step := recoveryStep(e, volumes); step != "" {
+			if steps = append(steps, step); !e.Unreachable {
+				t.app.Notice("warning: node %s cannot find volume %s, and its snapshot lacks the later writes. If Docker's disk is not mounted, mount it and deploy instead", e.Node, cli.Visible(e.Name))
 			}
+			continue
 		}
 		if err := data.awaitCopy(limited, t.app, c); err != nil {
 			return err
@@ -178,17 +183,16 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	return nil
 }
 
-// snapshotStep says how to get the data of a restored entry from its snapshot. It returns "" if the volume itself is available.
-func snapshotStep(e api.TrashEntry, volumes api.Volumes) string {
-	i := slices.IndexFunc(volumes.Items, func(v api.Volume) bool { return v.Name == e.Name && v.Node == e.Node })
-	if i < 0 || volumes.Items[i].Snapshot == nil {
-		return ""
-	}
-	switch v := volumes.Items[i]; {
-	case v.Lost():
-		return cmp.Or(v.RestoreCopy, v.RollForward, fmt.Sprintf("kontiki volume restore %s --snapshot %d --volume %s", e.Project, v.Snapshot.Number, cli.Visible(e.Name)))
-	case e.Unreachable && v.ReplicatedSnapshot != nil:
-		return fmt.Sprintf("start node %s. If it is permanently lost, run kontiki peers remove %[1]s, and then kontiki volume list %s, which shows how to restore the snapshot", e.Node, e.Project)
+// recoveryStep says how to get the data of a restored entry whose volume is unavailable, and otherwise returns "".
+func recoveryStep(e api.TrashEntry, volumes api.Volumes) string {
+	for _, v := range volumes.Items {
+		switch {
+		case v.Name != e.Name || v.Node != e.Node:
+		case v.Lost() && v.Snapshot != nil:
+			return cmp.Or(v.RestoreCopy, v.RollForward, fmt.Sprintf("kontiki volume restore %s --snapshot %d --volume %s", e.Project, v.Snapshot.Number, cli.Visible(e.Name)))
+		case e.Unreachable:
+			return fmt.Sprintf("start node %s. If it is permanently lost, run kontiki peers remove %[1]s, and then kontiki volume list %s, which shows any other copies of the data", e.Node, e.Project)
+		}
 	}
 	return ""
 }

@@ -59,6 +59,12 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 		if v.RollForward != "" {
 			a.Say("\nRestore %s up to its last archived commit (recommended):\n  %s", v.Name, v.RollForward)
 		}
+		for _, old := range volumes.Stale {
+			if v.Status == api.VolumeMissing && old.Name == v.Name && !old.Deleting && (v.Snapshot == nil || old.Since > v.Snapshot.DataTime()) {
+				a.Say("\nRestore %s from its stale volume on node %s, which may have newer data than any snapshot:\n  kontiki volume restore %s --stale --volume %[1]s --node %[2]s --generation %[4]d",
+					v.Name, old.Node, project, old.Generation)
+			}
+		}
 		switch {
 		case v.Status != api.VolumeMissing || v.Snapshot == nil:
 		case v.RestoreError != "": // the newest snapshot may be the one that fails

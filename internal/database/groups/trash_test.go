@@ -72,6 +72,7 @@ func TestTheOtherCopiesOfARestoredDatabaseAreOnlyAFallback(t *testing.T) {
 		c := protected(t)
 		c.Must(t, fsm.ProjectDelete{Name: "shop"})
 		trash := c.State().Trash()
+		c.refuses(fsm.TrashRestore{Project: "shop", IDs: []string{trash[restored].ID, trash[fallback].ID}}, "can start on only one")
 		c.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{trash[restored].ID}})
 		c.wantChosen()
 		c.Must(t, fsm.NodeStatus{ID: trash[restored].Node, State: fsm.NodeLost}, fsm.NodeRemove{ID: trash[restored].Node})
