@@ -66,7 +66,9 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 			}
 		}
 		switch {
-		case v.Status != api.VolumeMissing || v.Snapshot == nil:
+		case v.Status != api.VolumeMissing:
+		case v.Snapshot == nil: // a deletion or a restore may have ended its lineage
+			a.Say("\nTo look for a snapshot with earlier data of %s, run: kontiki volume snapshots %s", v.Name, project)
 		case v.RestoreError != "": // the newest snapshot may be the one that fails
 			a.Say("\nTo restore %s from another snapshot, see the error above, or: kontiki volume snapshots %s", v.Name, project)
 		default:
