@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -101,14 +100,7 @@ func loseVolume(r *run, a *application) {
 	if stop(r, a); !r.possible(a.live.stopped) {
 		return
 	}
-	r.record("# remove volume %s from the engine of %s", name, v.Node)
-	r.await("the volume is removed", func() error {
-		out, err := exec.CommandContext(r.ctx, "docker", "--host", engine, "volume", "rm", name).CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("%w: %s", err, out)
-		}
-		return nil
-	})
+	r.removeVolume(v.Node, name)
 	if r.kontiki("start %s", a.name).code == 0 {
 		r.t.Fatal("the database has started without its volume")
 	}

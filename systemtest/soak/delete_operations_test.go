@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"kontiki/api"
 	"kontiki/client"
+	"kontiki/fsm"
+	"kontiki/internal/engine/docker/volumes"
 )
 
 // backup is a backup file, with the model's state when it was created.
@@ -111,6 +114,30 @@ func deleteAndUndo(r *run, a *application) {
 	}
 	r.repeat(nil, "volume trash export %s -o trash-%d.tar --yes", entries[len(entries)-1].ID, r.step.number)
 	r.repeat(func() bool { return len(r.trash(a)) < len(entries) }, "volume trash restore --project %s --yes", a.name)
+	r.create(a, old.archive, old.failover)
+}
+
+// deleteAndLoseVolume deletes a project, removes one of its volumes with Docker, and runs the commands that Kontiki prints.
+// That volume loses only the writes after its last snapshot, and the others lose none.
+func deleteAndLoseVolume(r *run, a *application) {
+	old, s, earliest := a.live, pick(r, a.mounted()), now()
+	r.repeat(nil, "volume snapshot %s --max-pause 1m", a.name)
+	r.pause(3 * time.Second)
+	v, _ := r.volume(a, s)
+	r.deleteProject(a)
+	entries := slices.DeleteFunc(r.trash(a), func(e api.TrashEntry) bool { return e.Name != v.Name || e.Reason != fsm.TrashedWithProject })
+	if len(entries) == 0 || entries[len(entries)-1].Snapshot == nil {
+		r.t.Fatalf("the trash has no snapshot of volume %s: %+v", v.Name, entries)
+	}
+	e := entries[len(entries)-1]
+	r.removeVolume(e.Node, volumes.StaleVolumeName(r.cluster.ID, a.name, fsm.StaleVolume{Name: e.Name, Node: e.Node, Generation: e.Generation}))
+	began, res := now(), r.kontiki("volume trash restore --project %s --yes", a.name)
+	_, next, _ := strings.Cut(res.stderr, "next: kontiki ")
+	if next, _, _ = strings.Cut(next, "\n"); !strings.HasPrefix(next, "volume restore ") {
+		r.t.Fatalf("the next step is not a restore: %s", res)
+	}
+	r.repeat(nil, "%s --yes", next)
+	s.restore(earliest, instant(e.Snapshot.FinishedAt), began, now())
 	r.create(a, old.archive, old.failover)
 }
 

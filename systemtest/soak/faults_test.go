@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"os/exec"
 	"sync/atomic"
 	"time"
 
@@ -92,6 +93,18 @@ func (r *run) inject(f *fault, m *machine) (end func()) {
 		r.record("# %s %s", f.repair, m.Name)
 		f.end(r, m)
 	}
+}
+
+// removeVolume removes a Docker volume from a machine's engine, as soon as no container mounts it.
+func (r *run) removeVolume(node, name string) {
+	r.record("# remove volume %s from the engine of %s", name, node)
+	r.await("the volume is removed", func() error {
+		out, err := exec.CommandContext(r.ctx, "docker", "--host", r.machine(node).engine.Host, "volume", "rm", name).CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
 }
 
 // scheduleFault runs a random fault in the background, which begins before or during the step's operation. It prefers a

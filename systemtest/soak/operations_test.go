@@ -80,6 +80,15 @@ var operations = []operation{
 	{name: "delete a volume", weight: 3, applies: unmounted, run: deleteVolume, routes: []string{volumesRoute + "/delete"}},
 }
 
+// longOperations run only in a soak test without a number of steps, so that the seed of TestSystemSoak keeps its steps.
+var longOperations = []operation{
+	{name: "promote", weight: 5, applies: func(a *application) bool { return running(a) && a.name == wiki }, run: promote,
+		routes: []string{"POST" + projectRoute + "/promotions"}},
+	{name: "roll back and keep the variables", weight: 4, applies: redeployed, run: rollBackCode, routes: []string{rollbackRoute}},
+	{name: "delete and lose a volume", weight: 4, applies: runsOnce, run: deleteAndLoseVolume, ownFault: true,
+		routes: []string{deleteRoute, trashRoute + "/restore", restoreRoute}},
+}
+
 // next returns the configuration that a deployment of the live source would have.
 func (a *application) next() config {
 	c := a.live

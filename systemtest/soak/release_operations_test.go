@@ -7,13 +7,6 @@ import (
 	"strings"
 )
 
-// releaseOperations run only in a soak test without a number of steps, so that the seed of TestSystemSoak keeps its steps.
-var releaseOperations = []operation{
-	{name: "promote", weight: 5, applies: func(a *application) bool { return running(a) && a.name == wiki }, run: promote,
-		routes: []string{"POST" + projectRoute + "/promotions"}},
-	{name: "roll back and keep the variables", weight: 4, applies: redeployed, run: rollBackCode, routes: []string{rollbackRoute}},
-}
-
 // promote releases new code through a staging project, and deletes that project. Without APP, the model ignores staging's processes.
 func promote(r *run, a *application) {
 	c, staging := r.newCode(a), a.name+"-staging"

@@ -71,7 +71,7 @@ func routeOf(method, path string) string {
 // reasons returns, for each route that the soak test accounts for, the operations that generate it and the reasons to exempt it.
 func reasons() (generated, exempted map[string][]string) {
 	generated, exempted = map[string][]string{}, map[string][]string{}
-	for _, op := range slices.Concat(operations, databaseOperations, releaseOperations) {
+	for _, op := range slices.Concat(operations, databaseOperations, longOperations) {
 		for _, route := range op.routes {
 			generated[route] = append(generated[route], op.name)
 		}

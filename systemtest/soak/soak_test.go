@@ -167,7 +167,7 @@ func (r *run) pickOperation(a *application) operation {
 		all = slices.Concat(all, databaseOperations)
 	}
 	if r.steps == 0 {
-		all = slices.Concat(all, releaseOperations)
+		all = slices.Concat(all, longOperations)
 	}
 	for _, op := range all {
 		if slices.Contains(r.favored, op.name) {
