@@ -87,3 +87,16 @@ func TestTheOtherCopiesOfARestoredDatabaseAreOnlyAFallback(t *testing.T) {
 		c.want("", trash[fallback].Node, "")
 	}
 }
+
+func TestASnapshotIsPreferredToAStandbyThatStoppedBeforeIt(t *testing.T) {
+	for earlier, want := range map[fsm.Time]string{1_000: "n2", 3_600_000: "n1"} { // clocks can differ by a second
+		c := protected(t)
+		c.AddSnapshot("n1", fsm.SnapshotReport{})
+		c.Must(t, fsm.ProjectDelete{Name: "shop"}, away("n1"))
+		trash := c.State().Trash()
+		for _, e := range trash[1:] {
+			c.Must(t, fsm.TrashReport{ID: e.ID, Event: fsm.TrashMeasured, Size: 1, Modified: trash[0].Snapshot.DataTime() - earlier})
+		}
+		c.wantChosen(want)
+	}
+}
