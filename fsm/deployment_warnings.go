@@ -9,6 +9,9 @@ import (
 // MetadataVolumeWarning is the key in Deployment.PhaseMetadata for a warning about data that the deployment does not keep or mount.
 const MetadataVolumeWarning = "volume_warning"
 
+// MetadataTrashWarning is the key in Deployment.PhaseMetadata that names the new volumes whose earlier data is in the trash.
+const MetadataTrashWarning = "trash_warning"
+
 // MetadataStopWarning is the key in Deployment.PhaseMetadata that says that the container which had the volumes before was killed.
 const MetadataStopWarning = "stop_warning"
 
@@ -21,9 +24,12 @@ func MetadataSourceWarnings() []string {
 	return keys
 }
 
+// stepWarnings are the keys in Deployment.PhaseMetadata for the other warnings.
+var stepWarnings = []string{MetadataVolumeWarning, MetadataTrashWarning, MetadataSnapshotWarning, MetadataDatabaseWarning, MetadataStopWarning}
+
 // Warnings returns the warnings that the deployment's steps have reported. For those of its services, use State.WithServices first.
 func (d *Deployment) Warnings() (out []string) {
-	for _, key := range slices.Concat(MetadataSourceWarnings(), []string{MetadataVolumeWarning, MetadataSnapshotWarning, MetadataDatabaseWarning, MetadataStopWarning}) {
+	for _, key := range slices.Concat(MetadataSourceWarnings(), stepWarnings) {
 		if text := d.PhaseMetadata[key]; text != "" {
 			out = append(out, strings.TrimSuffix(text, "; …"))
 		}

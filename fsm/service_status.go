@@ -53,7 +53,7 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 			status.Primary = g.PrimaryNode()
 		}
 		c.Services = append(c.Services, status)
-		for _, key := range []string{MetadataSnapshot, MetadataSnapshotWarning, MetadataDatabaseWarning, MetadataVolumeWarning, MetadataStopWarning, MetadataConversion} {
+		for _, key := range append([]string{MetadataSnapshot, MetadataConversion}, stepWarnings...) {
 			text, earlier := w.PhaseMetadata[key], c.PhaseMetadata[key]
 			if text == "" || w.Number != d.Number || strings.Contains(earlier, text) {
 				continue

@@ -113,3 +113,32 @@ func TestATrashRestoreComparesTheValuesOfVariables(t *testing.T) {
 		t.Errorf("with the same values: %v", err)
 	}
 }
+
+func TestAPlanWarnsOfANewVolumeWhoseDataIsInTheTrash(t *testing.T) {
+	g, ctx := current(t, 1, nil), t.Context()
+	admin := g.client(t, adminSecret, 0)
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	g.must(t, fsm.TrashAdd{Project: "shop", Name: "data", Node: "n1", Index: 1 << 40, Reason: "test"}, fsm.ProjectDelete{Name: "shop"})
+	data := fsm.Volume{Name: "data", Path: "/data"}
+	single := api.PlanRequest{Create: true, Spec: api.Spec{Volumes: []fsm.Volume{data}}}
+	compose := api.PlanRequest{Create: true, Services: []string{"db", "web"}, VolumeUses: []fsm.VolumeUse{{Volume: data, Service: "db"}, {Volume: data, Service: "web"}}}
+	hint := "run this before you deploy: kontiki volume trash restore " + g.State().Trash()[0].ID
+	expect := func(who string, c *client.Client, want bool) {
+		t.Helper()
+		for _, in := range []api.PlanRequest{single, compose} {
+			plan, err := c.PlanDeploy(ctx, "shop", in)
+			if warns := slices.ContainsFunc(plan.Changes, func(c api.PlanChange) bool { return c.Warning && strings.HasSuffix(c.Message, hint) }); err != nil || warns != want {
+				t.Errorf("the plan of %s is %+v, want a warning: %t; %v", who, plan.Changes, want, err)
+			}
+		}
+	}
+	expect("a deleted project", admin, true)
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	token, err := admin.CreateToken(ctx, api.TokenCreate{Name: "ci", Role: "operator", Projects: []string{"shop"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect("the project's operator", g.client(t, token.Secret, 0), false)
+	g.must(t, fsm.TrashRestore{Project: "shop", IDs: []string{g.State().Trash()[0].ID}})
+	expect("a restored project", admin, false)
+}

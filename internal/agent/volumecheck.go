@@ -257,6 +257,10 @@ func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
 	if len(unmounted) > 0 {
 		log.warn(fsm.MetadataVolumeWarning, "the deployment does not mount these volumes of the project, so it starts without their data: "+strings.Join(unmounted, ", ")+". Declare them and deploy again")
 	}
+	// The plan does not know every volume, and a push has no plan.
+	if text, restore := s.DescribeDeletedData(d.Project, fsm.Service{Spec: d.Keeping().Spec}.VolumeUses(), s.ClusterWide(d)); text != "" && !d.Preview {
+		log.warn(fsm.MetadataTrashWarning, fmt.Sprintf("%s; to use it instead, run kontiki stop %s, and then: %s", text, d.Project, restore))
+	}
 	if active := s.Predecessor(d); active != nil && s.DataChange(active, d) != "" {
 		log.line("info", fmt.Sprintf("%s: the data from deployment #%d still exists, but is not mounted in this deployment", s.DataChange(active, d), active.Number))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -242,4 +243,22 @@ func TestSourceFolderIsSavedOnceItsLastDeploymentHasFailedElsewhere(t *testing.T
 			t.Errorf("the trash has %v, want the copy on n1", trash)
 		}
 	})
+}
+
+func TestADeploymentWarnsOfANewVolumeWhoseDataIsInTheTrash(t *testing.T) {
+	for _, clusterWide := range []bool{false, true} {
+		onStage(t, nil, func(s *stage) {
+			s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+			s.must(fsm.TrashAdd{Project: "shop", Name: "data", Node: "n1", Reason: fsm.TrashedLeftover})
+			for n, want := range []bool{clusterWide, false} { // the second deployment has the first one's volume
+				reference, _ := s.version(n+1, false)
+				s.must(fsm.DeploymentCreate{ID: id(n + 1), Project: "shop", Create: true, Spec: appSpec(withVolume), Source: ofImage(reference), ClusterWide: clusterWide})
+				s.must(fsm.DeploymentStart{ID: id(n + 1), Builder: "n1", Targets: []string{"n1"}})
+				s.want(n+1, fsm.StatusActive)
+				if got := s.get(n + 1).Warnings(); strings.Contains(strings.Join(got, " "), "trash restore "+s.f.State().Trash()[0].ID) != want {
+					t.Errorf("with a cluster role: %t; deployment %d warns %q", clusterWide, n+1, got)
+				}
+			}
+		})
+	}
 }

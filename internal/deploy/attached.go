@@ -22,7 +22,7 @@ func DatabaseChanges(s *fsm.State, d *fsm.Deployment, clusterWide bool) []api.Pl
 				l.replace(other, withHandover(s, other.Keeping().Spec, s.ReplicasOf(live, name)))
 			}
 		}
-		l.warnOfAdd(s, s.Project(d.Project), live, d.Database, clusterWide)
+		l.warnOfAdd(s, d.Project, live, d.Database, clusterWide)
 	case fsm.OperationUpdateDatabase:
 		l.updateDatabase(w, d.Database)
 		if d.Database.Spec.Container.Postgres != fsm.PostgresReplicated {
@@ -81,20 +81,18 @@ func (l *changeList) addDatabase(s *fsm.State, live *fsm.Deployment, db *fsm.Dat
 // releaseInTag matches an image reference that fixes the C library.
 var releaseInTag = regexp.MustCompile(`:[^/]*(bullseye|bookworm|trixie|forky|alpine)[^/]*$|@sha256:`)
 
-// warnOfAdd lists what the user must still do after adding a database. p and live may be nil.
-func (l *changeList) warnOfAdd(s *fsm.State, p *fsm.Project, live *fsm.Deployment, db *fsm.DatabaseChange, clusterWide bool) {
+// warnOfAdd lists what the user must still do after adding a database. The project need not exist, and live may be nil.
+func (l *changeList) warnOfAdd(s *fsm.State, project string, live *fsm.Deployment, db *fsm.DatabaseChange, clusterWide bool) {
 	if db.Engine == fsm.EnginePostgres && !releaseInTag.MatchString(db.Image.Reference) {
 		l.add(api.PlanAdd, true, db.Service, "the tag of %s names no Debian release, so updates are refused once it moves to another; prefer a tag such as 17-bookworm", shortImage(db.Image))
 	}
+	volume := db.Spec.Container.Volumes[0].Name
+	if e := s.DeletedData(project, volume, clusterWide); e != nil {
+		l.add(api.PlanAdd, true, db.Service, "the database starts empty, and an earlier %s is in the trash; to use that instead, run kontiki volume trash restore %s, and add it with --reuse-volume", volume, e.ID)
+	}
+	p := s.Project(project)
 	if p == nil {
 		return
-	}
-	volume := db.Spec.Container.Volumes[0].Name
-	for _, e := range s.Trash() {
-		if e.Project == p.Name && e.Name == volume && !e.Purging && (clusterWide || !s.ProjectDeleted(e)) &&
-			!slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == volume }) {
-			l.add(api.PlanAdd, true, db.Service, "the database starts empty, and an earlier %s is in the trash; to use that instead, run kontiki volume trash restore %s, and add it with --reuse-volume", volume, e.ID)
-		}
 	}
 	switch {
 	case live != nil && live.Spec.Snapshots.Off:

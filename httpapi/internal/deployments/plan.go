@@ -60,11 +60,14 @@ func (s *Handlers) PlanDeploy(c *rest.Call, in api.PlanRequest) error {
 		plan.Changes = deploy.WithPreviewServices(plan.Changes, in.Services)
 	} else {
 		plan.Changes = deploy.WithServices(state, plan.Changes, live, in.Services)
+		uses := fsm.Service{Spec: draft.Next.Spec}.VolumeUses()
 		if in.VolumeUses != nil {
+			uses = in.VolumeUses
 			plan.Changes = append(plan.Changes, deploy.ServiceVolumes(state, live, in.VolumeUses, in.Services)...)
 			plan.Changes = append(plan.Changes, deploy.UnusedVolumes(state, live, draft.Next.Spec, in.VolumeUses)...)
 			plan.Changes = append(plan.Changes, deploy.OmittedByHook(state, live, draft.Next.Spec, in.VolumeUses)...)
 		}
+		plan.Changes = append(plan.Changes, deploy.EmptyVolumes(state, plan.Project, uses, c.CanView(""))...)
 	}
 	return c.Reply(http.StatusOK, plan)
 }

@@ -270,14 +270,18 @@ func TestNoAutomaticRollbackToAFormerPassword(t *testing.T) {
 func TestOnlyAClusterRoleLearnsOfADeletedProjectsData(t *testing.T) {
 	s := newShop(t)
 	s.add(attach.Options{})
-	s.Must(t, fsm.ProjectDelete{Name: "shop"}, fsm.ProjectCreate{Name: "shop"})
-	d, err := s.addCommand(attach.Options{}).Derive(s.State())
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, clusterWide := range []bool{false, true} {
-		if plan := fmt.Sprint(deploy.DatabaseChanges(s.State(), d, clusterWide)); strings.Contains(plan, "is in the trash") != clusterWide {
-			t.Errorf("with a cluster role: %t; the plan is %s", clusterWide, plan)
+	for _, step := range []fsm.Body{fsm.ProjectDelete{Name: "shop"}, fsm.ProjectCreate{Name: "shop"}} {
+		s.Must(t, step)
+		add := s.addCommand(attach.Options{})
+		add.Create = true
+		d, err := add.Derive(s.State())
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, clusterWide := range []bool{false, true} {
+			if plan := fmt.Sprint(deploy.DatabaseChanges(s.State(), d, clusterWide)); strings.Contains(plan, "is in the trash") != clusterWide {
+				t.Errorf("after %s, with a cluster role: %t; the plan is %s", step.Kind(), clusterWide, plan)
+			}
 		}
 	}
 }

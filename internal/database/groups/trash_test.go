@@ -63,6 +63,9 @@ func TestAStandbyInTheTrashReplacesAnUnavailablePrimary(t *testing.T) {
 			c := protected(t)
 			test.steps(c)
 			c.wantChosen(test.want)
+			if e := c.State().DeletedData("shop", c.State().Trash()[0].Name, true); e.Node != test.want {
+				t.Errorf("a new deployment points to the entry on %s, want %s", e.Node, test.want)
+			}
 		})
 	}
 }
