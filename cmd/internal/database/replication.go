@@ -108,8 +108,9 @@ reconnect.`,
 				return err
 			}
 			if in.To == "" && r.Primary == former || in.To != "" && r.Primary != in.To {
-				return errs.New(errs.Conflict, "the standby did not take over; the primary is on node %s", r.Primary).
-					WithHint("check the members: kontiki db members %s %s", project, r.Service)
+				return errs.New(errs.Conflict, "the standby did not take over, and the primary is on node %s; no commit was lost", r.Primary).
+					WithHint("a standby takes over only if it responds and gets the last WAL within seconds, which an overloaded node can prevent. "+
+						"Check the members, and try again: kontiki db members %s %s", project, r.Service)
 			}
 			return showMembers(a, r)
 		}),
