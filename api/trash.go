@@ -35,6 +35,16 @@ func (t Trash) Deletion(e TrashEntry) []TrashEntry {
 	})
 }
 
+// Substitute returns the other copy of e's replicated database that should be restored in place of e, or nil.
+func (t Trash) Substitute(e TrashEntry) *TrashEntry {
+	for _, o := range t.Deletion(e) {
+		if o.Name == e.Name && e.WasCurrent() && !e.UndoesDeletion {
+			return &o
+		}
+	}
+	return nil
+}
+
 // TrashRestore is a request to make trash entries the volumes of their project again.
 type TrashRestore struct {
 	IDs     []string `json:"ids"`

@@ -73,7 +73,7 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s is on node %s, which is being removed", id, e.Node).WithHint("download its files: kontiki volume trash export %s", id)
 		case slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.is(e.Name, e.Node) }):
 			return nil, nil, errs.New(errs.Invalid, "more than one entry was specified for volume %q on node %s", e.Name, e.Node).WithField("ids").WithHint("choose one of them")
-		case slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.Name == e.Name && (o.hasOneCopy() || e.hasOneCopy()) }):
+		case slices.ContainsFunc(entries, e.Excludes):
 			return nil, nil, errs.New(errs.Invalid, "more than one entry was specified for volume %q, and its database can start on only one", e.Name).
 				WithField("ids").WithHint("choose one of them; the others stay in the trash")
 		}
@@ -139,13 +139,13 @@ func (b TrashRestore) startOver() string {
 
 // missingError returns the error for a restore of an entry whose node cannot find the data.
 func (s *State) missingError(e *TrashEntry) error {
-	source := "a backup"
+	source := "a backup, and remove the entry: kontiki volume trash purge " + e.ID
 	if others := slices.DeleteFunc(s.copiesOf(e), func(o *TrashEntry) bool { return o == e || !s.readable(o) }); len(others) > 0 {
-		source = "its other copy, entry " + others[0].ID
+		source = "its other copy: kontiki volume trash restore " + others[0].ID
 	}
 	return errs.New(errs.Conflict, "cannot restore trash entry %s: its Docker volume is no longer on node %s", e.ID, e.Node).
 		WithHint("if Docker's disk is not mounted, mount it, restart Docker and try again in a minute. If the volume was removed, for example by "+
-			"docker volume prune, restore the other entries by ID and this volume from %s, and remove the entry: kontiki volume trash purge %s", source, e.ID)
+			"docker volume prune, restore the other entries by ID and this volume from %s", source)
 }
 
 // conflictingVariables returns the sorted names of the entries' variables that have been set again since the deletion.

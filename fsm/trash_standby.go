@@ -41,6 +41,11 @@ func (e *TrashEntry) hasOneCopy() bool {
 	return e.Reason == TrashedStandby || e.WrittenBy.Engine != "" && !e.WrittenBy.Declared
 }
 
+// Excludes reports whether the entries are data for the same volume of a project, so that only one of them can be restored.
+func (e *TrashEntry) Excludes(o *TrashEntry) bool {
+	return e.Name == o.Name && (e.Node == o.Node || e.hasOneCopy() || o.hasOneCopy())
+}
+
 // copiesOf returns the entries of the primary and the standbys that had e's database at its deletion, best first. It returns
 // nil for any other volume.
 func (s *State) copiesOf(e *TrashEntry) []*TrashEntry {
@@ -57,6 +62,7 @@ func (s *State) copiesOf(e *TrashEntry) []*TrashEntry {
 	return copies
 }
 
+// trueFirst compares two conditions for sorting.
 func trueFirst(a, b bool) int {
 	if a == b {
 		return 0
@@ -103,17 +109,19 @@ func (t *tx) supersedeCopies(restored []*TrashEntry, p *Project) {
 // RestoreCopyCommand returns the command that replaces a missing volume with another copy of its database from the trash. It returns ""
 // unless the volume is from the same deletion, and such a copy is available and no older than the volume's snapshots.
 func (s *State) RestoreCopyCommand(p *Project, r VolumeRecord) string {
-	for _, e := range slices.Backward(s.Trash()) {
-		if e.Project != p.Name || e.Name != r.Name || e.SupersededIn == 0 || e.Purging || e.SupersededIn != p.CreateIndex && !p.hasKeyOf(e) {
-			continue
-		}
-		if copies := s.copiesOf(e); copies != nil {
-			e = copies[0]
-		}
-		if s.readable(e) && !e.predates(s.LatestSnapshot(p.Name, r.Name, r.Node)) {
-			return "kontiki volume trash restore " + e.ID
-		}
-		break
+	superseded := slices.DeleteFunc(s.Trash(), func(e *TrashEntry) bool {
+		continued := e.SupersededIn == p.CreateIndex || p.hasKeyOf(e) // a project that was deleted and restored again has another index
+		return e.Project != p.Name || e.Name != r.Name || e.Purging || e.SupersededIn == 0 || !continued
+	})
+	if len(superseded) == 0 {
+		return ""
 	}
-	return ""
+	e := superseded[len(superseded)-1]
+	if copies := s.copiesOf(e); copies != nil {
+		e = copies[0]
+	}
+	if !s.readable(e) || e.predates(s.LatestSnapshot(p.Name, r.Name, r.Node)) {
+		return ""
+	}
+	return "kontiki volume trash restore " + e.ID
 }

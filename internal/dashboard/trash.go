@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/fsm"
 )
 
 // trashList is the data of the trash page.
@@ -22,11 +21,11 @@ type trashChoice struct {
 	Selected bool
 }
 
-// Others returns the other restorable entries of e's project. If e was a current volume when the project was deleted, the rest
-// of those volumes are selected. They are distinct, because a project has one record for each volume and node.
+// Others returns the entries of e's project that can be restored together with it. If e was current when the project was deleted,
+// those that undo the rest of that deletion are selected.
 func (t trashList) Others(e api.TrashEntry) (out trashChoices) {
 	for _, o := range t.Items {
-		if o.Project != e.Project || o.Purging || o.Missing && o.Snapshot == nil || o.Name == e.Name && o.Node == e.Node {
+		if o.Project != e.Project || o.Purging || o.Missing && o.Snapshot == nil || o.Excludes(&e.TrashEntry) {
 			continue
 		}
 		sameDeletion := e.WasCurrent() && o.UndoesDeletion && o.CreateIndex == e.CreateIndex && (o.Name != e.Name || e.UndoesDeletion)
@@ -34,16 +33,6 @@ func (t trashList) Others(e api.TrashEntry) (out trashChoices) {
 		out.HasVariables = out.HasVariables || len(o.Variables) > 0
 	}
 	return out
-}
-
-// Substitute returns the node with the standby's copy that should be restored in place of e, or "".
-func (t trashList) Substitute(e api.TrashEntry) string {
-	for _, o := range t.Deletion(e) {
-		if e.Reason == fsm.TrashedWithProject && o.Reason == fsm.TrashedStandby && o.Name == e.Name {
-			return o.Node
-		}
-	}
-	return ""
 }
 
 // trashActions registers the trash page and its forms.

@@ -24,7 +24,10 @@ func TestAVolumeWithOnlyASnapshotIsRestoredWithAStandbysCopy(t *testing.T) {
 			t.Errorf("the form of %s selects %+v, want %s", trash.Items[i].ID, selected, want)
 		}
 	}
-	if got := trash.Substitute(trash.Items[0]); got != "n2" {
-		t.Errorf("the primary's entry points to %q", got)
+	if got := trash.Substitute(trash.Items[0]); got == nil || got.Node != "n2" {
+		t.Errorf("the primary's entry points to %+v", got)
+	}
+	if got := trash.Others(trash.Items[1]).Items; len(got) != 1 {
+		t.Errorf("a standby's form offers %+v, want only the other volume", got)
 	}
 }

@@ -30,7 +30,7 @@ func ProjectDelete(project api.Project, volumes api.VolumeDeletePlan) []Line {
 	if project.LastSnapshot > 0 {
 		kept := ""
 		if !volumes.Permanent {
-			kept = ", except one of each volume, which goes to the trash"
+			kept = ", except that the trash keeps one for each volume"
 		}
 		b.add(End, "delete all snapshots of the project's volumes%s; copies in S3 expire after 7 days", kept)
 	}

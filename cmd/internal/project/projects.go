@@ -113,7 +113,11 @@ func (p *projectDeleteCmd) run(ctx context.Context, c *client.Client, args []str
 		return p.app.PrintJSON(map[string]string{"deleted": name})
 	}
 	p.app.Say("deleted project %s", name)
-	if len(plan.Items) > 0 && !plan.Permanent {
+	switch {
+	case len(plan.Items) == 0 || plan.Permanent:
+	case plan.Limited:
+		p.app.Say("  to restore its volumes, ask an operator of the whole cluster to run: kontiki volume trash restore --project %s", name)
+	default:
 		p.app.Say("  to restore its volumes: kontiki volume trash restore --project %s", name)
 	}
 	return nil

@@ -73,6 +73,29 @@ func trashVariables(entries []api.TrashEntry, env map[string]fsm.Sealed) (restor
 	return restored, kept
 }
 
+// planEntry prints what restoring an entry does, and what its data may lack.
+func (t *trashCmd) planEntry(trash api.Trash, e api.TrashEntry) {
+	name := cli.Visible(e.Name)
+	t.app.Notice("- restore volume %s on %s (%s, deleted %s)", name, e.Node, TrashSize(e), cli.Age(e.DeletedAt))
+	switch {
+	case e.Missing && e.Snapshot != nil:
+		t.app.Notice("! this entry has only snapshot %d of volume %s, from %s", e.Snapshot.Number, name, cli.Age(e.Snapshot.DataTime()))
+	case e.Unreachable:
+		t.app.Notice("! node %s is unreachable, so volume %s cannot be used until it returns", e.Node, name)
+	}
+	if better := trash.Substitute(e); better != nil {
+		t.app.Notice("! the best available copy of volume %s is entry %s, on node %s", name, better.ID, better.Node)
+	}
+	if e.SupersededIn != 0 {
+		t.app.Notice("! another copy of volume %s has been restored since the deletion, and this one lacks anything that was written to that", name)
+	}
+	if e.Reason == fsm.TrashedStandby {
+		t.app.Notice("! this is a standby's copy of volume %s, which can lack the last commits; any other copies, including the primary's, stay in the trash", name)
+	} else if strings.HasPrefix(e.Reason, fsm.TrashedStale) {
+		t.app.Notice("! this copy of volume %s was already outdated when the project was deleted (%s)", name, cli.Visible(e.Reason))
+	}
+}
+
 func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string) error {
 	trash, entries, err := t.selected(ctx, c, args)
 	if err == nil && len(args) == 0 {
@@ -104,26 +127,7 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	var ids []string
 	for _, e := range entries {
 		ids = append(ids, e.ID)
-		t.app.Notice("- restore volume %s on %s (%s, deleted %s)", cli.Visible(e.Name), e.Node, TrashSize(e), cli.Age(e.DeletedAt))
-		switch {
-		case e.Missing && e.Snapshot != nil:
-			t.app.Notice("! only snapshot %d of volume %s remains, from %s", e.Snapshot.Number, cli.Visible(e.Name), cli.Age(e.Snapshot.DataTime()))
-		case e.Unreachable:
-			t.app.Notice("! node %s is unreachable, so volume %s cannot be used until it returns", e.Node, cli.Visible(e.Name))
-		}
-		for _, o := range trash.Deletion(e) {
-			if o.Name == e.Name && e.WasCurrent() && !e.UndoesDeletion {
-				t.app.Notice("! the best available copy of volume %s is entry %s, on node %s", cli.Visible(e.Name), o.ID, o.Node)
-			}
-		}
-		if e.SupersededIn != 0 {
-			t.app.Notice("! another copy of volume %s has been restored since the deletion, and this one lacks anything that was written to that", cli.Visible(e.Name))
-		}
-		if e.Reason == fsm.TrashedStandby {
-			t.app.Notice("! this is a standby's copy of volume %s, which can lack the last commits; any other copies, including the primary's, stay in the trash", cli.Visible(e.Name))
-		} else if strings.HasPrefix(e.Reason, fsm.TrashedStale) {
-			t.app.Notice("! this copy of volume %s was already outdated when the project was deleted (%s)", cli.Visible(e.Name), cli.Visible(e.Reason))
-		}
+		t.planEntry(trash, e)
 	}
 	if names := omittedVolumes(trash, entries, current.Volumes); len(names) > 0 && len(args) > 0 {
 		t.app.Notice("! a deployment would create these volumes empty, because they stay in the trash: %s. To restore them too, add their IDs from: kontiki volume trash list %s",

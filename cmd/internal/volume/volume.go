@@ -53,11 +53,13 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 			a.Say("\nTo restore %s, %s.", v.Name, cli.Visible(v.RestoreSteps))
 			continue
 		}
+		recommended := " (recommended)"
 		if v.RestoreCopy != "" {
 			a.Say("\nRestore %s from its database's other copy in the trash (recommended; requires the operator role on the whole cluster):\n  %s", v.Name, v.RestoreCopy)
+			recommended = ""
 		}
 		if v.RollForward != "" {
-			a.Say("\nRestore %s up to its last archived commit (recommended):\n  %s", v.Name, v.RollForward)
+			a.Say("\nRestore %s up to its last archived commit%s:\n  %s", v.Name, recommended, v.RollForward)
 		}
 		for _, old := range volumes.Stale {
 			if v.Status == api.VolumeMissing && old.Name == v.Name && !old.Deleting && (v.Snapshot == nil || old.Since > v.Snapshot.DataTime()) {
