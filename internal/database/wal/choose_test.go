@@ -260,3 +260,23 @@ func TestARecoveryDoesNotReturnAnotherClustersLaterCommits(t *testing.T) {
 		t.Errorf("a time that only the former archive has: %v", err)
 	}
 }
+
+// A volume from the trash continues its archive.
+func TestARecoveryDoesNotReturnDataThatWasSetAsideAtThatTime(t *testing.T) {
+	c := newCluster(t, "n1")
+	c.write(1, 2)
+	c.finishSnapshot(base(first, 1, 1))
+	c.edit(func(s *archiver.Status) { s.Archive, s.Files = second, nil })
+	c.write(4, 5)
+	c.finishSnapshot(base(second, 1, 4))
+	resumed := segments(first, 1, 3)
+	resumed[0].LastCommit = 701
+	c.edit(func(s *archiver.Status) { s.Archive, s.Files = first, resumed })
+	c.settle("n1")
+	c.want("n1", "[{100 201} {400 501} {701 701}] gaps [{201 400} {501 701}], node n1: 5")
+	for at, want := range map[fsm.Time]string{150: first, 350: "", 450: second, 650: "", 701: first} {
+		if _, base, err := c.nodes["n1"].Choose(t.Context(), c.State(), c.project(), c.database(), at); base.Archive != want {
+			t.Errorf("a recovery to %d uses archive %q, want %q: %v", at, base.Archive, want, err)
+		}
+	}
+}

@@ -176,6 +176,19 @@ func (r reach) ranges() (out []api.TimeRange) {
 	return out
 }
 
+// pauseAt returns the interval between the last archived commit up to t and the first one after it.
+func (r reach) pauseAt(t fsm.Time) api.TimeRange {
+	pause := api.TimeRange{From: r.Time, Until: math.MaxInt64 - 1}
+	for _, f := range r.segments {
+		if commit := fsm.Time(f.LastCommit); commit <= t {
+			pause.From = max(pause.From, commit)
+		} else {
+			pause.Until = min(pause.Until, commit-1)
+		}
+	}
+	return pause
+}
+
 func compareRanges(a, b api.TimeRange) int { return cmp.Compare(a.From, b.From) }
 
 func (r reach) covers(t fsm.Time) bool {

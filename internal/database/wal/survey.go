@@ -86,13 +86,22 @@ func (v survey) reaches(db fsm.Database) []reach {
 }
 
 // offered is like reaches, but ends the archives that the running primary's has replaced at its first base. Their later commits are
-// another cluster's, such as production's if this one was restored from its backup.
+// another cluster's, such as production's if this one was restored from its backup. An archive that has been used again, such as that of
+// a volume from the trash, does not cover the time in which the database ran on other data.
 func (v survey) offered(db fsm.Database) []reach {
 	all := v.reaches(db)
 	_, primary := v.primary(db.Workload)
 	if first := slices.IndexFunc(all, func(r reach) bool { return r.Archive == primary.Archive }); first > 0 {
 		for i := range first {
 			all[i].until = min(all[i].until, all[first].Time)
+		}
+	}
+	for i, r := range all {
+		for j := i + 1; j < len(all); j++ {
+			returned := r.Archive == primary.Archive || slices.ContainsFunc(all[j:], func(o reach) bool { return o.Archive == r.Archive })
+			if all[j].Archive != r.Archive && returned {
+				all[i].abandoned = append(slices.Clip(all[i].abandoned), r.pauseAt(all[j].Time))
+			}
 		}
 	}
 	return all
