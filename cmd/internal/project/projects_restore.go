@@ -70,7 +70,7 @@ func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []st
 		return err
 	}
 	p.showPlan(archive)
-	if err := p.warnOfTrash(ctx, c, archive.Project); err != nil {
+	if err := p.warnOfTrash(ctx, c, archive.Project, archive.Manifest.CreatedAt); err != nil {
 		return err
 	}
 	if err := p.app.Confirm(p.yes, fmt.Sprintf("Restore project %s?", name)); err != nil {
@@ -112,19 +112,24 @@ func checkLevel(ctx context.Context, c *client.Client, archive *projectbackup.Ar
 	return nil
 }
 
-// warnOfTrash lists the project's volumes that are in the trash. Their data is usually newer than any backup or snapshot,
-// except that of stale volumes.
-func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, project fsm.Project) error {
+// newerInTrash returns the entries whose data may be newer than the project's backup. That excludes stale volumes, and
+// those that were already in the trash when the backup was created.
+func newerInTrash(trash api.Trash, project fsm.Project, backedUp fsm.Time) []api.TrashEntry {
+	return slices.DeleteFunc(trash.Items, func(e api.TrashEntry) bool {
+		// A volume that was deleted with the project may be newer than the backup.
+		relevant := e.WasCurrent() || slices.ContainsFunc(project.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name })
+		worse := e.SupersededIn != 0 || e.WasCurrent() && !e.UndoesDeletion || strings.HasPrefix(e.Reason, fsm.TrashedStale) || e.DeletedAt < backedUp
+		return e.Purging || e.Missing && e.Snapshot == nil || worse || !relevant
+	})
+}
+
+// warnOfTrash lists the newerInTrash entries, with the commands that restore them.
+func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, project fsm.Project, backedUp fsm.Time) error {
 	trash, err := c.Trash(ctx, project.Name)
 	if err != nil && errs.CodeOf(err) != errs.NotFound { // versions before 0.4.0 have no trash
 		return err
 	}
-	skipped := slices.DeleteFunc(trash.Items, func(e api.TrashEntry) bool {
-		// A volume that was deleted with the project may be newer than the backup.
-		relevant := e.WasCurrent() || slices.ContainsFunc(project.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name })
-		worse := e.SupersededIn != 0 || e.WasCurrent() && !e.UndoesDeletion || strings.HasPrefix(e.Reason, fsm.TrashedStale)
-		return e.Purging || e.Missing && e.Snapshot == nil || worse || !relevant
-	})
+	skipped := newerInTrash(trash, project, backedUp)
 	var ids []string
 	for i, e := range skipped {
 		p.app.Notice("warning: the restore skips the data of volume %s in the trash, which may be newer (%s, node %s, %s, at %s, expires %s)",
