@@ -20,8 +20,8 @@ import (
 func main() {
 	ctx := context.Background()
 	pool, err := pgxpool.New(ctx, os.Getenv("DATABASE_URL"))
-	if err == nil {
-		_, err = pool.Exec(ctx, "CREATE TABLE IF NOT EXISTS commits (id bigint PRIMARY KEY, body text)")
+	if err == nil { // without the lock, one of two replicas that start together can fail
+		_, err = pool.Exec(ctx, "SELECT pg_advisory_xact_lock(1); CREATE TABLE IF NOT EXISTS commits (id bigint PRIMARY KEY, body text)")
 	}
 	if err != nil {
 		log.Fatal(err)
