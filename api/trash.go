@@ -19,13 +19,16 @@ type TrashEntry struct {
 	// ProjectDeleted reports whether the project that had the data has been deleted. Only callers with a role on the whole
 	// cluster have access to such entries.
 	ProjectDeleted bool `json:"project_deleted,omitempty"`
-	// Variables names the variables that the project had when it was deleted, sorted. Restoring the entry also restores
+	// Variables names the variables that the project had when it was deleted, or that were replaced with the volume, sorted. Restoring the entry also restores
 	// them; see TrashRestore.KeepVariables.
 	Variables []string `json:"variables,omitempty"`
 	// Unreachable is set if the node with the data is away or lost.
 	Unreachable bool `json:"unreachable,omitempty"`
 	// UndoesDeletion is set on the entries to restore for a deleted project. Of a replicated database's copies, only the best available one has it.
 	UndoesDeletion bool `json:"undoes_deletion,omitempty"`
+	// OtherSnapshots is set if a new project with the name has its own snapshots. A restore then discards Snapshot, and the backups
+	// of the deleted project do not find the new project's snapshots.
+	OtherSnapshots bool `json:"other_snapshots,omitempty"`
 }
 
 // Deletion returns the entries that restore the volumes which were deleted with e's project at the same time as e.
@@ -49,8 +52,11 @@ func (t Trash) Substitute(e TrashEntry) *TrashEntry {
 type TrashRestore struct {
 	IDs     []string `json:"ids"`
 	Confirm string   `json:"confirm"` // must be the project's name
-	// KeepVariables keeps the project's variables, and discards deleted ones of the same names. Without it, such a restore is refused.
+	// KeepVariables keeps the project's variables, and discards deleted ones of the same names.
 	KeepVariables bool `json:"keep_variables,omitempty"`
+	// ReplaceVariables restores the deleted ones instead, and keeps the project's values with the volumes that go to the trash.
+	// Without either, such a restore is refused.
+	ReplaceVariables bool `json:"replace_variables,omitempty"`
 }
 
 // VolumeDelete is a request to move a volume to the trash.

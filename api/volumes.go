@@ -42,7 +42,7 @@ type Volume struct {
 	MissingAt fsm.Time `json:"missing_at,omitzero"`
 	// RestoreError is why the automatic restore of a missing volume has failed or cannot start. It is retried.
 	RestoreError string `json:"restore_error,omitempty"`
-	// RestoreCopy is the command that restores a missing volume from another copy of its replicated database in the trash.
+	// RestoreCopy is the command that restores a missing or unreachable volume from another copy of its replicated database in the trash.
 	RestoreCopy string `json:"restore_copy,omitempty"`
 	// RestoreSteps is set if the automatic restore waits for a user, and says what to do.
 	RestoreSteps string `json:"restore_steps,omitempty"`

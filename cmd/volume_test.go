@@ -202,15 +202,12 @@ func TestATrashRestoreChoosesTheCurrentCopyOfEachVolume(t *testing.T) {
 }
 
 func TestATrashRestoreIntoAProjectWithSnapshotsAdvisesABackup(t *testing.T) {
-	for last, want := range map[uint64]bool{0: false, 1: true} {
-		env := respondingNode(t, func(r *http.Request) any {
-			if r.URL.Path == "/api/projects/shop" {
-				return fsm.Project{Name: "shop", LastSnapshot: last}
-			}
-			return api.Trash{Items: []api.TrashEntry{{ID: "e1", Project: "shop", Name: "data", ProjectDeleted: true}}}
+	for _, want := range []bool{false, true} {
+		env := respondingNode(t, func(*http.Request) any {
+			return api.Trash{Items: []api.TrashEntry{{ID: "e1", Project: "shop", Name: "data", ProjectDeleted: true, OtherSnapshots: want}}}
 		})
 		if _, _, problems := (cmdline{args: strings.Fields("volume trash restore --yes e1"), env: env}).run(t); strings.Contains(problems, "kontiki backup") != want {
-			t.Errorf("with %d snapshots:\n%s", last, problems)
+			t.Errorf("with other snapshots: %t\n%s", want, problems)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -13,8 +14,11 @@ import (
 type TrashRestore struct {
 	Project string   `cbor:"project"`
 	IDs     []string `cbor:"ids"`
-	// KeepVariables keeps the project's variables, and discards deleted ones of the same names. Without it, such a restore is refused.
+	// KeepVariables keeps the project's variables, and discards deleted ones of the same names.
 	KeepVariables bool `cbor:"keep_variables,omitempty"`
+	// ReplaceVariables restores the deleted ones instead, and keeps the project's values with the volumes that go to the trash.
+	// Without either, such a restore is refused.
+	ReplaceVariables bool `cbor:"replace_variables,omitempty"`
 	// Same has the project's variables that have the values of the deleted ones, although their ciphertexts differ.
 	Same map[string]Sealed `cbor:"same,omitempty"`
 	// Missing has the IDs of the entries whose node has just failed to find their Docker volume.
@@ -36,16 +40,24 @@ func (b TrashRestore) changes(s *State) []string {
 	return changes
 }
 
-// variables returns the entries' variables that the project does not have.
-func (b TrashRestore) variables(s *State) (env map[string]Sealed) {
+// deletedVariables returns the entries' variables. The first entry with a name provides its value.
+func (b TrashRestore) deletedVariables(s *State) (env map[string]Sealed) {
 	for _, id := range b.IDs {
 		if e := s.TrashEntry(id); e != nil && e.Project == b.Project {
 			env = envOver(e.Env, env)
 		}
 	}
+	return env
+}
+
+// variables returns the deletedVariables that the restore sets.
+func (b TrashRestore) variables(s *State) map[string]Sealed {
+	env := b.deletedVariables(s)
 	if p := s.Project(b.Project); p != nil {
-		for name := range p.Env {
-			delete(env, name)
+		for name, value := range p.Env {
+			if !b.ReplaceVariables || b.Same[name].equal(value) || env[name].equal(value) {
+				delete(env, name)
+			}
 		}
 	}
 	return env
@@ -55,6 +67,9 @@ func (b TrashRestore) variables(s *State) (env map[string]Sealed) {
 func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []VolumeRecord, err error) {
 	if len(b.IDs) == 0 {
 		return nil, nil, errs.New(errs.Invalid, "no trash entry was specified").WithField("ids").WithHint("list the entries: kontiki volume trash list")
+	}
+	if b.KeepVariables && b.ReplaceVariables {
+		return nil, nil, errs.New(errs.Invalid, "the variables cannot be both kept and replaced").WithField("replace_variables").WithHint("choose one")
 	}
 	var names []string
 	for _, id := range b.IDs {
@@ -79,8 +94,14 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 		}
 		entries, names = append(entries, e), with(names, e.Name)
 	}
-	mixed := slices.ContainsFunc(entries, func(e *TrashEntry) bool { return e.ProjectIndex != entries[0].ProjectIndex }) // a key rotation makes equal values differ
-	if names := differingVariables(b.variables(s), entries); mixed && len(names) > 0 {
+	mixed := slices.ContainsFunc(entries, func(e *TrashEntry) bool { // a key rotation makes equal values differ
+		return e.ProjectIndex != entries[0].ProjectIndex || e.Reason == trashedByRestore && slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.CreateIndex != e.CreateIndex })
+	})
+	chosen := b.variables(s)
+	if b.ReplaceVariables { // a value that the project already has must not displace another entry's either
+		chosen = b.deletedVariables(s)
+	}
+	if names := differingVariables(chosen, entries); mixed && len(names) > 0 {
 		return nil, nil, errs.New(errs.Conflict, "the entries are from different deletions, and may have different values for %s", strings.Join(names, ", ")).
 			WithField("ids").WithHint("first restore the entry whose values you need, such as the database's, and then the others with --keep-variables, which discards their values")
 	}
@@ -88,9 +109,10 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 	if p == nil {
 		return entries, nil, b.checkSnapshots(s, entries)
 	}
-	if names := b.conflictingVariables(p, entries); len(names) > 0 && !b.KeepVariables {
+	if names := b.conflictingVariables(p, entries); len(names) > 0 && !b.KeepVariables && !b.ReplaceVariables {
 		return nil, nil, errs.New(errs.Conflict, "project %q has new values for %s, but the restored data may need the deleted ones", p.Name, strings.Join(names, ", ")).
-			WithField("keep_variables").WithHint("to restore the deleted values, first remove the new ones with kontiki env unset. To discard the deleted values permanently, add --keep-variables")
+			WithField("keep_variables").WithHint("to restore the deleted values, add --replace-variables; the new ones go to the trash with any volumes that are replaced. " +
+			"To discard the deleted values permanently, add --keep-variables")
 	}
 	if err := checkEnv(envOver(p.Env, b.variables(s)), s.Level()); err != nil {
 		return nil, nil, errs.New(errs.Conflict, "cannot restore the deleted project's variables: %w", err).WithHint("remove unused variables first: kontiki env unset")
@@ -202,7 +224,8 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if env := b.variables(t.state()); len(env) > 0 {
+	env, former := b.variables(t.state()), maps.Clone(t.state().Project(b.Project).Env)
+	if maps.DeleteFunc(former, func(name string, _ Sealed) bool { _, set := env[name]; return !set }); len(env) > 0 {
 		if _, err := applyProjectEnv(t, cmd, ProjectEnv{Project: b.Project, Set: env}); err != nil {
 			return nil, err
 		}
@@ -212,6 +235,12 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	for _, r := range replaced {
 		epoch = max(epoch, r.Epoch)
 		t.discardVolume(b.Project, r, trashedByRestore)
+	}
+	for _, old := range t.state().trashOf(b.Project) { // the replaced data may need the replaced values
+		if e := *old; e.CreateIndex == t.index && len(former) > 0 {
+			e.Env = former
+			put(t, tableTrash, &e, &e.Indexes)
+		}
 	}
 	for _, e := range entries {
 		if t.state().TrashEntryOf(b.Project, e.Name, e.Node, t.state().Project(b.Project).VolumeGeneration(e.Name, e.Node)) == nil &&

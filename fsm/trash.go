@@ -63,7 +63,8 @@ type TrashEntry struct {
 	Added    bool `json:"-" cbor:"added,omitempty"` // see VolumeRecord
 	// VolumeID is the VolumeRecord.ID, by which a volume that is restored while it is missing is recognized if its disk returns.
 	VolumeID string `json:"-" cbor:"volume_id,omitempty"`
-	// Env holds the variables that the project had when it was deleted, because its data may be useless without them.
+	// Env holds the variables that the project had when it was deleted, and those that a restore has replaced with the volume, because
+	// its data may be useless without them.
 	Env map[string]Sealed `json:"-" cbor:"env,omitempty"`
 	// SnapshotKey and LastSnapshot are those of the deleted project. A backup finds its project's later snapshots by that key.
 	SnapshotKey  *Sealed `json:"-" cbor:"snapshot_key,omitempty"`
@@ -230,7 +231,7 @@ func (t *tx) trashProject(p *Project, standbys []StaleVolumeDelete) {
 	env := t.state().variablesForTrash(p)
 	for _, old := range t.state().trashOf(p.Name) {
 		if e := *old; e.ProjectIndex == p.CreateIndex && !e.Purging {
-			e.Env, e.SnapshotKey, e.LastSnapshot = env, p.SnapshotKey, p.LastSnapshot
+			e.Env, e.SnapshotKey, e.LastSnapshot = envOver(env, e.Env), p.SnapshotKey, p.LastSnapshot
 			put(t, tableTrash, &e, &e.Indexes)
 		}
 	}

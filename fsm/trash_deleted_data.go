@@ -6,37 +6,51 @@ import (
 	"strings"
 )
 
-// DeletedData returns the entry with the last data of a volume that the project does not have, or nil. A deployment that mounts the
-// volume starts without that data. The entries of a deleted project count only for a caller with clusterWide rights.
-func (s *State) DeletedData(project, volume string, clusterWide bool) *TrashEntry {
+// DeletedData returns the entries with the last data of a volume that the project does not have: one for each replica. A deployment that
+// mounts the volume starts without that data. older reports whether the trash also has data from an earlier deletion. The entries of
+// a deleted project count only for a caller with clusterWide rights.
+func (s *State) DeletedData(project, volume string, clusterWide bool) (last []*TrashEntry, older bool) {
 	if p := s.Project(project); p != nil && slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == volume }) {
-		return nil
+		return nil, false
 	}
 	entries := slices.DeleteFunc(s.trashOf(project), func(e *TrashEntry) bool {
 		return e.Name != volume || e.Purging || e.Missing && e.Snapshot == nil || !clusterWide && s.ProjectDeleted(e)
 	})
-	if len(entries) == 0 {
-		return nil
-	}
-	return slices.MinFunc(entries, func(a, b *TrashEntry) int {
-		return cmp.Or(cmp.Compare(b.CreateIndex, a.CreateIndex), trueFirst(s.UndoesDeletion(a), s.UndoesDeletion(b)))
+	slices.SortStableFunc(entries, func(a, b *TrashEntry) int {
+		return cmp.Or(trueFirst(a.Recorded, b.Recorded), cmp.Compare(b.CreateIndex, a.CreateIndex), trueFirst(s.UndoesDeletion(a), s.UndoesDeletion(b)), cmp.Compare(a.Node, b.Node))
 	})
-}
-
-// DescribeDeletedData says which of the volumes have DeletedData, and returns the command that restores it. Both are "" if none has.
-func (s *State) DescribeDeletedData(project string, uses []VolumeUse, clusterWide bool) (text, command string) {
-	var names, ids []string
-	for _, u := range uses {
-		if e := s.DeletedData(project, u.Name, clusterWide); e != nil && !u.IfExists && !slices.Contains(ids, e.ID) {
-			names, ids = append(names, e.Name), append(ids, e.ID)
+	for _, e := range entries {
+		if best := entries[0]; e.CreateIndex != best.CreateIndex {
+			older = older || e.Recorded
+		} else if e.Reason == best.Reason && !slices.ContainsFunc(last, e.Excludes) {
+			last = append(last, e)
 		}
 	}
-	command = "kontiki volume trash restore " + strings.Join(ids, " ")
-	switch len(names) {
-	case 0:
-		return "", ""
-	case 1:
-		return "volume " + names[0] + " starts empty, and its earlier data is in the trash", command
+	return last, older
+}
+
+// DescribeDeletedData says which DeletedData a deployment with the given volumes starts without, and returns the command that restores
+// it. Both are "" if there is none. A first deployment also lacks the other volumes of a deleted project, which its plan may not know.
+func (s *State) DescribeDeletedData(project string, uses []VolumeUse, clusterWide bool) (text, command string) {
+	first := s.ActiveOf(s.Project(project)) == nil
+	var candidates, names, ids []string
+	for _, e := range s.trashOf(project) {
+		if first && e.WasCurrent() || slices.ContainsFunc(uses, func(u VolumeUse) bool { return u.Name == e.Name && !u.IfExists }) {
+			candidates = with(candidates, e.Name)
+		}
 	}
-	return "volumes " + strings.Join(names, ", ") + " start empty, and their earlier data is in the trash", command
+	note := ""
+	for _, name := range candidates {
+		last, older := s.DeletedData(project, name, clusterWide)
+		for _, e := range last {
+			names, ids = with(names, name), append(ids, e.ID)
+		}
+		if older {
+			note = " (deleted more than once; compare the entries with kontiki volume trash list " + project + ")"
+		}
+	}
+	if len(names) == 0 {
+		return "", ""
+	}
+	return "the project starts without the earlier data of " + strings.Join(names, ", ") + ", which is in the trash" + note, "kontiki volume trash restore " + strings.Join(ids, " ")
 }

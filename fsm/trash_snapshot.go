@@ -107,6 +107,13 @@ func (p *Project) hasKeyOf(e *TrashEntry) bool {
 	return p.SnapshotKey != nil && e.SnapshotKey != nil && (p.SnapshotKeyFrom == e.ProjectIndex || p.SnapshotKey.equal(*e.SnapshotKey))
 }
 
+// HasOtherSnapshots reports whether the project with the entry's name has snapshots that do not continue those of the entry's deleted
+// project. A restore then discards the entry's snapshot.
+func (s *State) HasOtherSnapshots(e *TrashEntry) bool {
+	p := s.Project(e.Project)
+	return p != nil && p.SnapshotKey != nil && e.SnapshotKey != nil && !p.hasKeyOf(e)
+}
+
 // canAdopt reports whether the entry's snapshot can be one of p's.
 func (s *State) canAdopt(p *Project, e *TrashEntry) bool {
 	if e.Snapshot == nil || !p.hasKeyOf(e) {

@@ -108,6 +108,9 @@ func TestASnapshotFromTheTrashHasOnlyTheRestoredVolumes(t *testing.T) {
 	if v := l.State().VolumeSnapshot("db", 3); v == nil || v.Trigger != fsm.SnapshotPostRestore {
 		t.Errorf("the writes after snapshot 1 get the snapshot %+v", v)
 	}
+	if l.State().HasOtherSnapshots(l.State().TrashEntry(ids[1])) {
+		t.Error("the plan for the second entry warns that its snapshot is discarded")
+	}
 	l.Must(t, fsm.TrashRestore{Project: "db", IDs: ids[1:]})
 	if v := l.State().LatestSnapshot("db", "files", "n1"); v == nil || v.Number != 1 || v.Discarded != nil {
 		t.Errorf("the last snapshot of files is %+v", v)
@@ -213,6 +216,9 @@ func TestARestoreDoesNotDiscardTheOnlyCopyOrReplaceDataWithNothing(t *testing.T)
 	l := newTrashLog(t)
 	l.Must(t, fsm.ProjectDelete{Name: "db"}, fsm.ProjectCreate{Name: "db"}, fsm.SnapshotKey{Project: "db", Key: fsm.Sealed{Key: "k1", Box: []byte("new")}})
 	restore := l.wantTrash("data:1[n1 n2]", "files:1[n1 n2]")
+	if !l.State().HasOtherSnapshots(l.State().Trash()[0]) {
+		t.Error("the plan does not warn that the snapshots are discarded")
+	}
 	l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
 	l.refuse(errs.Conflict, restore)
 	l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady}, fsm.TrashRestore{Project: "db", IDs: restore.IDs[1:]})

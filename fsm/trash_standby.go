@@ -106,11 +106,15 @@ func (t *tx) supersedeCopies(restored []*TrashEntry, p *Project) {
 	}
 }
 
-// RestoreCopyCommand returns the command that replaces a missing volume with another copy of its database from the trash. It returns ""
+// RestoreCopyCommand returns the command that replaces an unavailable volume with another copy of its database from the trash. It returns ""
 // unless the volume is from the same deletion, and such a copy is available and no older than the volume's snapshots.
 func (s *State) RestoreCopyCommand(p *Project, r VolumeRecord) string {
+	// If the node is only down, the volume may have commits from after its restore, unless the project has never been live.
+	if r.Missing == "" && (s.CheckUnreachable(r.Node) != nil || p.Active != "") {
+		return ""
+	}
 	superseded := slices.DeleteFunc(s.Trash(), func(e *TrashEntry) bool {
-		continued := e.SupersededIn == p.CreateIndex || p.hasKeyOf(e) // a project that was deleted and restored again has another index
+		continued := e.SupersededIn == p.CreateIndex || r.Missing != "" && p.hasKeyOf(e) // a project that was deleted and restored again has another index
 		return e.Project != p.Name || e.Name != r.Name || e.Purging || e.SupersededIn == 0 || !continued
 	})
 	if len(superseded) == 0 {

@@ -363,6 +363,10 @@ func TestEntriesWithDifferentVariablesAreNotRestoredTogether(t *testing.T) {
 	}
 	ids := m.wantTrash("data@n1/0 files@n1/0")
 	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: ids})
+	m.ok(ProjectCreate{Name: "blog"})
+	m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"PASSWORD": box("data")}})
+	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: ids, ReplaceVariables: true})
+	m.ok(ProjectDelete{Name: "blog"})
 	m.ok(TrashRestore{Project: "blog", IDs: ids[:1]})
 	m.ok(TrashRestore{Project: "blog", IDs: ids[1:], KeepVariables: true})
 	if got := m.state().Project("blog").Env["PASSWORD"]; !got.equal(box("data")) {
@@ -453,5 +457,60 @@ func TestALatePlacementDoesNotAddAnEmptyCopy(t *testing.T) {
 	m.wantVolumes("data@n3")
 	if pending := collect(m.state().PendingRepairs("n2")); m.deployment(id).Serves("n2") || len(pending) != 1 || pending[0].Kind != RepairCleanup {
 		t.Errorf("the instances are %+v, and the repairs %+v", m.deployment(id).Instances, pending)
+	}
+}
+
+func TestARestoreThatReplacesVariablesCanBeUndone(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n1")
+	m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"PASSWORD": box("old")}})
+	m.ok(ProjectDelete{Name: "blog"})
+	m.finishAllRepairs()
+	m.serve(exclusive(2), "n1")
+	m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"PASSWORD": box("new"), "OTHER": box("new")}})
+	m.ok(ProjectStop{Project: "blog"})
+	m.finishAllRepairs()
+	for _, want := range []string{"old", "new", "old"} {
+		restore := TrashRestore{Project: "blog", IDs: []string{m.state().Trash()[0].ID}}
+		m.refuse(errs.Conflict, restore)
+		restore.ReplaceVariables = true
+		m.ok(restore)
+		if env := m.state().Project("blog").Env; !env["PASSWORD"].equal(box(want)) || !env["OTHER"].equal(box("new")) {
+			t.Fatalf("the variables are %v, want the %s password", env, want)
+		}
+	}
+	m.ok(ProjectDelete{Name: "blog"})
+	trash := m.state().Trash()
+	if !trash[0].Env["PASSWORD"].equal(box("new")) || !trash[1].Env["PASSWORD"].equal(box("old")) {
+		t.Errorf("after a deletion, the volumes have the variables %v and %v", trash[0].Env, trash[1].Env)
+	}
+}
+
+func TestAFirstDeploymentWarnsOfAllDeletedVolumes(t *testing.T) {
+	m := forTrash(t)
+	for n := range 2 {
+		m.serve(exclusive(n+1), "n1")
+		if text, _ := m.state().DescribeDeletedData("blog", m.state().VolumeUses(m.state().ActiveOf(m.state().Project("blog"))), true); text != "" {
+			t.Errorf("a project that has the volume gets the warning %q", text)
+		}
+		m.ok(ProjectDelete{Name: "blog"})
+		m.finishAllRepairs()
+		text, command := m.state().DescribeDeletedData("blog", nil, true)
+		if command != "kontiki volume trash restore "+m.state().Trash()[n].ID || strings.Contains(text, "more than once") != (n > 0) {
+			t.Errorf("after deletion %d, the warning is %q, with %q", n+1, text, command)
+		}
+	}
+}
+
+func TestTheWarningOfDeletedDataNamesEveryReplicaAndNoLeftover(t *testing.T) {
+	m := forTrash(t)
+	b := exclusive(1)
+	b.Spec.Replicas, b.Spec.Container.Overlap = 2, true
+	m.serve(b, "n1", "n2")
+	m.ok(ProjectDelete{Name: "blog"})
+	m.ok(TrashAdd{Project: "blog", Name: "data", Node: "n3", Reason: TrashedLeftover})
+	ids := m.wantTrash("data@n1/0 data@n2/0 data@n3/0")
+	if text, command := m.state().DescribeDeletedData("blog", nil, true); command != "kontiki volume trash restore "+strings.Join(ids[:2], " ") || strings.Contains(text, "more than once") {
+		t.Errorf("the warning is %q, with %q", text, command)
 	}
 }

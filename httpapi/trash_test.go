@@ -122,7 +122,7 @@ func TestAPlanWarnsOfANewVolumeWhoseDataIsInTheTrash(t *testing.T) {
 	data := fsm.Volume{Name: "data", Path: "/data"}
 	single := api.PlanRequest{Create: true, Spec: api.Spec{Volumes: []fsm.Volume{data}}}
 	compose := api.PlanRequest{Create: true, Services: []string{"db", "web"}, VolumeUses: []fsm.VolumeUse{{Volume: data, Service: "db"}, {Volume: data, Service: "web"}}}
-	hint := "run this before you deploy: kontiki volume trash restore " + g.State().Trash()[0].ID
+	hint := "first run: kontiki volume trash restore " + g.State().Trash()[0].ID
 	expect := func(who string, c *client.Client, want bool) {
 		t.Helper()
 		for _, in := range []api.PlanRequest{single, compose} {

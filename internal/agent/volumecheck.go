@@ -257,12 +257,21 @@ func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
 	if len(unmounted) > 0 {
 		log.warn(fsm.MetadataVolumeWarning, "the deployment does not mount these volumes of the project, so it starts without their data: "+strings.Join(unmounted, ", ")+". Declare them and deploy again")
 	}
-	// The plan does not know every volume, and a push has no plan.
-	if text, restore := s.DescribeDeletedData(d.Project, fsm.Service{Spec: d.Keeping().Spec}.VolumeUses(), s.ClusterWide(d)); text != "" && !d.Preview {
-		log.warn(fsm.MetadataTrashWarning, fmt.Sprintf("%s; to use it instead, run kontiki stop %s, and then: %s", text, d.Project, restore))
-	}
+	warnOfDeletedData(s, d, log)
 	if active := s.Predecessor(d); active != nil && s.DataChange(active, d) != "" {
 		log.line("info", fmt.Sprintf("%s: the data from deployment #%d still exists, but is not mounted in this deployment", s.DataChange(active, d), active.Number))
 	}
 	return nil
+}
+
+// warnOfDeletedData repeats the plan's warning of data in the trash, also for the volumes that the plan did not know.
+func warnOfDeletedData(s *fsm.State, d *fsm.Deployment, log *stepLog) {
+	uses := s.VolumeUses(s.Owner(d))
+	text, restore := s.DescribeDeletedData(d.Project, uses, false)
+	if deleted, _ := s.DescribeDeletedData(d.Project, uses, s.ClusterWide(d)); text == "" && deleted != "" { // the project's viewers must not see its entries
+		text, restore = "the project starts without the data of a deleted project with its name, which is in the trash", "kontiki volume trash restore --project "+d.Project
+	}
+	if text != "" && !d.Preview {
+		log.warn(fsm.MetadataTrashWarning, fmt.Sprintf("%s; to use it instead, run kontiki stop %s, and then: %s", text, d.Project, restore))
+	}
 }

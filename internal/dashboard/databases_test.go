@@ -64,7 +64,7 @@ func TestADatabaseIsAddedOnARestoredVolume(t *testing.T) {
 	c.Run(t, id, "n1", nil)
 	c.Must(t, fsm.ProjectDelete{Name: "shop"}, fsm.ProjectCreate{Name: "shop"})
 	_, text := add(redis)
-	wantText(t, "the warning", text, "add it with “Reuse existing volume”")
+	wantText(t, "the warning", text, "add the database with “Reuse existing volume”")
 
 	c.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{c.State().Trash()[0].ID}})
 	_, text = add(redis)

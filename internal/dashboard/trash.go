@@ -55,7 +55,8 @@ func restoreTrashEntry(v *request) (string, error) {
 	if err := v.checkConfirmed("restoring from the trash"); err != nil {
 		return "", err
 	}
-	in := api.TrashRestore{IDs: append([]string{v.PathValue("entry")}, v.PostForm["also"]...), KeepVariables: v.PostForm.Has("keep_variables")}
+	in := api.TrashRestore{IDs: append([]string{v.PathValue("entry")}, v.PostForm["also"]...), KeepVariables: v.PostForm.Get("variables") == "keep",
+		ReplaceVariables: v.PostForm.Get("variables") == "replace"}
 	return volumesURL(v), errOf(v.api.RestoreTrash(v.Context(), v.project(), in))
 }
 

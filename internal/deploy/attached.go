@@ -86,9 +86,9 @@ func (l *changeList) warnOfAdd(s *fsm.State, project string, live *fsm.Deploymen
 	if db.Engine == fsm.EnginePostgres && !releaseInTag.MatchString(db.Image.Reference) {
 		l.add(api.PlanAdd, true, db.Service, "the tag of %s names no Debian release, so updates are refused once it moves to another; prefer a tag such as 17-bookworm", shortImage(db.Image))
 	}
-	volume := db.Spec.Container.Volumes[0].Name
-	if e := s.DeletedData(project, volume, clusterWide); e != nil {
-		l.add(api.PlanAdd, true, db.Service, "the database starts empty, and an earlier %s is in the trash; to use that instead, run kontiki volume trash restore %s, and add it with --reuse-volume", volume, e.ID)
+	if last, _ := s.DeletedData(project, db.Spec.Container.Volumes[0].Name, clusterWide); last != nil {
+		text, restore := s.DescribeDeletedData(project, fsm.Service{Spec: db.Spec}.VolumeUses(), clusterWide)
+		l.add(api.PlanAdd, true, db.Service, "%s; to use it, first run %s, and add the database with --reuse-volume", text, restore)
 	}
 	p := s.Project(project)
 	if p == nil {

@@ -98,13 +98,13 @@ func deletedVolumes(s *fsm.State, next *fsm.Deployment) (changes []api.PlanChang
 	return changes
 }
 
-// EmptyVolumes warns about those of a new deployment's volumes that it creates although their earlier data is in the trash.
+// EmptyVolumes warns if a new deployment with the given volumes starts without earlier data that is in the trash.
 func EmptyVolumes(s *fsm.State, project string, uses []fsm.VolumeUse, clusterWide bool) []api.PlanChange {
 	text, restore := s.DescribeDeletedData(project, uses, clusterWide)
 	if text == "" {
 		return nil
 	}
-	return []api.PlanChange{{Action: api.PlanAdd, Kind: api.ChangeVolume, Warning: true, Message: text + "; to use it, run this before you deploy: " + restore}}
+	return []api.PlanChange{{Action: api.PlanAdd, Kind: api.ChangeVolume, Warning: true, Message: text + "; to use it, first run: " + restore}}
 }
 
 // keptURLs says which variables still point to the project's attached databases.

@@ -123,3 +123,23 @@ func TestDatabaseAlertResolvesOnlyAfterAScan(t *testing.T) {
 		t.Error("the alert of a deleted project stays open")
 	}
 }
+
+func TestAnUnwarnedRedeploymentOfADeletedProjectRaisesAnAlert(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	spec := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}.WithDefaults()
+	want := func(when string, count int) {
+		t.Helper()
+		// An alert without a project is visible only to those who may see the entry.
+		if got := (View{State: log.State()}).savedDataAlerts(); len(got) != count || count > 0 && (got[0].Project != "" || !strings.Contains(got[0].Hint, "restore --project db")) {
+			t.Errorf("%s: got %+v", when, got)
+		}
+	}
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	log.DeployImage(t, "db", "n1", spec)
+	log.Must(t, fsm.ProjectDelete{Name: "db"})
+	want("after the deletion", 0)
+	log.DeployImage(t, "db", "n1", spec)
+	want("after the deployment", 1)
+	log.Must(t, fsm.ProjectStop{Project: "db"}, fsm.TrashRestore{Project: "db", IDs: []string{log.State().Trash()[0].ID}})
+	want("after the restore", 0)
+}

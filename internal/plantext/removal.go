@@ -16,7 +16,7 @@ func NodeRemoval(has api.PeerRemoval, plan api.DrainPlan) []Line {
 	}
 	warn(has.Current, "the current data of these volumes is on this node, and cannot be moved, snapshotted or backed up once the removal has begun: %s")
 	warn(has.Stale, "these stale volumes can no longer be restored: %s")
-	warn(has.Trash, "these trash entries lose their volumes; only those with a snapshot on another node remain, with their variables: %s")
+	warn(has.Trash, "these trash entries lose their volumes; only those with a snapshot on another node remain, with their variables: %s. To export them first, see kontiki volume trash list")
 	warn(has.Unmanaged, "these stopped services will start on another node, which must have the data of their host path or driver volume: %s")
 	warn(has.Uncopied, "only one node remains, so the snapshots of these projects will have no copy elsewhere unless you set snapshots_to: %s")
 	warn(plan.Jobs, "a reachable node stays until the runs of these jobs have finished, or you stop them with kontiki jobs cancel: %s")

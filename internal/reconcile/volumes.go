@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"fmt"
+	"slices"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -26,11 +27,17 @@ func (p *planner) recoveryHint(d *fsm.Deployment, node string) string {
 	if d.HasUnmanagedData() && !d.HasVolumes() {
 		return "restart the node. If another node has the data, power this one off instead and run: kontiki node remove " + node
 	}
+	project := p.s.Project(d.Project)
+	for _, r := range project.Volumes {
+		if restore := p.s.RestoreCopyCommand(project, r); restore != "" && r.Node == node && slices.ContainsFunc(d.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == r.Name }) {
+			return "restart the node, or restore the database's other copy from the trash: " + restore
+		}
+	}
 	if live := p.s.ActiveFor(d); live != nil && live.Replicated() {
 		return "restart the node, or deploy again once a standby has been promoted: kontiki db members " + d.Project + " " + d.Service
 	} else if live != nil && live.HasVolumes() && len(p.s.VolumeNodes(live)) > 1 { // replicas do not fail over
 		return "restart the node. To continue without it, power it off, run kontiki node remove " + node + ", and export a snapshot of its replica if you need that data"
-	} else if !d.Live() && len(p.s.PlanFailover(p.s.Project(d.Project), node, "", 0).Volumes) == 0 { // neither do unused volumes
+	} else if !d.Live() && len(p.s.PlanFailover(project, node, "", 0).Volumes) == 0 { // neither do unused volumes
 		return "restart the node. If it is permanently lost, run kontiki peers remove " + node + ", and restore a snapshot: kontiki volume snapshots " + d.Project
 	}
 	return "restart the node. To recover its services from snapshots instead, power it off and run: kontiki node failover " + node

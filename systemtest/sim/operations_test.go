@@ -106,7 +106,8 @@ var operations = []operation{
 	{"restore from the trash", 3, func(u *user, s *fsm.State, _ *fsm.Project) bool {
 		t := pick(u.rng, s.Trash()...)
 		return t != nil && u.whileStopped(nil, func() bool {
-			return u.submit(fsm.TrashRestore{Project: "shop", IDs: []string{t.ID}, KeepVariables: true})
+			keep := t.CreateIndex%2 == 0
+			return u.submit(fsm.TrashRestore{Project: "shop", IDs: []string{t.ID}, KeepVariables: keep, ReplaceVariables: !keep})
 		})
 	}},
 	{"purge the trash", 1, func(u *user, s *fsm.State, _ *fsm.Project) bool {

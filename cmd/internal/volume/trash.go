@@ -16,11 +16,11 @@ import (
 )
 
 type trashCmd struct {
-	app           *cli.App
-	project       string
-	output        string
-	yes           bool
-	keepVariables bool
+	app                             *cli.App
+	project                         string
+	output                          string
+	yes                             bool
+	keepVariables, replaceVariables bool
 }
 
 func newVolumeTrash(a *cli.App) *cobra.Command {
@@ -36,13 +36,15 @@ func newVolumeTrash(a *cli.App) *cobra.Command {
 		Use: "restore [id]...", Short: "Restore deleted volumes", Args: cobra.ArbitraryArgs,
 		Long: `Makes trash entries the volumes of their project again, on the node that has the data. If the project no longer exists, it
 is created, and its next deployment uses the volumes. If it has volumes of the same names, stop it first; those volumes
-then go to the trash. A deleted project's variables are restored too. If some have been set again, remove them first,
-or pass --keep-variables. The volumes' last snapshot returns with them. If a volume is lost, restore it from that snapshot afterwards.
+then go to the trash. A deleted project's variables are restored too. If some have been set again, pass
+--replace-variables or --keep-variables. The volumes' last snapshot returns with them. If a volume is lost, restore it from that snapshot afterwards.
 If the volume of a replicated database's primary is unavailable, --project restores a standby's copy instead.`,
 		Example: "  kontiki volume trash restore --project shop\n  kontiki volume trash restore 3f9a1c07b2e4",
 	}, t.restore)
 	restore.Flags().StringVar(&t.project, "project", "", "restore the volumes, except stale ones, that the project with this `name` had when it was last deleted")
 	restore.Flags().BoolVar(&t.keepVariables, "keep-variables", false, "keep the project's variables, and discard deleted ones of the same names")
+	restore.Flags().BoolVar(&t.replaceVariables, "replace-variables", false, "restore deleted variables that have been set again; the new values go to the trash with any replaced volumes")
+	restore.MarkFlagsMutuallyExclusive("keep-variables", "replace-variables")
 	purge := command(&cobra.Command{
 		Use: "purge [id]...", Short: "Permanently delete volumes from the trash", Args: cobra.ArbitraryArgs,
 		Long:    "Permanently deletes the data of trash entries. If a node is down, its data is deleted when the node comes back online.",
@@ -69,6 +71,9 @@ func (t *trashCmd) list(ctx context.Context, c *client.Client, args []string) er
 		return t.app.PrintJSON(trash)
 	case len(trash.Items) == 0 && trash.Limited:
 		t.app.Say("No trash entries are visible to you. Those of deleted projects require a role on the whole cluster.")
+		return nil
+	case len(trash.Items) == 0 && len(args) > 0:
+		t.app.Say("The trash has no entries of project %s.", args[0])
 		return nil
 	case len(trash.Items) == 0:
 		t.app.Say("The trash is empty.")

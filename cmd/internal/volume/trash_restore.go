@@ -87,7 +87,7 @@ func (t *trashCmd) planEntry(trash api.Trash, e api.TrashEntry) {
 		t.app.Notice("! the best available copy of volume %s is entry %s, on node %s", name, better.ID, better.Node)
 	}
 	if e.SupersededIn != 0 {
-		t.app.Notice("! another copy of volume %s has been restored since the deletion, and this one lacks anything that was written to that", name)
+		t.app.Notice("! another copy of volume %s has been restored since the deletion, and this one lacks any writes made to that copy", name)
 	}
 	if e.Reason == fsm.TrashedStandby {
 		t.app.Notice("! this is a standby's copy of volume %s, which can lack the last commits; any other copies, including the primary's, stay in the trash", name)
@@ -114,6 +114,7 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	} else if err != nil {
 		return err
 	}
+	replaces := false
 	for _, r := range current.Volumes {
 		if !slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.Name == r.Name }) {
 			continue
@@ -123,6 +124,7 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 				WithHint("to replace it, give the IDs from: kontiki volume trash list %s", project)
 		}
 		t.app.Notice("- move the current volume %s on %s to the trash", r.Name, r.Node)
+		replaces = replaces || r.Missing == "" // a volume of a removed node gets no entry
 	}
 	var ids []string
 	for _, e := range entries {
@@ -139,14 +141,20 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	}
 	if len(kept) > 0 && t.keepVariables {
 		t.app.Notice("- keep the current values of %s, and permanently discard the deleted ones", cli.Visible(strings.Join(kept, ", ")))
+	} else if len(kept) > 0 && t.replaceVariables {
+		fate := "permanently discard the current ones"
+		if replaces {
+			fate = "move the current ones to the trash with the current volumes"
+		}
+		t.app.Notice("- restore the deleted values of %s, and %s", cli.Visible(strings.Join(kept, ", ")), fate)
 	}
-	if current.LastSnapshot > 0 && slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.ProjectDeleted }) {
-		t.app.Notice("! unless this project continues the deleted one, the entries' snapshots are discarded and earlier backups do not find its snapshots; create a new backup afterwards: kontiki backup")
+	if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.OtherSnapshots }) {
+		t.app.Notice("! the entries' snapshots are discarded, because the new project has its own. A backup from before the deletion cannot use the new project's snapshots, so create another afterwards: kontiki backup")
 	}
 	if err := t.app.Confirm(t.yes, fmt.Sprintf("Restore these volumes into project %s?", project)); err != nil {
 		return err
 	}
-	volumes, err := c.RestoreTrash(ctx, project, api.TrashRestore{IDs: ids, KeepVariables: t.keepVariables})
+	volumes, err := c.RestoreTrash(ctx, project, api.TrashRestore{IDs: ids, KeepVariables: t.keepVariables, ReplaceVariables: t.replaceVariables})
 	if err != nil {
 		return err
 	}
@@ -171,8 +179,8 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	if t.app.JSON {
 		return t.app.PrintJSON(volumes)
 	}
-	next := "kontiki deploy --project " + project
-	if current.Stopped() && len(variables) == 0 { // start would not use restored variables
+	next := "kontiki deploy --project " + project + "   # in the application's folder, or with its --image"
+	if env, err := c.Env(ctx, project); err == nil && current.Stopped() && !env.Pending() { // start would not use restored variables
 		next = "kontiki start " + project
 	}
 	slices.Sort(steps)

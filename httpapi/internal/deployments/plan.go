@@ -60,7 +60,7 @@ func (s *Handlers) PlanDeploy(c *rest.Call, in api.PlanRequest) error {
 		plan.Changes = deploy.WithPreviewServices(plan.Changes, in.Services)
 	} else {
 		plan.Changes = deploy.WithServices(state, plan.Changes, live, in.Services)
-		uses := fsm.Service{Spec: draft.Next.Spec}.VolumeUses()
+		uses := fsm.Service{Spec: draft.Next.WithImageData(plan.ImageData).Spec}.VolumeUses()
 		if in.VolumeUses != nil {
 			uses = in.VolumeUses
 			plan.Changes = append(plan.Changes, deploy.ServiceVolumes(state, live, in.VolumeUses, in.Services)...)

@@ -45,7 +45,7 @@ func replyTrash(c *rest.Call, state *fsm.State, project string) error {
 	for _, e := range state.Trash() {
 		if (project == "" || e.Project == project) && mayAccess(c, state, e, fsm.Viewer) {
 			out.Items = append(out.Items, api.TrashEntry{TrashEntry: *e, ProjectDeleted: state.ProjectDeleted(e), Variables: slices.Sorted(maps.Keys(e.Env)),
-				Unreachable: unreachable(state, e.Node), UndoesDeletion: state.UndoesDeletion(e)})
+				Unreachable: unreachable(state, e.Node), UndoesDeletion: state.UndoesDeletion(e), OtherSnapshots: state.HasOtherSnapshots(e)})
 		}
 	}
 	return c.Reply(http.StatusOK, out)
@@ -105,7 +105,8 @@ func (s *Handlers) RestoreTrash(c *rest.Call, in api.TrashRestore) error {
 	if err := s.authorizeTrash(c, in.IDs...); err != nil {
 		return err
 	}
-	b := fsm.TrashRestore{Project: project, IDs: in.IDs, KeepVariables: in.KeepVariables, Same: sameVariables(c, project, in.IDs), Missing: s.missingEntries(c, in.IDs)}
+	b := fsm.TrashRestore{Project: project, IDs: in.IDs, KeepVariables: in.KeepVariables, ReplaceVariables: in.ReplaceVariables,
+		Same: sameVariables(c, project, in.IDs), Missing: s.missingEntries(c, in.IDs)}
 	if _, err := c.Propose(b, c.Doc); err != nil {
 		return err
 	}

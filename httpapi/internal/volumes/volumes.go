@@ -106,10 +106,10 @@ func (s *Handlers) describeVolume(state *fsm.State, p *fsm.Project, r fsm.Volume
 	case r.Missing != "":
 		v.Status = api.VolumeMissing
 		v.Manual, v.RollForward, v.RestoreSteps = s.manualVolumes(state, p, r), state.RollForwardCommand(p, r), state.RecoverySteps(p, r)
-		v.RestoreCopy = state.RestoreCopyCommand(p, r)
 	case state.VolumeMounted(p.Name, r):
 		v.Status = api.VolumeInUse
 	}
+	v.RestoreCopy = state.RestoreCopyCommand(p, r)
 	return v
 }
 

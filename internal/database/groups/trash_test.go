@@ -63,8 +63,8 @@ func TestAStandbyInTheTrashReplacesAnUnavailablePrimary(t *testing.T) {
 			c := protected(t)
 			test.steps(c)
 			c.wantChosen(test.want)
-			if e := c.State().DeletedData("shop", c.State().Trash()[0].Name, true); e.Node != test.want {
-				t.Errorf("a new deployment points to the entry on %s, want %s", e.Node, test.want)
+			if last, _ := c.State().DeletedData("shop", c.State().Trash()[0].Name, true); len(last) != 1 || last[0].Node != test.want {
+				t.Errorf("a new deployment points to %+v, want the entry on %s", last, test.want)
 			}
 		})
 	}
@@ -78,10 +78,16 @@ func TestTheOtherCopiesOfARestoredDatabaseAreOnlyAFallback(t *testing.T) {
 		c.refuses(fsm.TrashRestore{Project: "shop", IDs: []string{trash[restored].ID, trash[fallback].ID}}, "can start on only one")
 		c.Must(t, fsm.TrashRestore{Project: "shop", IDs: []string{trash[restored].ID}})
 		c.wantChosen()
-		c.Must(t, fsm.NodeStatus{ID: trash[restored].Node, State: fsm.NodeLost}, fsm.NodeRemove{ID: trash[restored].Node})
 		p := c.State().Project("shop")
-		if got, want := c.State().RestoreCopyCommand(p, p.Volumes[0]), "kontiki volume trash restore "+trash[fallback].ID; got != want {
-			t.Fatalf("the command is %q, want %q", got, want)
+		if got := c.State().RestoreCopyCommand(p, p.Volumes[0]); got != "" {
+			t.Errorf("an available volume is offered %q", got)
+		}
+		for _, loss := range []fsm.Body{fsm.NodeStatus{ID: trash[restored].Node, State: fsm.NodeLost}, fsm.NodeRemove{ID: trash[restored].Node}} {
+			c.Must(t, loss)
+			p = c.State().Project("shop")
+			if got, want := c.State().RestoreCopyCommand(p, p.Volumes[0]), "kontiki volume trash restore "+trash[fallback].ID; got != want {
+				t.Fatalf("after %s, the command is %q, want %q", loss.Kind(), got, want)
+			}
 		}
 		if got := c.State().RestoreCopyCommand(&fsm.Project{Name: "shop"}, p.Volumes[0]); got != "" {
 			t.Errorf("another project with the name is offered %q", got)
