@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -127,14 +128,17 @@ func TestExecRunForwardAndCopy(t *testing.T) {
 		sendSignal(t, u.Launch(t, rand.Reader, "exec shop -i -- /app sleep").Prints(t, "asleep"), syscall.SIGTERM).Exits(t, 143, "")
 	})
 	t.Run("an interrupted input does not look complete", func(t *testing.T) {
-		for _, signal := range []syscall.Signal{syscall.SIGHUP, syscall.SIGINT} {
+		hangups := make(chan os.Signal, 1)
+		signal.Notify(hangups, syscall.SIGHUP) // under nohup, the CLI would otherwise inherit that it is ignored
+		defer signal.Stop(hangups)
+		for _, sig := range []syscall.Signal{syscall.SIGHUP, syscall.SIGINT} {
 			r, w, err := os.Pipe()
 			if err != nil {
 				t.Fatal(err)
 			}
 			command := "commit /partial-" + d.ID
 			p := u.Launch(t, r, "exec shop -i -- /app "+command).Prints(t, "reading")
-			sendSignal(t, p, signal)
+			sendSignal(t, p, sig)
 			if err := errors.Join(r.Close(), w.Close()); err != nil { // the signal ends the producer too
 				t.Fatal(err)
 			}
