@@ -54,8 +54,8 @@ type TrashRestore struct {
 	Confirm string   `json:"confirm"` // must be the project's name
 	// KeepVariables keeps the project's variables, and discards deleted ones of the same names.
 	KeepVariables bool `json:"keep_variables,omitempty"`
-	// ReplaceVariables restores the deleted ones instead, and keeps the project's values with the volumes that go to the trash.
-	// Without either, such a restore is refused.
+	// ReplaceVariables restores the deleted ones instead, and keeps the project's values with its volumes in the trash. It requires
+	// that all of the current volumes are replaced. Without either, such a restore is refused.
 	ReplaceVariables bool `json:"replace_variables,omitempty"`
 }
 

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -16,8 +15,8 @@ type TrashRestore struct {
 	IDs     []string `cbor:"ids"`
 	// KeepVariables keeps the project's variables, and discards deleted ones of the same names.
 	KeepVariables bool `cbor:"keep_variables,omitempty"`
-	// ReplaceVariables restores the deleted ones instead, and keeps the project's values with the volumes that go to the trash.
-	// Without either, such a restore is refused.
+	// ReplaceVariables restores the deleted ones instead, and keeps the project's values with its volumes in the trash. It requires
+	// that all of the current volumes are replaced. Without either, such a restore is refused.
 	ReplaceVariables bool `cbor:"replace_variables,omitempty"`
 	// Same has the project's variables that have the values of the deleted ones, although their ciphertexts differ.
 	Same map[string]Sealed `cbor:"same,omitempty"`
@@ -38,29 +37,6 @@ func (b TrashRestore) changes(s *State) []string {
 		changes = append(changes, labelled("variables", names))
 	}
 	return changes
-}
-
-// deletedVariables returns the entries' variables. The first entry with a name provides its value.
-func (b TrashRestore) deletedVariables(s *State) (env map[string]Sealed) {
-	for _, id := range b.IDs {
-		if e := s.TrashEntry(id); e != nil && e.Project == b.Project {
-			env = envOver(e.Env, env)
-		}
-	}
-	return env
-}
-
-// variables returns the deletedVariables that the restore sets.
-func (b TrashRestore) variables(s *State) map[string]Sealed {
-	env := b.deletedVariables(s)
-	if p := s.Project(b.Project); p != nil {
-		for name, value := range p.Env {
-			if !b.ReplaceVariables || b.Same[name].equal(value) || env[name].equal(value) {
-				delete(env, name)
-			}
-		}
-	}
-	return env
 }
 
 // Select returns the entries to restore and the volumes that they replace, or an error if they cannot be restored now.
@@ -94,28 +70,12 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 		}
 		entries, names = append(entries, e), with(names, e.Name)
 	}
-	mixed := slices.ContainsFunc(entries, func(e *TrashEntry) bool { // a key rotation makes equal values differ
-		return e.ProjectIndex != entries[0].ProjectIndex || e.Reason == trashedByRestore && slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.CreateIndex != e.CreateIndex })
-	})
-	chosen := b.variables(s)
-	if b.ReplaceVariables { // a value that the project already has must not displace another entry's either
-		chosen = b.deletedVariables(s)
-	}
-	if names := differingVariables(chosen, entries); mixed && len(names) > 0 {
-		return nil, nil, errs.New(errs.Conflict, "the entries are from different deletions, and may have different values for %s", strings.Join(names, ", ")).
-			WithField("ids").WithHint("first restore the entry whose values you need, such as the database's, and then the others with --keep-variables, which discards their values")
+	if err := b.checkVariables(s, entries); err != nil {
+		return nil, nil, err
 	}
 	p := s.Project(b.Project)
 	if p == nil {
 		return entries, nil, b.checkSnapshots(s, entries)
-	}
-	if names := b.conflictingVariables(p, entries); len(names) > 0 && !b.KeepVariables && !b.ReplaceVariables {
-		return nil, nil, errs.New(errs.Conflict, "project %q has new values for %s, but the restored data may need the deleted ones", p.Name, strings.Join(names, ", ")).
-			WithField("keep_variables").WithHint("to restore the deleted values, add --replace-variables; the new ones go to the trash with any volumes that are replaced. " +
-			"To discard the deleted values permanently, add --keep-variables")
-	}
-	if err := checkEnv(envOver(p.Env, b.variables(s)), s.Level()); err != nil {
-		return nil, nil, errs.New(errs.Conflict, "cannot restore the deleted project's variables: %w", err).WithHint("remove unused variables first: kontiki env unset")
 	}
 	replaced = slices.DeleteFunc(slices.Clone(p.Volumes), func(r VolumeRecord) bool { return !slices.Contains(names, r.Name) })
 	if err := s.checkNotRestoring(p, replaced); err != nil {
@@ -170,21 +130,6 @@ func (s *State) missingError(e *TrashEntry) error {
 			"docker volume prune, restore the other entries by ID and this volume from %s", source)
 }
 
-// conflictingVariables returns the sorted names of the entries' variables that have been set again since the deletion.
-func (b TrashRestore) conflictingVariables(p *Project, entries []*TrashEntry) []string {
-	return slices.DeleteFunc(differingVariables(p.Env, entries), func(name string) bool { return b.Same[name].equal(p.Env[name]) })
-}
-
-// differingVariables returns the sorted names of the variables in env for which an entry has another value.
-func differingVariables(env map[string]Sealed, entries []*TrashEntry) []string {
-	return slices.DeleteFunc(sortedKeys(env), func(name string) bool {
-		return !slices.ContainsFunc(entries, func(e *TrashEntry) bool {
-			deleted, found := e.Env[name]
-			return found && !deleted.equal(env[name])
-		})
-	})
-}
-
 // checkSameNode returns an error if restoring the entries would leave a service with e on one node and a volume on another.
 func (s *State) checkSameNode(p *Project, e *TrashEntry, entries []*TrashEntry) error {
 	for _, w := range s.volumeUsers(p, []string{e.Name}) {
@@ -224,8 +169,8 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	env, former := b.variables(t.state()), maps.Clone(t.state().Project(b.Project).Env)
-	if maps.DeleteFunc(former, func(name string, _ Sealed) bool { _, set := env[name]; return !set }); len(env) > 0 {
+	former := b.formerVariables(t.state())
+	if env := b.variables(t.state()); len(env) > 0 {
 		if _, err := applyProjectEnv(t, cmd, ProjectEnv{Project: b.Project, Set: env}); err != nil {
 			return nil, err
 		}
@@ -236,12 +181,7 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 		epoch = max(epoch, r.Epoch)
 		t.discardVolume(b.Project, r, trashedByRestore)
 	}
-	for _, old := range t.state().trashOf(b.Project) { // the replaced data may need the replaced values
-		if e := *old; e.CreateIndex == t.index && len(former) > 0 {
-			e.Env = former
-			put(t, tableTrash, &e, &e.Indexes)
-		}
-	}
+	t.keepInTrash(b.Project, former)
 	for _, e := range entries {
 		if t.state().TrashEntryOf(b.Project, e.Name, e.Node, t.state().Project(b.Project).VolumeGeneration(e.Name, e.Node)) == nil &&
 			!slices.ContainsFunc(replaced, func(r VolumeRecord) bool { return e.is(r.Name, r.Node) }) && t.state().mayHaveUnrecorded(b.Project, e.Name) {

@@ -9,7 +9,7 @@ import (
 // MetadataVolumeWarning is the key in Deployment.PhaseMetadata for a warning about data that the deployment does not keep or mount.
 const MetadataVolumeWarning = "volume_warning"
 
-// MetadataTrashWarning is the key in Deployment.PhaseMetadata that names the new volumes whose earlier data is in the trash.
+// MetadataTrashWarning is the key in Deployment.PhaseMetadata for the warning that the deployment starts without data that is in the trash.
 const MetadataTrashWarning = "trash_warning"
 
 // MetadataStopWarning is the key in Deployment.PhaseMetadata that says that the container which had the volumes before was killed.

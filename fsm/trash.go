@@ -66,6 +66,8 @@ type TrashEntry struct {
 	// Env holds the variables that the project had when it was deleted, and those that a restore has replaced with the volume, because
 	// its data may be useless without them.
 	Env map[string]Sealed `json:"-" cbor:"env,omitempty"`
+	// EnvIndex is the index of the first restore that added values to Env, or 0.
+	EnvIndex uint64 `json:"-" cbor:"env_index,omitempty"`
 	// SnapshotKey and LastSnapshot are those of the deleted project. A backup finds its project's later snapshots by that key.
 	SnapshotKey  *Sealed `json:"-" cbor:"snapshot_key,omitempty"`
 	LastSnapshot uint64  `json:"-" cbor:"last_snapshot,omitempty"`

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -29,28 +30,50 @@ func (s *State) DeletedData(project, volume string, clusterWide bool) (last []*T
 	return last, older
 }
 
-// DescribeDeletedData says which DeletedData a deployment with the given volumes starts without, and returns the command that restores
-// it. Both are "" if there is none. A first deployment also lacks the other volumes of a deleted project, which its plan may not know.
+// DescribeDeletedData says which DeletedData a deployment with the given volumes starts without, and returns the commands that restore
+// it. Both are "" if there is none. A first deployment also lacks the other volumes of the last deletion, which its plan may not know.
 func (s *State) DescribeDeletedData(project string, uses []VolumeUse, clusterWide bool) (text, command string) {
-	first := s.ActiveOf(s.Project(project)) == nil
-	var candidates, names, ids []string
-	for _, e := range s.trashOf(project) {
-		if first && e.WasCurrent() || slices.ContainsFunc(uses, func(u VolumeUse) bool { return u.Name == e.Name && !u.IfExists }) {
+	var candidates, names []string
+	for _, u := range uses {
+		if !u.IfExists {
+			candidates = with(candidates, u.Name)
+		}
+	}
+	if s.ActiveOf(s.Project(project)) == nil {
+		last, _ := s.LastDeletion(project)
+		for _, e := range last {
 			candidates = with(candidates, e.Name)
 		}
 	}
-	note := ""
+	note, ids := "", map[uint64][]string{} // by ProjectIndex, because a restore refuses to mix the variables of two projects
 	for _, name := range candidates {
 		last, older := s.DeletedData(project, name, clusterWide)
 		for _, e := range last {
-			names, ids = with(names, name), append(ids, e.ID)
+			names, ids[e.ProjectIndex] = with(names, name), append(ids[e.ProjectIndex], e.ID)
 		}
-		if older {
+		if older || len(ids) > 1 {
 			note = " (deleted more than once; compare the entries with kontiki volume trash list " + project + ")"
 		}
 	}
 	if len(names) == 0 {
 		return "", ""
 	}
-	return "the project starts without the earlier data of " + strings.Join(names, ", ") + ", which is in the trash" + note, "kontiki volume trash restore " + strings.Join(ids, " ")
+	var commands []string
+	for _, index := range slices.Backward(slices.Sorted(maps.Keys(ids))) {
+		commands = append(commands, "kontiki volume trash restore "+strings.Join(ids[index], " "))
+	}
+	return "the project starts without the earlier data of " + strings.Join(names, ", ") + ", which is in the trash" + note, strings.Join(commands, " && ")
+}
+
+// LastDeletion returns the entries that undo the last deletion of a project with the name, which are those that kontiki volume trash restore
+// --project selects. older reports whether an earlier deletion can be undone too.
+func (s *State) LastDeletion(project string) (last []*TrashEntry, older bool) {
+	entries := slices.DeleteFunc(s.trashOf(project), func(e *TrashEntry) bool { return !s.UndoesDeletion(e) })
+	slices.SortFunc(entries, func(a, b *TrashEntry) int {
+		return cmp.Or(cmp.Compare(b.CreateIndex, a.CreateIndex), cmp.Compare(a.Name, b.Name))
+	})
+	if i := slices.IndexFunc(entries, func(e *TrashEntry) bool { return e.CreateIndex != entries[0].CreateIndex }); i >= 0 {
+		return entries[:i], true
+	}
+	return entries, false
 }

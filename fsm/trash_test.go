@@ -514,3 +514,51 @@ func TestTheWarningOfDeletedDataNamesEveryReplicaAndNoLeftover(t *testing.T) {
 		t.Errorf("the warning is %q, with %q", text, command)
 	}
 }
+
+func TestReplacedVariablesStayWithEveryVolumeThatMayNeedThem(t *testing.T) {
+	m := forTrash(t)
+	for n, password := range []string{"old", "new"} {
+		if n > 0 {
+			m.ok(ProjectDelete{Name: "blog"})
+			m.finishAllRepairs()
+		}
+		m.serve(withUploads(exclusive(n+1)), "n1")
+		m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"PASSWORD": box(password)}})
+	}
+	m.ok(ProjectStop{Project: "blog"})
+	m.finishAllRepairs()
+	ids := m.wantTrash("data@n1/0 uploads@n1/0")
+	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: ids[1:], ReplaceVariables: true})
+	m.ok(VolumeDelete{Project: "blog", Name: "data"})
+	m.ok(TrashRestore{Project: "blog", IDs: ids[1:], ReplaceVariables: true})
+	ids = m.wantTrash("data@n1/0 data@n1/1 uploads@n1/1")
+	for i, want := range []string{"old", "new", "new"} {
+		if e := m.state().TrashEntry(ids[i]); !e.Env["PASSWORD"].equal(box(want)) {
+			t.Errorf("entry %d has the variables %v, want the %s password", i, e.Env, want)
+		}
+	}
+	m.ok(ProjectDelete{Name: "blog"})
+	last := m.wantTrash("data@n1/0 data@n1/1 uploads@n1/1 uploads@n1/0")[3]
+	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: []string{last, ids[1]}})
+	m.ok(TrashRestore{Project: "blog", IDs: ids[1:]})
+	if got := m.state().Project("blog").Env["PASSWORD"]; !got.equal(box("new")) {
+		t.Errorf("the password is %v, want the new one", got)
+	}
+}
+
+func TestTheWarningOfDeletedDataDoesNotMixDeletions(t *testing.T) {
+	m := forTrash(t)
+	m.serve(withUploads(exclusive(1)), "n1")
+	m.ok(ProjectDelete{Name: "blog"})
+	m.finishAllRepairs()
+	m.serve(exclusive(2), "n1")
+	m.ok(ProjectDelete{Name: "blog"})
+	ids := m.wantTrash("data@n1/0 uploads@n1/0 data@n1/1")
+	const restore = "kontiki volume trash restore "
+	if _, command := m.state().DescribeDeletedData("blog", nil, true); command != restore+ids[2] {
+		t.Errorf("without volumes, the command is %q", command)
+	}
+	if _, command := m.state().DescribeDeletedData("blog", []VolumeUse{{Name: "uploads"}}, true); command != restore+ids[2]+" && "+restore+ids[1] {
+		t.Errorf("with a volume of the first deletion, the command is %q", command)
+	}
+}

@@ -200,6 +200,8 @@ func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, l
 	if !unmanaged && !d.Spec.SharesVolume(live.Spec) {
 		return nil
 	}
+	// If the data was replaced while the database was stopped, it may have another password than live.
+	restored := live.Stopped && slices.ContainsFunc(d.Spec.Container.Volumes, func(v fsm.Volume) bool { return s.Project(d.Project).VolumeWriters[v.Name].Restored })
 	live = s.LastStarted(live) // a deployment of a stopped service does not get this check
 	_, had := live.Spec.Env["PGDATA"]
 	_, has := d.Spec.Env["PGDATA"]
@@ -216,7 +218,7 @@ func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, l
 	if err != nil {
 		return err
 	}
-	if unsupervised && env["POSTGRES_PASSWORD"] != liveEnv["POSTGRES_PASSWORD"] {
+	if unsupervised && !restored && env["POSTGRES_PASSWORD"] != liveEnv["POSTGRES_PASSWORD"] {
 		log.warn(fsm.MetadataDatabaseWarning, "POSTGRES_PASSWORD differs from the previous deployment's, but an existing database keeps its password. Unless it already has this one, set it with ALTER ROLE, or set x-kontiki.postgres: archived")
 	}
 	if unmanaged && env["PGDATA"] != liveEnv["PGDATA"] { // CheckDataDirectory inspects only managed volumes

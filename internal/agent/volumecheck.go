@@ -269,9 +269,11 @@ func warnOfDeletedData(s *fsm.State, d *fsm.Deployment, log *stepLog) {
 	uses := s.VolumeUses(s.Owner(d))
 	text, restore := s.DescribeDeletedData(d.Project, uses, false)
 	if deleted, _ := s.DescribeDeletedData(d.Project, uses, s.ClusterWide(d)); text == "" && deleted != "" { // the project's viewers must not see its entries
-		text, restore = "the project starts without the data of a deleted project with its name, which is in the trash", "kontiki volume trash restore --project "+d.Project
+		text, restore = "the project starts without the data of a deleted project with its name, which is in the trash", "restore its entries from kontiki volume trash list "+d.Project
+	} else {
+		restore = "run " + restore
 	}
 	if text != "" && !d.Preview {
-		log.warn(fsm.MetadataTrashWarning, fmt.Sprintf("%s; to use it instead, run kontiki stop %s, and then: %s", text, d.Project, restore))
+		log.warn(fsm.MetadataTrashWarning, fmt.Sprintf("%s; to use it instead, run kontiki stop %s, and then %s", text, d.Project, restore))
 	}
 }

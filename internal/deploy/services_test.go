@@ -152,7 +152,7 @@ func TestARollbackWarnsOfADeletedVolume(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if warnings := strings.Join(Warnings(Changes(s, next)), "\n"); strings.Contains(warnings, "volume data has been deleted") != deleted || (s.CheckAutomatic(next) != nil) != deleted {
+		if warnings := strings.Join(Warnings(Changes(s, next)), "\n"); strings.Contains(warnings, "without the earlier data of data") != deleted || (s.CheckAutomatic(next) != nil) != deleted {
 			t.Errorf("deleted: %t; the warnings are %q, and an automatic rollback gets %v", deleted, warnings, s.CheckAutomatic(next))
 		}
 	}

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -88,12 +89,16 @@ func returningVolumes(s *fsm.State, p *fsm.Project, added []fsm.VolumeUse) (chan
 	return changes
 }
 
-// deletedVolumes warns about the volumes that a rollback would create again.
+// deletedVolumes warns about the volumes that a redeployment would create again.
 func deletedVolumes(s *fsm.State, next *fsm.Deployment) (changes []api.PlanChange) {
 	_, deleted := s.EarlierVolumes(next)
 	for _, name := range deleted {
-		changes = append(changes, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVolume, Name: name, Warning: true,
-			Message: "volume " + name + " has been deleted, and starts empty; to restore it first, see kontiki volume trash list " + next.Project})
+		if last, _ := s.DeletedData(next.Project, name, false); last == nil {
+			changes = append(changes, api.PlanChange{Action: api.PlanAdd, Kind: api.ChangeVolume, Name: name, Warning: true, Message: "volume " + name + " has been deleted, and starts empty"})
+		}
+	}
+	if target := s.Deployment(cmp.Or(next.RollbackOf, next.Reverts, next.Rebuilds)); target != nil {
+		changes = append(changes, EmptyVolumes(s, next.Project, s.VolumeUses(target), false)...)
 	}
 	return changes
 }

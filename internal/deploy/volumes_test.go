@@ -35,3 +35,21 @@ func TestAnInterruptedInitializationIsAWarning(t *testing.T) {
 		t.Errorf("once the database is live: %+v", got)
 	}
 }
+
+func TestARollbackWarnsOnceOfADeletedVolume(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes, spec.Snapshots.Off = []fsm.Volume{{Name: "data", Path: "/data"}}, true
+	log.DeployImage(t, "db", "n1", spec)
+	log.DeployImage(t, "db", "n1", spec)
+	log.Must(t, fsm.ProjectStop{Project: "db"}, fsm.VolumeDelete{Project: "db", Name: "data"})
+	s := log.State()
+	d, err := s.Redeployment(s.Project("db"), fsm.DeploymentRollback{Project: "db"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := Warnings(Redeployment(d).Changes(s)); strings.Count(strings.Join(got, "\n"), "trash restore "+s.Trash()[0].ID) != 1 {
+		t.Errorf("the warnings are %q", got)
+	}
+}

@@ -27,6 +27,7 @@ func (o View) Alerts() []api.Alert {
 	all = append(all, o.volumeAlerts()...)
 	all = append(all, o.databaseAlerts()...)
 	all = append(all, o.savedDataAlerts()...)
+	all = append(all, o.redeployedAlerts()...)
 	all = append(all, o.lostDataAlerts()...)
 	all = append(all, o.memoryAlerts()...)
 	all = append(all, o.snapshotAlerts()...)

@@ -53,7 +53,7 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 		// The project may never have been deleted, but missing from a restored state. It has then started without its data.
 		p := o.State.Project(e.Project)
 		displaced := e.Reason == fsm.TrashedLeftover && p != nil && e.CreateIndex > p.CreateIndex && o.State.VolumeInUse(p.Name, e.Name)
-		if ((e.FromContainer() || e.Reason == fsm.TrashedAfterFailure) && !o.State.ProjectDeleted(e) || displaced || e.Changed || o.redeployedUnwarned(e)) && !e.Purging {
+		if ((e.FromContainer() || e.Reason == fsm.TrashedAfterFailure) && !o.State.ProjectDeleted(e) || displaced || e.Changed) && !e.Purging {
 			object := e.Project
 			if o.State.ProjectDeleted(e) {
 				object += "/deleted"
@@ -71,16 +71,13 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 			Message: fmt.Sprintf("project %s has data in the trash that was %s", project, e.Reason),
 			Hint: fmt.Sprintf("download it before %s with kontiki volume trash export %s -o data.tar, and %s. If you do not need it, run kontiki volume trash purge %[2]s",
 				e.ExpiresAt.Std().UTC().Format(time.DateOnly), e.ID, then)}
-		if o.redeployedUnwarned(e) {
-			a.Message = fmt.Sprintf("project %s was deleted and deployed again, and runs without the earlier data of volume %s, which is in the trash", project, e.Name)
-			a.Hint = fmt.Sprintf("to use that data, run kontiki stop %s, and then kontiki volume trash restore --project %[1]s. If you do not need it, purge its entries: kontiki volume trash list %[1]s", project)
-		} else if e.Changed {
+		if e.Changed {
 			a.Message = fmt.Sprintf("volume %s of project %s has changed since it went to the trash, so it is kept longer", e.Name, project)
 		}
 		if o.State.ProjectDeleted(e) { // rights on a project with the same name do not apply to the entry
 			a.Project = ""
 		}
-		if count[object] > 1 && !o.redeployedUnwarned(e) {
+		if count[object] > 1 {
 			a.Hint = fmt.Sprintf("there are %d such entries, and an older one may have more data; list them with kontiki volume trash list %s. For the newest, %s", count[object], project, a.Hint)
 		}
 		out = append(out, a)
@@ -88,13 +85,40 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 	return out
 }
 
-// redeployedUnwarned reports whether a new volume has taken the place of a deleted project's entry, in a deployment that could not warn
-// of it: one from a push, or from a caller who may not see the entry.
-func (o View) redeployedUnwarned(e *fsm.TrashEntry) bool {
-	p := o.State.Project(e.Project)
-	live := o.State.ActiveOf(p)
-	return live != nil && !o.State.ClusterWide(live) && o.State.UndoesDeletion(e) &&
-		slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name && r.Epoch == 0 })
+// redeployedAlerts returns an alert for each project that runs without the data of a deleted one with its name, if its first deployment could
+// not warn of that: it was from a push, or from a caller who may not see the entries. The alert has no Project for the same reason.
+func (o View) redeployedAlerts() (out []api.Alert) {
+	names := map[string]bool{}
+	for _, e := range o.State.Trash() {
+		names[e.Project] = true
+	}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		p := o.State.Project(name)
+		if o.State.ActiveOf(p) == nil {
+			continue
+		}
+		last, older := o.State.LastDeletion(name)
+		if len(last) == 0 || slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Epoch > 0 }) { // the data has been restored
+			continue
+		}
+		warned := false
+		for d := range o.State.DeploymentsOf(name, 0) {
+			if d.Status.Terminal() && !d.Status.InVain() && !d.Preview {
+				warned = o.State.ClusterWide(d)
+			}
+		}
+		if warned {
+			continue
+		}
+		a := api.Alert{Severity: api.SeverityWarning, Kind: api.AlertContainerDataSaved, Object: name + "/redeployed",
+			Message: fmt.Sprintf("project %s was deleted and deployed again, and runs without its earlier data, which is in the trash", name),
+			Hint:    fmt.Sprintf("to use that data, run kontiki stop %s, and then kontiki volume trash restore --project %[1]s. If you do not need it, purge its entries: kontiki volume trash list %[1]s", name)}
+		if older {
+			a.Hint = "the project was deleted more than once, and an earlier deletion may have more data. For the last one: " + a.Hint
+		}
+		out = append(out, a)
+	}
+	return out
 }
 
 // lostDataAlerts returns an alert for each project and node with a container whose data could not be saved. It lists the

@@ -130,7 +130,7 @@ func TestAnUnwarnedRedeploymentOfADeletedProjectRaisesAnAlert(t *testing.T) {
 	want := func(when string, count int) {
 		t.Helper()
 		// An alert without a project is visible only to those who may see the entry.
-		if got := (View{State: log.State()}).savedDataAlerts(); len(got) != count || count > 0 && (got[0].Project != "" || !strings.Contains(got[0].Hint, "restore --project db")) {
+		if got := (View{State: log.State()}).redeployedAlerts(); len(got) != count || count > 0 && (got[0].Project != "" || !strings.Contains(got[0].Hint, "restore --project db")) {
 			t.Errorf("%s: got %+v", when, got)
 		}
 	}
@@ -138,8 +138,13 @@ func TestAnUnwarnedRedeploymentOfADeletedProjectRaisesAnAlert(t *testing.T) {
 	log.DeployImage(t, "db", "n1", spec)
 	log.Must(t, fsm.ProjectDelete{Name: "db"})
 	want("after the deletion", 0)
-	log.DeployImage(t, "db", "n1", spec)
-	want("after the deployment", 1)
+	log.DeployImage(t, "db", "n1", api.Spec{}.WithDefaults())
+	want("after a deployment without the volume", 1)
+	id := fsm.NewID()
+	log.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Spec: spec, ClusterWide: true, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:1"}}},
+		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	log.FinishImage(t, id, "n1")
+	want("after an admin's deployment", 1)
 	log.Must(t, fsm.ProjectStop{Project: "db"}, fsm.TrashRestore{Project: "db", IDs: []string{log.State().Trash()[0].ID}})
 	want("after the restore", 0)
 }

@@ -29,7 +29,10 @@ func (p *planner) recoveryHint(d *fsm.Deployment, node string) string {
 	}
 	project := p.s.Project(d.Project)
 	for _, r := range project.Volumes {
-		if restore := p.s.RestoreCopyCommand(project, r); restore != "" && r.Node == node && slices.ContainsFunc(d.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == r.Name }) {
+		if r.Node != node || !slices.ContainsFunc(d.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == r.Name }) {
+			continue
+		}
+		if restore := p.s.RestoreCopyCommand(project, r); restore != "" {
 			return "restart the node, or restore the database's other copy from the trash: " + restore
 		}
 	}

@@ -152,6 +152,35 @@ func deleteAndStartOver(r *run, a *application) {
 	r.repeat(func() bool { return len(r.trash(a)) == 0 }, "volume trash purge --project %s --yes", a.name)
 }
 
+// startOverAndUndo deletes a project, creates another with its name, and replaces that one's data and variables with the deleted ones.
+func startOverAndUndo(r *run, a *application) {
+	old, variable := a.live, a.variable
+	r.deleteProject(a)
+	deleted := now()
+	for _, s := range a.stores {
+		s.discard(deleted, deleted)
+	}
+	a.variable = ""
+	r.create(a, old.archive, old.failover)
+	if variable != "" {
+		r.repeat(nil, "env set %s GREETING=replaced", a.name)
+	}
+	for !a.live.stopped {
+		stop(r, a)
+	}
+	entries, began := r.trash(a), now()
+	r.repeat(func() bool {
+		return !slices.EqualFunc(r.trash(a), entries, func(a, b api.TrashEntry) bool { return a.ID == b.ID })
+	},
+		"volume trash restore --project %s --replace-variables --yes", a.name)
+	a.variable = variable
+	for _, s := range a.stores {
+		s.restore(deleted, deleted, began, now())
+	}
+	for !r.deploy(a, r.newCode(a)) {
+	}
+}
+
 // deleteVolume deletes the archive while it is not mounted, and sometimes undoes that.
 func deleteVolume(r *run, a *application) {
 	s := a.stores[archive]

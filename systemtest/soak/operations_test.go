@@ -85,6 +85,7 @@ var longOperations = []operation{
 	{name: "promote", weight: 5, applies: func(a *application) bool { return running(a) && a.name == wiki }, run: promote,
 		routes: []string{"POST" + projectRoute + "/promotions"}},
 	{name: "roll back and keep the variables", weight: 4, applies: redeployed, run: rollBackCode, routes: []string{rollbackRoute}},
+	{name: "start over and undo", weight: 3, applies: always, run: startOverAndUndo, routes: []string{deleteRoute, trashRoute + "/restore"}},
 	{name: "delete and lose a volume", weight: 4, applies: runsOnce, run: deleteAndLoseVolume, ownFault: true,
 		routes: []string{deleteRoute, trashRoute + "/restore", restoreRoute}},
 }

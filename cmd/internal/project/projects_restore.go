@@ -112,15 +112,22 @@ func checkLevel(ctx context.Context, c *client.Client, archive *projectbackup.Ar
 	return nil
 }
 
-// newerInTrash returns the entries whose data may be newer than the project's backup. That excludes stale volumes, and
-// those that were already in the trash when the backup was created.
-func newerInTrash(trash api.Trash, project fsm.Project, backedUp fsm.Time) []api.TrashEntry {
-	return slices.DeleteFunc(trash.Items, func(e api.TrashEntry) bool {
+// newerInTrash returns the entries whose data may be newer than the project's backup, which excludes stale volumes. earlier counts those
+// that were in the trash before the backup was created, if the two clocks agreed.
+func newerInTrash(trash api.Trash, project fsm.Project, backedUp fsm.Time) (newer []api.TrashEntry, earlier int) {
+	for _, e := range trash.Items {
 		// A volume that was deleted with the project may be newer than the backup.
 		relevant := e.WasCurrent() || slices.ContainsFunc(project.Volumes, func(r fsm.VolumeRecord) bool { return r.Name == e.Name })
-		worse := e.SupersededIn != 0 || e.WasCurrent() && !e.UndoesDeletion || strings.HasPrefix(e.Reason, fsm.TrashedStale) || e.DeletedAt < backedUp
-		return e.Purging || e.Missing && e.Snapshot == nil || worse || !relevant
-	})
+		worse := e.SupersededIn != 0 || e.WasCurrent() && !e.UndoesDeletion || strings.HasPrefix(e.Reason, fsm.TrashedStale)
+		switch {
+		case e.Purging || e.Missing && e.Snapshot == nil || worse || !relevant:
+		case e.DeletedAt < backedUp:
+			earlier++
+		default:
+			newer = append(newer, e)
+		}
+	}
+	return newer, earlier
 }
 
 // warnOfTrash lists the newerInTrash entries, with the commands that restore them.
@@ -129,7 +136,10 @@ func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, p
 	if err != nil && errs.CodeOf(err) != errs.NotFound { // versions before 0.4.0 have no trash
 		return err
 	}
-	skipped := newerInTrash(trash, project, backedUp)
+	skipped, earlier := newerInTrash(trash, project, backedUp)
+	if earlier > 0 {
+		p.app.Notice("warning: the restore skips %s from before the backup; see kontiki volume trash list %s", cli.Count(earlier, "trash entry", "trash entries"), project.Name)
+	}
 	var ids []string
 	for i, e := range skipped {
 		p.app.Notice("warning: the restore skips the data of volume %s in the trash, which may be newer (%s, node %s, %s, at %s, expires %s)",

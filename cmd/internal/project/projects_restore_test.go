@@ -14,7 +14,7 @@ func TestOnlyTrashFromAfterTheBackupMayBeNewer(t *testing.T) {
 		{ID: "stale", Name: "data", DeletedAt: 300, Reason: fsm.TrashedStale},
 		{ID: "last deletion", Name: "data", DeletedAt: 300, Reason: fsm.TrashedWithProject, UndoesDeletion: true},
 	}}
-	if got := newerInTrash(trash, fsm.Project{Volumes: []fsm.VolumeRecord{{Name: "data"}}}, 200); len(got) != 1 || got[0].ID != "last deletion" {
-		t.Errorf("got %+v", got)
+	if got, earlier := newerInTrash(trash, fsm.Project{Volumes: []fsm.VolumeRecord{{Name: "data"}}}, 200); len(got) != 1 || got[0].ID != "last deletion" || earlier != 2 {
+		t.Errorf("got %+v, and %d earlier entries", got, earlier)
 	}
 }

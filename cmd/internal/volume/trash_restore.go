@@ -114,7 +114,10 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	} else if err != nil {
 		return err
 	}
-	replaces := false
+	keepsValues := slices.ContainsFunc(trash.Items, func(e api.TrashEntry) bool {
+		return e.Project == project && !e.ProjectDeleted && !e.Purging && !e.FromContainer() && len(e.Variables) == 0 &&
+			!slices.ContainsFunc(entries, func(o api.TrashEntry) bool { return o.ID == e.ID })
+	})
 	for _, r := range current.Volumes {
 		if !slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.Name == r.Name }) {
 			continue
@@ -124,7 +127,7 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 				WithHint("to replace it, give the IDs from: kontiki volume trash list %s", project)
 		}
 		t.app.Notice("- move the current volume %s on %s to the trash", r.Name, r.Node)
-		replaces = replaces || r.Missing == "" // a volume of a removed node gets no entry
+		keepsValues = keepsValues || r.Missing == "" // a volume of a removed node gets no entry
 	}
 	var ids []string
 	for _, e := range entries {
@@ -142,9 +145,9 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	if len(kept) > 0 && t.keepVariables {
 		t.app.Notice("- keep the current values of %s, and permanently discard the deleted ones", cli.Visible(strings.Join(kept, ", ")))
 	} else if len(kept) > 0 && t.replaceVariables {
-		fate := "permanently discard the current ones"
-		if replaces {
-			fate = "move the current ones to the trash with the current volumes"
+		fate := "permanently discard current values that differ"
+		if keepsValues {
+			fate = "keep current values that differ with the project's volumes in the trash"
 		}
 		t.app.Notice("- restore the deleted values of %s, and %s", cli.Visible(strings.Join(kept, ", ")), fate)
 	}
@@ -180,8 +183,10 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		return t.app.PrintJSON(volumes)
 	}
 	next := "kontiki deploy --project " + project + "   # in the application's folder, or with its --image"
-	if env, err := c.Env(ctx, project); err == nil && current.Stopped() && !env.Pending() { // start would not use restored variables
-		next = "kontiki start " + project
+	if current.Stopped() {
+		if env, err := c.Env(ctx, project); err == nil && !env.Pending() { // start would not use restored variables
+			next = "kontiki start " + project
+		}
 	}
 	slices.Sort(steps)
 	steps = slices.Compact(steps)

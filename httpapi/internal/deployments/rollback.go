@@ -153,7 +153,6 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 		plan.Digest = planDigest(c, state, d)
 	}
 	plan.Changes = append(restoredVariables(c, state, d, plan.Changes), deploy.DroppedVariables(target, d)...)
-	plan.Changes = append(plan.Changes, deploy.EmptyVolumes(state, d.Project, state.VolumeUses(target), c.CanView(""))...)
 	if live := state.ActiveOf(project); live != nil && live.Automatic && live.Replaced == target.ID {
 		plan.Changes = append(plan.Changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeService, Warning: true,
 			Message: fmt.Sprintf("return to #%d, which failed and was rolled back automatically by #%d", target.Number, live.Number)})
