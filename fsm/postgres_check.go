@@ -156,8 +156,8 @@ func (s *State) CheckReplicationNodes(w *Deployment) *errs.Error {
 	}
 	if len(byPlatform) > 1 {
 		return invalid("postgres", "replicated PostgreSQL requires three nodes with the same architecture, but the cluster has at most %d", nodes).
-			WithHint("add nodes, or run one server with a WAL archive (x-kontiki.postgres: archived)")
+			WithHint("add nodes, or run one server with a WAL archive: omit --replicated, or set x-kontiki.postgres: archived")
 	}
 	return invalid("postgres", "replicated PostgreSQL requires three nodes with Docker that can run it, but the cluster has %d", nodes).
-		WithHint("add nodes, or run one server with a WAL archive (x-kontiki.postgres: archived)")
+		WithHint("add nodes, or run one server with a WAL archive: omit --replicated, or set x-kontiki.postgres: archived")
 }
