@@ -244,7 +244,7 @@ func applyProjectImport(t *tx, cmd Command, b ProjectImport) (any, error) {
 	}
 	p := *t.state().Project(from.Name)
 	p.Env, p.Hook, p.Maintenance, p.HostRights = from.Env, from.Hook, from.Maintenance, from.HostRights
-	p.VolumeWriters = from.VolumeWriters
+	p.VolumeWriters, p.Recovered = from.VolumeWriters, t.has(feature.Trash)
 	if t.has(feature.ImportedKey) { // the backup identifies the project's later snapshots by it
 		p.SnapshotKey = from.SnapshotKey
 	}

@@ -181,7 +181,6 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 		epoch = max(epoch, r.Epoch)
 		t.discardVolume(b.Project, r, trashedByRestore)
 	}
-	t.keepInTrash(b.Project, former)
 	for _, e := range entries {
 		if t.state().TrashEntryOf(b.Project, e.Name, e.Node, t.state().Project(b.Project).VolumeGeneration(e.Name, e.Node)) == nil &&
 			!slices.ContainsFunc(replaced, func(r VolumeRecord) bool { return e.is(r.Name, r.Node) }) && t.state().mayHaveUnrecorded(b.Project, e.Name) {
@@ -201,8 +200,10 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 			writer := e.WrittenBy
 			writer.Restored = true
 			p.setWriter(e.Name, writer)
+			p.Recovered = p.Recovered || e.ProjectIndex != p.CreateIndex
 		})
 	}
+	t.keepInTrash(b.Project, former)
 	var nodes []string
 	restored := map[string][]string{}
 	for _, e := range entries {

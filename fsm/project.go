@@ -17,6 +17,8 @@ type Project struct {
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
 	// Volumes are the recorded volumes, sorted by name and node; from Level8 on. Use State.Volumes to read them.
 	Volumes []VolumeRecord `json:"volumes,omitempty"`
+	// Recovered is set once the project has been restored from a backup, or has got a deleted project's volume from the trash.
+	Recovered bool `json:"-" cbor:"recovered,omitempty" level:"9,optional"`
 	// VolumeWriters has an entry for each of the Volumes that is known to hold the data of a database, by name.
 	VolumeWriters map[string]VolumeWriter `json:"-" cbor:"volume_writers,omitempty" level:"9,optional"`
 	// VolumeGenerations has an entry for each volume and node whose data has been set aside, and StaleVolumes lists that

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 )
@@ -30,7 +29,7 @@ func (s *State) DeletedData(project, volume string, clusterWide bool) (last []*T
 	return last, older
 }
 
-// DescribeDeletedData says which DeletedData a deployment with the given volumes starts without, and returns the commands that restore
+// DescribeDeletedData says which DeletedData a deployment with the given volumes starts without, and returns the command that restores
 // it. Both are "" if there is none. A first deployment also lacks the other volumes of the last deletion, which its plan may not know.
 func (s *State) DescribeDeletedData(project string, uses []VolumeUse, clusterWide bool) (text, command string) {
 	var candidates, names []string
@@ -45,24 +44,30 @@ func (s *State) DescribeDeletedData(project string, uses []VolumeUse, clusterWid
 			candidates = with(candidates, e.Name)
 		}
 	}
-	note, ids := "", map[uint64][]string{} // by ProjectIndex, because a restore refuses to mix the variables of two projects
+	var entries []*TrashEntry
+	several, newest := false, uint64(0)
 	for _, name := range candidates {
 		last, older := s.DeletedData(project, name, clusterWide)
 		for _, e := range last {
-			names, ids[e.ProjectIndex] = with(names, name), append(ids[e.ProjectIndex], e.ID)
+			names, entries, newest = with(names, name), append(entries, e), max(newest, e.ProjectIndex)
 		}
-		if older || len(ids) > 1 {
-			note = " (deleted more than once; compare the entries with kontiki volume trash list " + project + ")"
-		}
+		several = several || older
 	}
 	if len(names) == 0 {
 		return "", ""
 	}
-	var commands []string
-	for _, index := range slices.Backward(slices.Sorted(maps.Keys(ids))) {
-		commands = append(commands, "kontiki volume trash restore "+strings.Join(ids[index], " "))
+	text, command = "the project starts without the earlier data of "+strings.Join(names, ", ")+", which is in the trash", "kontiki volume trash restore"
+	for _, e := range entries {
+		if e.ProjectIndex == newest { // the data of another project may need other variables
+			command += " " + e.ID
+		} else {
+			several = true
+		}
 	}
-	return "the project starts without the earlier data of " + strings.Join(names, ", ") + ", which is in the trash" + note, strings.Join(commands, " && ")
+	if several {
+		text += " (deleted more than once, and the command restores the last deletion; compare the entries with kontiki volume trash list " + project + ")"
+	}
+	return text, command
 }
 
 // LastDeletion returns the entries that undo the last deletion of a project with the name, which are those that kontiki volume trash restore

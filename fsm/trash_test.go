@@ -530,6 +530,7 @@ func TestReplacedVariablesStayWithEveryVolumeThatMayNeedThem(t *testing.T) {
 	ids := m.wantTrash("data@n1/0 uploads@n1/0")
 	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: ids[1:], ReplaceVariables: true})
 	m.ok(VolumeDelete{Project: "blog", Name: "data"})
+	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: m.wantTrash("data@n1/0 uploads@n1/0 data@n1/1")[1:], ReplaceVariables: true})
 	m.ok(TrashRestore{Project: "blog", IDs: ids[1:], ReplaceVariables: true})
 	ids = m.wantTrash("data@n1/0 data@n1/1 uploads@n1/1")
 	for i, want := range []string{"old", "new", "new"} {
@@ -558,7 +559,7 @@ func TestTheWarningOfDeletedDataDoesNotMixDeletions(t *testing.T) {
 	if _, command := m.state().DescribeDeletedData("blog", nil, true); command != restore+ids[2] {
 		t.Errorf("without volumes, the command is %q", command)
 	}
-	if _, command := m.state().DescribeDeletedData("blog", []VolumeUse{{Name: "uploads"}}, true); command != restore+ids[2]+" && "+restore+ids[1] {
-		t.Errorf("with a volume of the first deletion, the command is %q", command)
+	if text, command := m.state().DescribeDeletedData("blog", []VolumeUse{{Name: "uploads"}}, true); command != restore+ids[2] || !strings.Contains(text, "data, uploads") {
+		t.Errorf("with a volume of the first deletion, the warning is %q, with %q", text, command)
 	}
 }

@@ -62,14 +62,30 @@ func (b TrashRestore) checkVariables(s *State, entries []*TrashEntry) error {
 			WithField("keep_variables").WithHint("to restore the deleted values, add --replace-variables; the new ones go to the trash with any volumes that are replaced. " +
 			"To discard the deleted values permanently, add --keep-variables")
 	}
-	for _, r := range p.Volumes {
-		if len(conflicts) > 0 && b.ReplaceVariables && !slices.ContainsFunc(entries, func(e *TrashEntry) bool { return e.Name == r.Name }) {
-			return errs.New(errs.Conflict, "volume %q would stay in use, and its data may need the current values of %s", r.Name, strings.Join(conflicts, ", ")).
-				WithField("ids").WithHint("add the ID of an entry for that volume. To keep its current data, first run `kontiki volume delete %s %s`, and add the ID of the new entry", p.Name, r.Name)
+	if len(conflicts) > 0 && b.ReplaceVariables {
+		if err := checkReplaceable(p, entries, conflicts); err != nil {
+			return err
 		}
 	}
 	if err := checkEnv(envOver(p.Env, b.variables(s)), s.Level()); err != nil {
 		return errs.New(errs.Conflict, "cannot restore the deleted project's variables: %w", err).WithHint("remove unused variables first: kontiki env unset")
+	}
+	return nil
+}
+
+// checkReplaceable returns an error if data that was written with the project's values of the named variables would be in use after they are replaced.
+func checkReplaceable(p *Project, entries []*TrashEntry, names []string) *errs.Error {
+	for _, r := range p.Volumes {
+		if !slices.ContainsFunc(entries, func(e *TrashEntry) bool { return e.Name == r.Name }) {
+			return errs.New(errs.Conflict, "volume %q would stay in use, and its data may need the current values of %s", r.Name, strings.Join(names, ", ")).WithField("ids").
+				WithHint("add the ID of an entry that replaces it, or first move it to the trash, where it keeps those values: kontiki volume delete %s %s", p.Name, r.Name)
+		}
+	}
+	for _, e := range entries {
+		if e.ProjectIndex == p.CreateIndex && slices.ContainsFunc(names, func(name string) bool { _, has := e.Env[name]; return !has }) {
+			return errs.New(errs.Conflict, "the data of trash entry %s may need the current values of %s", e.ID, strings.Join(names, ", ")).WithField("ids").
+				WithHint("restore the other entries first. If this one does not need those values, restore it afterwards with --keep-variables")
+		}
 	}
 	return nil
 }

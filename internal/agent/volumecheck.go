@@ -269,7 +269,7 @@ func warnOfDeletedData(s *fsm.State, d *fsm.Deployment, log *stepLog) {
 	uses := s.VolumeUses(s.Owner(d))
 	text, restore := s.DescribeDeletedData(d.Project, uses, false)
 	if deleted, _ := s.DescribeDeletedData(d.Project, uses, s.ClusterWide(d)); text == "" && deleted != "" { // the project's viewers must not see its entries
-		text, restore = "the project starts without the data of a deleted project with its name, which is in the trash", "restore its entries from kontiki volume trash list "+d.Project
+		text, restore = "the project starts without the data of a deleted project with its name, which is in the trash", "restore its entries by ID; list them with kontiki volume trash list "+d.Project
 	} else {
 		restore = "run " + restore
 	}

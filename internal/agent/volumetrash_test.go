@@ -255,7 +255,7 @@ func TestADeploymentWarnsOfANewVolumeWhoseDataIsInTheTrash(t *testing.T) {
 				s.must(fsm.DeploymentCreate{ID: id(n + 1), Project: "shop", Create: true, Spec: appSpec(withVolume), Source: ofImage(reference), ClusterWide: clusterWide})
 				s.must(fsm.DeploymentStart{ID: id(n + 1), Builder: "n1", Targets: []string{"n1"}})
 				s.want(n+1, fsm.StatusActive)
-				if got := s.get(n + 1).Warnings(); strings.Contains(strings.Join(got, " "), "restore its entries from kontiki volume trash list shop") != want {
+				if got := s.get(n + 1).Warnings(); strings.Contains(strings.Join(got, " "), "list them with kontiki volume trash list shop") != want {
 					t.Errorf("with a cluster role: %t; deployment %d warns %q", clusterWide, n+1, got)
 				}
 			}

@@ -69,7 +69,7 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 		}
 		a := api.Alert{Severity: api.SeverityWarning, Kind: api.AlertContainerDataSaved, Object: object, Project: project,
 			Message: fmt.Sprintf("project %s has data in the trash that was %s", project, e.Reason),
-			Hint: fmt.Sprintf("download it before %s with kontiki volume trash export %s -o data.tar, and %s. If you do not need it, run kontiki volume trash purge %[2]s",
+			Hint: fmt.Sprintf("download it before %s with kontiki volume trash export %s -o data.tar, and %s. If you do not need it, purge its entries: kontiki volume trash list %[1]s",
 				e.ExpiresAt.Std().UTC().Format(time.DateOnly), e.ID, then)}
 		if e.Changed {
 			a.Message = fmt.Sprintf("volume %s of project %s has changed since it went to the trash, so it is kept longer", e.Name, project)
@@ -94,25 +94,26 @@ func (o View) redeployedAlerts() (out []api.Alert) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		p := o.State.Project(name)
-		if o.State.ActiveOf(p) == nil {
+		if o.State.ActiveOf(p) == nil || p.Recovered { // the restore has warned of the entries that it skipped
 			continue
 		}
 		last, older := o.State.LastDeletion(name)
-		if len(last) == 0 || slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Epoch > 0 }) { // the data has been restored
-			continue
-		}
 		warned := false
 		for d := range o.State.DeploymentsOf(name, 0) {
 			if d.Status.Terminal() && !d.Status.InVain() && !d.Preview {
 				warned = o.State.ClusterWide(d)
 			}
 		}
-		if warned {
+		if warned || len(last) == 0 {
 			continue
 		}
+		var ids []string
+		for _, e := range last {
+			ids = append(ids, e.ID)
+		}
 		a := api.Alert{Severity: api.SeverityWarning, Kind: api.AlertContainerDataSaved, Object: name + "/redeployed",
-			Message: fmt.Sprintf("project %s was deleted and deployed again, and runs without its earlier data, which is in the trash", name),
-			Hint:    fmt.Sprintf("to use that data, run kontiki stop %s, and then kontiki volume trash restore --project %[1]s. If you do not need it, purge its entries: kontiki volume trash list %[1]s", name)}
+			Message: fmt.Sprintf("project %s was deleted, and then deployed again without its earlier data, which is in the trash", name),
+			Hint:    fmt.Sprintf("to use that data, run kontiki stop %s, and then kontiki volume trash restore %s. If you do not need it, purge its entries: kontiki volume trash list %[1]s", name, strings.Join(ids, " "))}
 		if older {
 			a.Hint = "the project was deleted more than once, and an earlier deletion may have more data. For the last one: " + a.Hint
 		}

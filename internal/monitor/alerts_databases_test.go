@@ -130,7 +130,7 @@ func TestAnUnwarnedRedeploymentOfADeletedProjectRaisesAnAlert(t *testing.T) {
 	want := func(when string, count int) {
 		t.Helper()
 		// An alert without a project is visible only to those who may see the entry.
-		if got := (View{State: log.State()}).redeployedAlerts(); len(got) != count || count > 0 && (got[0].Project != "" || !strings.Contains(got[0].Hint, "restore --project db")) {
+		if got := (View{State: log.State()}).redeployedAlerts(); len(got) != count || count > 0 && (got[0].Project != "" || !strings.Contains(got[0].Hint, "trash restore "+log.State().Trash()[0].ID)) {
 			t.Errorf("%s: got %+v", when, got)
 		}
 	}
@@ -147,4 +147,9 @@ func TestAnUnwarnedRedeploymentOfADeletedProjectRaisesAnAlert(t *testing.T) {
 	want("after an admin's deployment", 1)
 	log.Must(t, fsm.ProjectStop{Project: "db"}, fsm.TrashRestore{Project: "db", IDs: []string{log.State().Trash()[0].ID}})
 	want("after the restore", 0)
+	log.Must(t, fsm.ProjectDelete{Name: "db"})
+	trash := log.State().Trash()
+	log.Must(t, fsm.TrashRestore{Project: "db", IDs: []string{trash[0].ID}})
+	log.DeployImage(t, "db", "n1", spec)
+	want("after a restore that skips the last deletion", 0)
 }

@@ -156,9 +156,22 @@ func deleteAndStartOver(r *run, a *application) {
 func startOverAndUndo(r *run, a *application) {
 	old, variable := a.live, a.variable
 	r.deleteProject(a)
-	deleted := now()
+	deleted, trash := now(), api.Trash{Items: r.trash(a)}
+	var last api.TrashEntry
+	for _, e := range trash.Items {
+		if e.UndoesDeletion {
+			last = e
+		}
+	}
+	var ids []string
+	for _, e := range trash.Deletion(last) {
+		ids = append(ids, e.ID)
+	}
+	if len(ids) == 0 {
+		r.t.Fatalf("the trash has no entries from the deletion: %+v", trash)
+	}
 	for _, s := range a.stores {
-		s.discard(deleted, deleted)
+		s.discard(deleted+1, now())
 	}
 	a.variable = ""
 	r.create(a, old.archive, old.failover)
@@ -168,11 +181,11 @@ func startOverAndUndo(r *run, a *application) {
 	for !a.live.stopped {
 		stop(r, a)
 	}
-	entries, began := r.trash(a), now()
+	began := now()
 	r.repeat(func() bool {
-		return !slices.EqualFunc(r.trash(a), entries, func(a, b api.TrashEntry) bool { return a.ID == b.ID })
+		return !slices.ContainsFunc(r.trash(a), func(e api.TrashEntry) bool { return e.ID == ids[0] })
 	},
-		"volume trash restore --project %s --replace-variables --yes", a.name)
+		"volume trash restore %s --replace-variables --yes", strings.Join(ids, " "))
 	a.variable = variable
 	for _, s := range a.stores {
 		s.restore(deleted, deleted, began, now())

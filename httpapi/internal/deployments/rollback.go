@@ -153,10 +153,12 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 		plan.Digest = planDigest(c, state, d)
 	}
 	plan.Changes = append(restoredVariables(c, state, d, plan.Changes), deploy.DroppedVariables(target, d)...)
-	if live := state.ActiveOf(project); live != nil && live.Automatic && live.Replaced == target.ID {
+	if live := state.ActiveOf(project); live == nil { // a preview becomes the first live deployment
+		plan.Changes = append(plan.Changes, deploy.EmptyVolumes(state, d.Project, state.VolumeUses(target), c.CanView(""))...)
+	} else if live.Automatic && live.Replaced == target.ID {
 		plan.Changes = append(plan.Changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeService, Warning: true,
 			Message: fmt.Sprintf("return to #%d, which failed and was rolled back automatically by #%d", target.Number, live.Number)})
-	} else if live != nil && live.Replaced == target.ID && live.Operation == "" && !live.AppliesVariables() && state.RollsBack(live) { // the command may have been repeated by mistake
+	} else if live.Replaced == target.ID && live.Operation == "" && !live.AppliesVariables() && state.RollsBack(live) { // the command may have been repeated by mistake
 		plan.Changes = append(plan.Changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeService, Warning: true,
 			Message: fmt.Sprintf("undo the rollback #%d, and return to #%d", live.Number, target.Number)})
 	}
