@@ -30,6 +30,8 @@ type EnvChange struct {
 	At      Time   `json:"at"`
 	Index   uint64 `json:"index"` // log index
 	Removed bool   `json:"removed,omitempty"`
+	// Restored is set if the value came from the trash, together with data that may need it.
+	Restored bool `json:"restored,omitempty" level:"9,optional"`
 }
 
 // keepRemovedEnv is how long the record of a variable's removal is kept at least.

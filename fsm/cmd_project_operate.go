@@ -59,6 +59,8 @@ func applyProjectStart(t *tx, cmd Command, b ProjectStart) (any, error) {
 	if len(services) == 0 && len(jobs) > 0 {
 		live := s.ActiveOf(s.Project(b.Project))
 		created = DeploymentCreated{ID: live.ID, Number: live.Number, Unchanged: true}
+	} else if err := s.checkRestoredVariables(s.Project(b.Project)); err != nil {
+		return nil, err
 	} else {
 		result, err := t.operate(cmd, OperationStart, ProjectConfigure{ID: b.ID, Project: b.Project, Services: NamedServices(services)})
 		if err != nil {

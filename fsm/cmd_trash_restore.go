@@ -169,11 +169,9 @@ func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	former := b.formerVariables(t.state())
-	if env := b.variables(t.state()); len(env) > 0 {
-		if _, err := applyProjectEnv(t, cmd, ProjectEnv{Project: b.Project, Set: env}); err != nil {
-			return nil, err
-		}
+	former, err := t.restoreVariables(cmd, b)
+	if err != nil {
+		return nil, err
 	}
 	t.supersedeCopies(entries, t.state().Project(b.Project))
 	var epoch uint64

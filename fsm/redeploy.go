@@ -88,7 +88,7 @@ func (s *State) redeployTarget(p *Project, b DeploymentRollback) (*Deployment, e
 		return nil, errs.New(errs.Conflict, "project %q has only databases", p.Name).WithHint("deploy the project; the new deployment will use the variables")
 	case active == nil:
 		return nil, errs.New(errs.Conflict, "project %q has no live deployment", p.Name).WithHint("deploy the project; the new deployment will use the variables")
-	case p.Stopped():
+	case p.Stopped() && len(p.RestoredVariables(active)) == 0:
 		return nil, stoppedError("project "+p.Name, p.Name)
 	case !s.runnable(active):
 		return nil, errs.New(errs.Conflict, "the files or image of deployment #%d have been deleted", active.Number).WithHint("redeploy the project from its source")

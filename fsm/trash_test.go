@@ -563,3 +563,31 @@ func TestTheWarningOfDeletedDataDoesNotMixDeletions(t *testing.T) {
 		t.Errorf("with a volume of the first deletion, the warning is %q, with %q", text, command)
 	}
 }
+
+func TestARestoreReplacesAPasswordFromAFlagAndIsNotStartedWithoutIt(t *testing.T) {
+	m := forTrash(t)
+	for n, password := range []string{"old", "new"} {
+		if n > 0 {
+			m.ok(ProjectDelete{Name: "blog"})
+			m.finishAllRepairs()
+		}
+		b := exclusive(n + 1)
+		b.Spec.Env = map[string]Sealed{"PASSWORD": box(password)}
+		m.serve(b, "n1")
+	}
+	m.ok(ProjectStop{Project: "blog"})
+	m.finishAllRepairs()
+	m.refuse(errs.Conflict, DeploymentRollback{ID: nth(3), Project: "blog", Variables: true})
+	restore := TrashRestore{Project: "blog", IDs: m.wantTrash("data@n1/0")}
+	m.refuse(errs.Conflict, restore)
+	restore.ReplaceVariables = true
+	m.ok(restore)
+	if e := m.state().Trash()[0]; !e.Env["PASSWORD"].equal(box("new")) {
+		t.Errorf("the replaced volume has the variables %v", e.Env)
+	}
+	m.refuse(errs.Conflict, ProjectStart{ID: nth(3), Project: "blog"})
+	m.ok(DeploymentRollback{ID: nth(3), Project: "blog", Variables: true})
+	if d := m.deployment(nth(3)); !d.Spec.Env["PASSWORD"].equal(box("old")) || len(m.state().Project("blog").RestoredVariables(d)) > 0 {
+		t.Errorf("the next deployment has the variables %v", d.Spec.Env)
+	}
+}

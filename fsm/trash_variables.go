@@ -23,8 +23,9 @@ func (b TrashRestore) deletedVariables(s *State) (env map[string]Sealed) {
 func (b TrashRestore) variables(s *State) map[string]Sealed {
 	env := b.deletedVariables(s)
 	if p := s.Project(b.Project); p != nil {
-		for name, value := range p.Env {
-			if !b.ReplaceVariables || b.Same[name].equal(value) || env[name].equal(value) {
+		for name, value := range s.KeptVariables(p) {
+			_, ofProject := p.Env[name] // a value from a flag does not reach the next deployment
+			if same := b.Same[name].equal(value) || env[name].equal(value); same && ofProject || !same && !b.ReplaceVariables {
 				delete(env, name)
 			}
 		}
@@ -32,11 +33,56 @@ func (b TrashRestore) variables(s *State) map[string]Sealed {
 	return env
 }
 
-// formerVariables returns the project's values that the restore replaces.
-func (b TrashRestore) formerVariables(s *State) map[string]Sealed {
-	env, former := b.variables(s), maps.Clone(s.Project(b.Project).Env)
+// restoreVariables sets the restored variables, and returns the values that they replace.
+func (t *tx) restoreVariables(cmd Command, b TrashRestore) (former map[string]Sealed, err error) {
+	env, former := b.variables(t.state()), maps.Clone(t.state().KeptVariables(t.state().Project(b.Project)))
+	if len(env) == 0 {
+		return nil, nil
+	}
 	maps.DeleteFunc(former, func(name string, _ Sealed) bool { _, set := env[name]; return !set })
-	return former
+	if _, err := applyProjectEnv(t, cmd, ProjectEnv{Project: b.Project, Set: env}); err != nil {
+		return nil, err
+	}
+	p := *t.state().Project(b.Project)
+	p.EnvChanged = maps.Clone(p.EnvChanged)
+	for name := range env {
+		change := p.EnvChanged[name]
+		change.Restored = true
+		p.EnvChanged[name] = change
+	}
+	put(t, tableProjects, &p, &p.Indexes)
+	return former, nil
+}
+
+// RestoredVariables returns the sorted names of the variables that were restored from the trash after live was
+// created. Its services must not start without them. live may be nil.
+func (p *Project) RestoredVariables(live *Deployment) []string {
+	if live == nil || live.OnlyDatabases() {
+		return nil
+	}
+	return slices.DeleteFunc(sortedKeys(p.EnvChanged), func(name string) bool {
+		return !p.EnvChanged[name].Restored || !p.changedSince(name, live.CreateIndex)
+	})
+}
+
+// StartCommand returns the command that starts a stopped project. live may be nil.
+func (p *Project) StartCommand(live *Deployment) string {
+	if len(p.RestoredVariables(live)) > 0 {
+		return "kontiki env apply " + p.Name
+	}
+	return "kontiki start " + p.Name
+}
+
+// checkRestoredVariables returns an error if a start would use restored data without its variables.
+func (s *State) checkRestoredVariables(p *Project) error {
+	if p == nil {
+		return nil
+	}
+	if names := p.RestoredVariables(s.ActiveOf(p)); len(names) > 0 {
+		return errs.New(errs.Conflict, "project %q would start without the values of %s that were restored with its data", p.Name, strings.Join(names, ", ")).
+			WithHint("deploy it, or run: kontiki env apply %s", p.Name)
+	}
+	return nil
 }
 
 // checkVariables returns an error if the restore would separate a volume from the values that its data may need, unless the user has chosen that.
@@ -56,7 +102,8 @@ func (b TrashRestore) checkVariables(s *State, entries []*TrashEntry) error {
 	if p == nil {
 		return nil
 	}
-	conflicts := slices.DeleteFunc(differingVariables(p.Env, entries), func(name string) bool { return b.Same[name].equal(p.Env[name]) })
+	current := s.KeptVariables(p)
+	conflicts := slices.DeleteFunc(differingVariables(current, entries), func(name string) bool { return b.Same[name].equal(current[name]) })
 	if len(conflicts) > 0 && !b.KeepVariables && !b.ReplaceVariables {
 		return errs.New(errs.Conflict, "project %q has new values for %s, but the restored data may need the deleted ones", p.Name, strings.Join(conflicts, ", ")).
 			WithField("keep_variables").WithHint("to restore the deleted values, add --replace-variables; the new ones go to the trash with any volumes that are replaced. " +

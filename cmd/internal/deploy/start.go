@@ -18,10 +18,14 @@ To run a node, use "kontiki server".`,
 		Example: "  kontiki start shop\n  kontiki start shop worker",
 		RunE: func(c *cobra.Command, args []string) error {
 			return operate(c.Context(), a, detach, func(cl *client.Client) (api.QueuedDeployment, error) {
+				queued, err := cl.Start(c.Context(), args[0], args[1:]...)
+				if err != nil {
+					return queued, err
+				}
 				if env, err := cl.Env(c.Context(), args[0]); err == nil && env.Pending() { // not every token can list variables
 					a.Warn("the changed variables are not applied by a start; to use them, deploy, or afterwards run kontiki env apply " + args[0])
 				}
-				return cl.Start(c.Context(), args[0], args[1:]...)
+				return queued, nil
 			})
 		},
 	}

@@ -147,6 +147,9 @@ func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, p
 		// The volumes of one deletion are restored together, so that the application never starts on a mix.
 		if ids = append(ids, e.ID); i == len(skipped)-1 || skipped[i+1].CreateIndex != e.CreateIndex {
 			commands := "kontiki volume trash restore " + strings.Join(ids, " ")
+			if len(e.Variables) > 0 { // they may have changed since the backup
+				commands += " --replace-variables"
+			}
 			if !project.Stopped() {
 				commands = fmt.Sprintf("kontiki stop %s && %s && kontiki start %[1]s", project.Name, commands)
 			}

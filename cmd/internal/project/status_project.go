@@ -169,7 +169,7 @@ func (p projectStatus) nextCommand() string {
 	if slices.ContainsFunc(p.Alerts, func(a api.Alert) bool { return a.Kind == "volume_missing" && a.Severity == api.SeverityCritical }) {
 		return "kontiki volume list " + p.Project.Name
 	}
-	return "kontiki start " + p.Project.Name
+	return p.Project.StartCommand(p.Active)
 }
 
 // instanceRows returns a row for each replica that is unhealthy or has restarted.

@@ -57,14 +57,14 @@ func omittedVolumes(trash api.Trash, entries []api.TrashEntry, current []fsm.Vol
 }
 
 // trashVariables splits the names of the entries' variables into those that a restore adds to env, and those that env has.
-func trashVariables(entries []api.TrashEntry, env map[string]fsm.Sealed) (restored, kept []string) {
+func trashVariables(entries []api.TrashEntry, env []api.EnvName) (restored, kept []string) {
 	var names []string
 	for _, e := range entries {
 		names = append(names, e.Variables...)
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if _, has := env[name]; has {
+		if slices.ContainsFunc(env, func(v api.EnvName) bool { return v.Name == name }) {
 			kept = append(kept, name)
 		} else {
 			restored = append(restored, name)
@@ -138,7 +138,13 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		t.app.Notice("! a deployment would create these volumes empty, because they stay in the trash: %s. To restore them too, add their IDs from: kontiki volume trash list %s",
 			cli.Visible(strings.Join(names, ", ")), project)
 	}
-	variables, kept := trashVariables(entries, current.Env)
+	var env api.EnvNames
+	if current.Name != "" {
+		if env, err = c.Env(ctx, project); err != nil {
+			return err
+		}
+	}
+	variables, kept := trashVariables(entries, slices.Concat(env.Items, env.Deployment))
 	if len(variables) > 0 {
 		t.app.Notice("- restore the variables %s", cli.Visible(strings.Join(variables, ", ")))
 	}
@@ -151,7 +157,7 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		}
 		t.app.Notice("- restore the deleted values of %s, and %s", cli.Visible(strings.Join(kept, ", ")), fate)
 	}
-	if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.OtherSnapshots }) {
+	if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.OtherSnapshots && e.Snapshot != nil }) {
 		t.app.Notice("! the entries' snapshots are discarded, because the new project has its own. A backup from before the deletion cannot use the new project's snapshots, so create another afterwards: kontiki backup")
 	}
 	if err := t.app.Confirm(t.yes, fmt.Sprintf("Restore these volumes into project %s?", project)); err != nil {
@@ -183,9 +189,9 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		return t.app.PrintJSON(volumes)
 	}
 	next := "kontiki deploy --project " + project + "   # in the application's folder, or with its --image"
-	if current.Stopped() {
-		if env, err := c.Env(ctx, project); err == nil && !env.Pending() { // start would not use restored variables
-			next = "kontiki start " + project
+	if p, err := c.Project(ctx, project); err == nil && p.Stopped() {
+		if live, err := c.Deployment(ctx, p.Active); err == nil {
+			next = p.StartCommand(&live)
 		}
 	}
 	slices.Sort(steps)

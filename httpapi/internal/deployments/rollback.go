@@ -198,6 +198,8 @@ func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, change
 			}
 		case inCommand:
 			change.Warning, change.Message = true, earlierInCommands(shown)
+		case state.Project(d.Project).EnvChanged[name].Restored:
+			change.Warning, change.Message = true, "restore the earlier value of variable "+name+"; if the data from the trash needs the current one, roll back with --keep-variables"
 		default:
 			change.Warning, change.Message = true, "restore the earlier value of variable "+name+"; if it is a revoked secret, roll back with --keep-variables"
 		}

@@ -120,7 +120,7 @@ func sameVariables(c *rest.Call, project string, ids []string) map[string]fsm.Se
 	if p == nil {
 		return nil
 	}
-	same := maps.Clone(p.Env)
+	same := maps.Clone(state.KeptVariables(p))
 	maps.DeleteFunc(same, func(name string, sealed fsm.Sealed) bool {
 		compared := false
 		for _, id := range ids {
