@@ -157,8 +157,8 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		}
 		t.app.Notice("- restore the deleted values of %s, and %s", cli.Visible(strings.Join(kept, ", ")), fate)
 	}
-	if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.OtherSnapshots && e.Snapshot != nil }) {
-		t.app.Notice("! the entries' snapshots are discarded, because the new project has its own. A backup from before the deletion cannot use the new project's snapshots, so create another afterwards: kontiki backup")
+	if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.OtherSnapshots }) {
+		t.app.Notice("! any snapshots of the entries are discarded, because the new project has its own. A backup from before the deletion cannot use the new project's snapshots, so create another afterwards: kontiki backup")
 	}
 	if err := t.app.Confirm(t.yes, fmt.Sprintf("Restore these volumes into project %s?", project)); err != nil {
 		return err
