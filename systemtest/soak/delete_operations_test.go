@@ -65,8 +65,13 @@ func (r *run) deleteProject(a *application) {
 
 // create deploys a project that has no deployment.
 func (r *run) create(a *application, withArchive, withFailover bool) {
+	if !r.exists(a) {
+		r.setEmpty(a)
+	}
+	defer r.setEmpty(nil)
 	if a.name == bank {
 		r.addDatabase(a)
+		r.setEmpty(nil)
 	}
 	c := r.newCode(a)
 	c.archive, c.failover = withArchive && a.stores[archive] != nil, withFailover

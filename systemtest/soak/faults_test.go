@@ -86,6 +86,9 @@ func (r *run) inject(f *fault, m *machine) (end func()) {
 	m.faulty.Store(true)
 	r.mu.Lock()
 	r.step.fault, r.step.victim = f, m
+	if a := r.step.empty; a != nil {
+		r.step.abandoned[a.name+"@"+m.Name] = true
+	}
 	r.mu.Unlock()
 	r.record("# %s %s", f.name, m.Name)
 	f.begin(r, m)

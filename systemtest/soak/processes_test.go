@@ -163,6 +163,14 @@ func (r *run) abandon(a *application, node string) {
 	r.step.abandoned[a.name+"@"+node] = true
 }
 
+// setEmpty records the application, if any, whose first deployment is in progress and has no data yet. If its machine fails, that
+// deployment continues on another with a new volume, so the first one is abandoned.
+func (r *run) setEmpty(a *application) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.step.empty = a
+}
+
 func (r *run) abandoned(p process) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -101,6 +101,7 @@ type step struct {
 	victim    *machine
 	routes    map[string]bool
 	abandoned map[string]bool // as application@node
+	empty     *application    // see setEmpty
 }
 
 func soak(t *testing.T, o options) {
