@@ -18,8 +18,10 @@ type TrashRestore struct {
 	// ReplaceVariables restores the deleted ones instead, and keeps the project's values with its volumes in the trash. It requires
 	// that all of the current volumes are replaced. Without either, such a restore is refused.
 	ReplaceVariables bool `cbor:"replace_variables,omitempty"`
-	// Same has the project's variables that have the values of the deleted ones, although their ciphertexts differ.
-	Same map[string]Sealed `cbor:"same,omitempty"`
+	// Same has the project's variables that have the values of the deleted ones, although their ciphertexts differ. SameRunning has
+	// such State.RunningVariables.
+	Same        map[string]Sealed `cbor:"same,omitempty"`
+	SameRunning map[string]Sealed `cbor:"same_running,omitempty"`
 	// Missing has the IDs of the entries whose node has just failed to find their Docker volume.
 	Missing []string `cbor:"missing,omitempty"`
 }

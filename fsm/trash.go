@@ -230,7 +230,7 @@ func (t *tx) trashProject(p *Project, standbys []StaleVolumeDelete) {
 		}
 		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: reason, Purging: v.Deleting, Recorded: true, WrittenBy: v.WrittenBy})
 	}
-	env := t.state().KeptVariables(p)
+	env := t.state().variablesForTrash(p)
 	for _, old := range t.state().trashOf(p.Name) {
 		if e := *old; e.ProjectIndex == p.CreateIndex && !e.Purging {
 			e.Env, e.SnapshotKey, e.LastSnapshot = envOver(env, e.Env), p.SnapshotKey, p.LastSnapshot
@@ -239,9 +239,9 @@ func (t *tx) trashProject(p *Project, standbys []StaleVolumeDelete) {
 	}
 }
 
-// KeptVariables returns what the trash keeps with a project's data: its variables, and those that its live deployment has from flags, such as a database's password.
+// variablesForTrash returns the project's variables, and those that its live deployment has from flags, such as a database's password.
 // If both have a name, it keeps the project's value, which may have been generated. The user can pass the flag again.
-func (s *State) KeptVariables(p *Project) map[string]Sealed {
+func (s *State) variablesForTrash(p *Project) map[string]Sealed {
 	live := s.ActiveOf(p)
 	if live == nil {
 		return p.Env

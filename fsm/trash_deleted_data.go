@@ -65,7 +65,7 @@ func (s *State) DescribeDeletedData(project string, uses []VolumeUse, clusterWid
 		}
 	}
 	if several {
-		text += " (deleted more than once, and the command restores the last deletion; compare the entries with kontiki volume trash list " + project + ")"
+		text += " (deleted more than once, and the command restores the volumes from the last deletion; compare the entries with kontiki volume trash list " + project + ")"
 	}
 	return text, command
 }

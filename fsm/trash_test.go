@@ -586,8 +586,50 @@ func TestARestoreReplacesAPasswordFromAFlagAndIsNotStartedWithoutIt(t *testing.T
 		t.Errorf("the replaced volume has the variables %v", e.Env)
 	}
 	m.refuse(errs.Conflict, ProjectStart{ID: nth(3), Project: "blog"})
+	m.refuse(errs.Conflict, ProjectConfigure{ID: nth(3), Project: "blog", Services: []ServiceUpdate{{Replicas: new(Replicas(1))}}})
+	if p := m.state().Project("blog"); len(p.RestoredVariables(&Deployment{Operation: OperationAddDatabase, EnvIndex: 1, CreateIndex: 1 << 40})) != 1 {
+		t.Error("an operation that keeps the variables counts as a deployment of the restored ones")
+	}
 	m.ok(DeploymentRollback{ID: nth(3), Project: "blog", Variables: true})
 	if d := m.deployment(nth(3)); !d.Spec.Env["PASSWORD"].equal(box("old")) || len(m.state().Project("blog").RestoredVariables(d)) > 0 {
 		t.Errorf("the next deployment has the variables %v", d.Spec.Env)
+	}
+}
+
+func TestARestoreComparesTheProjectsAndTheRunningValue(t *testing.T) {
+	for _, c := range []struct {
+		running, project, former string // the deleted value is "old"
+		starts                   bool
+	}{
+		{running: "old", starts: true},
+		{running: "old", project: "old", starts: true},
+		{running: "old", project: "new", former: "new", starts: true},
+		{running: "new", project: "old", former: "new"},
+		{running: "new", project: "newer", former: "new"},
+	} {
+		m := forTrash(t)
+		m.serve(exclusive(1), "n1")
+		m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"PASSWORD": box("old")}})
+		m.ok(ProjectDelete{Name: "blog"})
+		m.finishAllRepairs()
+		b := exclusive(2)
+		b.Spec.Env = map[string]Sealed{"PASSWORD": box(c.running)}
+		m.serve(b, "n1")
+		if c.project != "" {
+			m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"PASSWORD": box(c.project)}})
+		}
+		m.ok(ProjectStop{Project: "blog"})
+		m.finishAllRepairs()
+		restore := TrashRestore{Project: "blog", IDs: m.wantTrash("data@n1/0")}
+		if c.former != "" {
+			m.refuse(errs.Conflict, restore)
+			restore.ReplaceVariables = true
+		}
+		m.ok(restore)
+		s := m.state()
+		former, kept := s.Trash()[0].Env["PASSWORD"]
+		if kept != (c.former != "") || kept && !former.equal(box(c.former)) || !s.Project("blog").Env["PASSWORD"].equal(box("old")) || (s.checkRestoredVariables("blog") == nil) != c.starts {
+			t.Errorf("%+v: the trash has %v, the project has %v, and a start gets %v", c, former, s.Project("blog").Env, s.checkRestoredVariables("blog"))
+		}
 	}
 }

@@ -19,27 +19,58 @@ func (b TrashRestore) deletedVariables(s *State) (env map[string]Sealed) {
 	return env
 }
 
+// RunningVariables returns the values that the project's current data was last used with, which can differ from the project's: they may be
+// from a flag, or have been changed since. It omits those of the project file, which a restore does not affect.
+func (s *State) RunningVariables(p *Project) map[string]Sealed {
+	live := s.ActiveOf(p)
+	if live == nil {
+		return nil
+	}
+	env, restored := live.OwnEnv(), p.RestoredVariables(live)
+	maps.DeleteFunc(env, func(name string, _ Sealed) bool {
+		return live.SetBy[EnvKey(name)] == SetByFile || slices.Contains(restored, name)
+	})
+	return env
+}
+
+// conflicts returns the values of p that differ from the deleted ones. The running value takes precedence, because the data may need it.
+func (b TrashRestore) conflicts(s *State, p *Project) map[string]Sealed {
+	entries := slices.DeleteFunc(s.trashOf(p.Name), func(e *TrashEntry) bool { return !slices.Contains(b.IDs, e.ID) })
+	out := map[string]Sealed{}
+	for _, env := range []map[string]Sealed{p.Env, s.RunningVariables(p)} {
+		for _, name := range differingVariables(env, entries) {
+			if !b.Same[name].equal(env[name]) && !b.SameRunning[name].equal(env[name]) {
+				out[name] = env[name]
+			}
+		}
+	}
+	return out
+}
+
 // variables returns the deletedVariables that the restore sets.
 func (b TrashRestore) variables(s *State) map[string]Sealed {
 	env := b.deletedVariables(s)
 	if p := s.Project(b.Project); p != nil {
-		for name, value := range s.KeptVariables(p) {
-			_, ofProject := p.Env[name] // a value from a flag does not reach the next deployment
-			if same := b.Same[name].equal(value) || env[name].equal(value); same && ofProject || !same && !b.ReplaceVariables {
-				delete(env, name)
-			}
-		}
+		conflicts := b.conflicts(s, p)
+		maps.DeleteFunc(env, func(name string, _ Sealed) bool {
+			_, has := p.Env[name]
+			_, differs := conflicts[name]
+			return differs && !b.ReplaceVariables || !differs && has
+		})
 	}
 	return env
 }
 
 // restoreVariables sets the restored variables, and returns the values that they replace.
 func (t *tx) restoreVariables(cmd Command, b TrashRestore) (former map[string]Sealed, err error) {
-	env, former := b.variables(t.state()), maps.Clone(t.state().KeptVariables(t.state().Project(b.Project)))
+	s := t.state()
+	env, running := b.variables(s), s.RunningVariables(s.Project(b.Project))
 	if len(env) == 0 {
 		return nil, nil
 	}
-	maps.DeleteFunc(former, func(name string, _ Sealed) bool { _, set := env[name]; return !set })
+	if b.ReplaceVariables {
+		former = b.conflicts(s, s.Project(b.Project))
+	}
 	if _, err := applyProjectEnv(t, cmd, ProjectEnv{Project: b.Project, Set: env}); err != nil {
 		return nil, err
 	}
@@ -47,7 +78,8 @@ func (t *tx) restoreVariables(cmd Command, b TrashRestore) (former map[string]Se
 	p.EnvChanged = maps.Clone(p.EnvChanged)
 	for name := range env {
 		change := p.EnvChanged[name]
-		change.Restored = true
+		value, has := running[name]
+		change.Restored = !has || former[name].equal(value)
 		p.EnvChanged[name] = change
 	}
 	put(t, tableProjects, &p, &p.Indexes)
@@ -55,14 +87,16 @@ func (t *tx) restoreVariables(cmd Command, b TrashRestore) (former map[string]Se
 }
 
 // RestoredVariables returns the sorted names of the variables that were restored from the trash after live was
-// created. Its services must not start without them. live may be nil.
+// deployed, and that it lacks. Its services must not start without them. live may be nil.
 func (p *Project) RestoredVariables(live *Deployment) []string {
 	if live == nil || live.OnlyDatabases() {
 		return nil
 	}
-	return slices.DeleteFunc(sortedKeys(p.EnvChanged), func(name string) bool {
-		return !p.EnvChanged[name].Restored || !p.changedSince(name, live.CreateIndex)
-	})
+	since := live.CreateIndex
+	if live.Operation != "" { // it has the variables of its predecessor
+		since = live.EnvSince()
+	}
+	return slices.DeleteFunc(sortedKeys(p.EnvChanged), func(name string) bool { return !p.EnvChanged[name].Restored || !p.changedSince(name, since) })
 }
 
 // StartCommand returns the command that starts a stopped project. live may be nil.
@@ -74,15 +108,17 @@ func (p *Project) StartCommand(live *Deployment) string {
 }
 
 // checkRestoredVariables returns an error if a start would use restored data without its variables.
-func (s *State) checkRestoredVariables(p *Project) error {
-	if p == nil {
+func (s *State) checkRestoredVariables(project string) error {
+	p := s.Project(project)
+	names := p.RestoredVariables(s.ActiveOf(p))
+	if len(names) == 0 {
 		return nil
 	}
-	if names := p.RestoredVariables(s.ActiveOf(p)); len(names) > 0 {
-		return errs.New(errs.Conflict, "project %q would start without the values of %s that were restored with its data", p.Name, strings.Join(names, ", ")).
-			WithHint("deploy it, or run: kontiki env apply %s", p.Name)
+	err := errs.New(errs.Conflict, "project %q would start without the values of %s that were restored with its data", p.Name, strings.Join(names, ", "))
+	if p.Stopped() {
+		return err.WithHint("deploy it, or start it with: kontiki env apply %s", p.Name)
 	}
-	return nil
+	return err.WithHint("deploy it or run `kontiki env apply %s`, and then try again", p.Name)
 }
 
 // checkVariables returns an error if the restore would separate a volume from the values that its data may need, unless the user has chosen that.
@@ -102,8 +138,7 @@ func (b TrashRestore) checkVariables(s *State, entries []*TrashEntry) error {
 	if p == nil {
 		return nil
 	}
-	current := s.KeptVariables(p)
-	conflicts := slices.DeleteFunc(differingVariables(current, entries), func(name string) bool { return b.Same[name].equal(current[name]) })
+	conflicts := sortedKeys(b.conflicts(s, p))
 	if len(conflicts) > 0 && !b.KeepVariables && !b.ReplaceVariables {
 		return errs.New(errs.Conflict, "project %q has new values for %s, but the restored data may need the deleted ones", p.Name, strings.Join(conflicts, ", ")).
 			WithField("keep_variables").WithHint("to restore the deleted values, add --replace-variables; the new ones go to the trash with any volumes that are replaced. " +

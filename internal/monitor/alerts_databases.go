@@ -69,7 +69,7 @@ func (o View) savedDataAlerts() (out []api.Alert) {
 		}
 		a := api.Alert{Severity: api.SeverityWarning, Kind: api.AlertContainerDataSaved, Object: object, Project: project,
 			Message: fmt.Sprintf("project %s has data in the trash that was %s", project, e.Reason),
-			Hint: fmt.Sprintf("download it before %s with kontiki volume trash export %s -o data.tar, and %s. If you do not need it, purge its entries: kontiki volume trash list %[1]s",
+			Hint: fmt.Sprintf("download it before %s with kontiki volume trash export %s -o data.tar, and %s. If you do not need it, run kontiki volume trash purge %[2]s",
 				e.ExpiresAt.Std().UTC().Format(time.DateOnly), e.ID, then)}
 		if e.Changed {
 			a.Message = fmt.Sprintf("volume %s of project %s has changed since it went to the trash, so it is kept longer", e.Name, project)

@@ -65,7 +65,7 @@ func TestContainerDataSavedAlert(t *testing.T) {
 		t.Errorf("a purged entry is reported: %+v", got)
 	}
 	log.Must(t, fsm.TrashAdd{Project: "shop", Name: "queue", Node: "n1", Index: log.State().Index, Reason: fsm.TrashedAfterFailure})
-	if got := (View{State: log.State()}).savedDataAlerts(); len(got) != 1 || !strings.Contains(got[0].Hint, "current data of volume queue") {
+	if got := (View{State: log.State()}).savedDataAlerts(); len(got) != 1 || !strings.Contains(got[0].Hint, "current data of volume queue. If you do not need it, run kontiki volume trash purge ") {
 		t.Errorf("a failed deployment's volume is reported as %+v", got)
 	}
 }

@@ -148,10 +148,12 @@ func (p *projectRestoreCmd) warnOfTrash(ctx context.Context, c *client.Client, p
 		if ids = append(ids, e.ID); i == len(skipped)-1 || skipped[i+1].CreateIndex != e.CreateIndex {
 			commands := "kontiki volume trash restore " + strings.Join(ids, " ")
 			if len(e.Variables) > 0 { // they may have changed since the backup
-				commands += " --replace-variables"
+				commands += " --replace-variables   # it prints how to start the project"
+			} else if !project.Stopped() {
+				commands += " && kontiki start " + project.Name
 			}
 			if !project.Stopped() {
-				commands = fmt.Sprintf("kontiki stop %s && %s && kontiki start %[1]s", project.Name, commands)
+				commands = "kontiki stop " + project.Name + " && " + commands
 			}
 			p.app.Notice("  to use that data, wait for the restore to finish, then run: %s", commands)
 			ids = nil

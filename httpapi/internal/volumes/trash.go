@@ -106,25 +106,24 @@ func (s *Handlers) RestoreTrash(c *rest.Call, in api.TrashRestore) error {
 		return err
 	}
 	b := fsm.TrashRestore{Project: project, IDs: in.IDs, KeepVariables: in.KeepVariables, ReplaceVariables: in.ReplaceVariables,
-		Same: sameVariables(c, project, in.IDs), Missing: s.missingEntries(c, in.IDs)}
+		Missing: s.missingEntries(c, in.IDs)}
+	if state := c.Replica.State(); state.Project(project) != nil {
+		p := state.Project(project)
+		b.Same, b.SameRunning = sameVariables(c, state, b, p.Env), sameVariables(c, state, b, state.RunningVariables(p))
+	}
 	if _, err := c.Propose(b, c.Doc); err != nil {
 		return err
 	}
 	return s.replyVolumes(c, c.Replica.State())
 }
 
-// sameVariables returns the value of fsm.TrashRestore.Same. A restore of the project or a key rotation encrypts the values again.
-func sameVariables(c *rest.Call, project string, ids []string) map[string]fsm.Sealed {
-	state := c.Replica.State()
-	p := state.Project(project)
-	if p == nil {
-		return nil
-	}
-	same := maps.Clone(state.KeptVariables(p))
+// sameVariables returns the variables in env that have the values of the deleted ones. A restore of the project or a key rotation encrypts the values again.
+func sameVariables(c *rest.Call, state *fsm.State, b fsm.TrashRestore, env map[string]fsm.Sealed) map[string]fsm.Sealed {
+	same := maps.Clone(env)
 	maps.DeleteFunc(same, func(name string, sealed fsm.Sealed) bool {
 		compared := false
-		for _, id := range ids {
-			if e := state.TrashEntry(id); e != nil && e.Project == project && e.Env[name].Key != "" {
+		for _, id := range b.IDs {
+			if e := state.TrashEntry(id); e != nil && e.Project == b.Project && e.Env[name].Key != "" {
 				now, err := c.Unseal("env/"+name, sealed)
 				deleted, other := c.Unseal("env/"+name, e.Env[name])
 				if compared = true; err != nil || other != nil || now != deleted {
