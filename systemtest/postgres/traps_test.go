@@ -184,6 +184,12 @@ func TestTraps(t *testing.T) {
 			p.sql("select pg_drop_replication_slot('own')")
 			p.awaitReport("the report ends", func(r failover.Report) bool { return r.Ready && r.Unsupported == "" })
 		}},
+		{"slow replay", func(c *cluster, _ uint32, _, _, b *host) {
+			b.signal(syscall.SIGSTOP, "startup")
+			c.writeSome()
+			b.awaitReport("it reports the WAL that it has not replayed", func(r failover.Report) bool { return r.End().Compare(r.Position) > 0 })
+			b.signal(syscall.SIGCONT, "startup")
+		}},
 		{"paused replay", func(c *cluster, epoch uint32, p, a, b *host) {
 			b.sql("select pg_wal_replay_pause()")
 			powerOff.run(c, epoch, p, a, b)

@@ -18,6 +18,11 @@ func (r Report) CheckEpoch(g *fsm.DatabaseGroup) *errs.Error {
 			`It has the data of node %s, which may not be the newest; see "Copies of a node's data" in docs/operations/nodes.md`, g.PrimaryNode())
 }
 
+// End returns how far the member's WAL is known to reach. A promotion replays all of it.
+func (r Report) End() fsm.WALPosition {
+	return fsm.WALPosition{Timeline: r.Position.Timeline, LSN: max(r.Position.LSN, r.Received)}
+}
+
 // Describe says what a member is doing, for display.
 func (r Report) Describe() string {
 	switch problem := cmp.Or(r.Refused, r.Damaged); {

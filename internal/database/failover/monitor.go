@@ -469,7 +469,7 @@ func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseA
 		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no member with usable data responds").WithHint("%s", hint)
 	}
 	best := slices.MaxFunc(survivors, func(a, b peer) int {
-		return cmp.Or(a.report.Position.Compare(b.report.Position), cmp.Compare(v.merit(a), v.merit(b)))
+		return cmp.Or(a.report.End().Compare(b.report.End()), cmp.Compare(v.merit(a), v.merit(b)))
 	})
 	if best.report.Stuck() && working > 0 {
 		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "member %s has the newest commits, but its disk is almost full", best.Name).

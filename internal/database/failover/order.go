@@ -75,6 +75,9 @@ type Report struct {
 	Platform string `json:"platform,omitempty"`
 	// Position is the end of the WAL that a primary has flushed, or that a standby has replayed.
 	Position fsm.WALPosition `json:"position,omitzero"`
+	// Received is the LSN up to which a standby that is not fenced has flushed WAL, if Position is on the epoch's timeline. It can
+	// be too low after a restart.
+	Received uint64 `json:"received,omitempty"`
 	// Ready is set if a primary accepts clients, or a standby is streaming from the epoch's primary.
 	Ready bool `json:"ready,omitempty"`
 

@@ -100,7 +100,7 @@ func (l *Link) PlanPromotion(ctx context.Context, g *fsm.DatabaseGroup) (fsm.Dat
 		return b, fsm.WALPosition{}, err
 	}
 	r, _ := monitors[g.ID].Report(g, *g.Member(b.Member), now) // AcceptLoss has chosen it by that report
-	return b, r.Position, nil
+	return b, r.End(), nil
 }
 
 func describe(g *fsm.DatabaseGroup, monitor *failover.Monitor, now time.Time) api.Replication {

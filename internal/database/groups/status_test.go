@@ -216,3 +216,22 @@ func TestAPrimaryThatShutsDownForASwitchoverAcceptsNoWrites(t *testing.T) {
 		}
 	}
 }
+
+// A promotion replays all received WAL. If the archive were compared with the replayed part, the refusal would suggest a recovery
+// that discards the member's later commits.
+func TestAForcedPromotionCountsTheWALThatIsNotReplayedYet(t *testing.T) {
+	c := cluster{fsmtest.NewReplicated(t, 3), t}
+	c.mustDeploy(replicated("1", "1"))
+	c.Protect("n2", "n3")
+	g := c.Group()
+	link := &Link{Replica: c.FSM, Peers: func(_ context.Context, node string, _ peer.Call, out any) error {
+		if node == "n2" {
+			*out.(*map[string]Observation) = map[string]Observation{g.ID: {Report: failover.Report{Group: g.ID, Member: g.MemberOn(node).Name, Epoch: g.Epoch,
+				Role: failover.Standby, Position: fsm.WALPosition{Timeline: g.Epoch, LSN: 100}, Received: 900}}}
+		}
+		return nil
+	}}
+	if _, position, err := link.PlanPromotion(t.Context(), g); err != nil || position != (fsm.WALPosition{Timeline: g.Epoch, LSN: 900}) {
+		t.Errorf("the promotion continues from %s (%v)", position, err)
+	}
+}

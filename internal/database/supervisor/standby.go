@@ -207,7 +207,8 @@ func (m *member) switchTimeline(h history) error {
 }
 
 func (m *member) observeStandby(ctx context.Context, p probe) error {
-	v, err := m.query(ctx, "select pg_last_wal_replay_lsn(), (select received_tli from pg_stat_wal_receiver where status = 'streaming'), pg_get_wal_replay_pause_state()")
+	v, err := m.query(ctx, `select pg_last_wal_replay_lsn(), (select received_tli from pg_stat_wal_receiver where status = 'streaming'),
+		pg_get_wal_replay_pause_state(), pg_last_wal_receive_lsn()`)
 	limit, now := stallLimit, progress{slot: p.ownSlot, at: m.progress.at}
 	if err == nil {
 		now.replayed = parseLSN(v[0])
@@ -236,6 +237,8 @@ func (m *member) observeStandby(ctx context.Context, p probe) error {
 	m.r.Position = fsm.WALPosition{Timeline: m.Epoch, LSN: replayed}
 	if i := slices.IndexFunc(p.history, func(end fsm.WALPosition) bool { return replayed <= end.LSN }); i >= 0 {
 		m.r.Position.Timeline = p.history[i].Timeline
+	} else {
+		m.r.Received = parseLSN(v[3])
 	}
 	reached := m.upstream.silence() < sqlPatience || m.Phase == fsm.GroupSwitching // a primary that shuts down refuses probes, but still streams
 	m.r.Ready, m.r.Lag = number(v[1]) == uint64(m.Epoch) && reached, p.flushed-min(replayed, p.flushed)
