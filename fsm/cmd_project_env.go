@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"maps"
+	"slices"
 
 	"kontiki/internal/base/feature"
 )
@@ -30,7 +31,7 @@ type EnvChange struct {
 	At      Time   `json:"at"`
 	Index   uint64 `json:"index"` // log index
 	Removed bool   `json:"removed,omitempty"`
-	// Restored is set if the value came from the trash, together with data that may need it.
+	// Restored is set if the value came from the trash, together with data that may need it, or replaced such a value before it was deployed.
 	Restored bool `json:"restored,omitempty" level:"9,optional"`
 }
 
@@ -45,12 +46,13 @@ func (t *tx) envChanged(p *Project, b ProjectEnv, by string) map[string]EnvChang
 			out[name] = c
 		}
 	}
+	restored := p.RestoredVariables(t.state().ActiveOf(p))
 	for name := range b.Set {
-		out[name] = EnvChange{By: by, At: t.now, Index: t.index}
+		out[name] = EnvChange{By: by, At: t.now, Index: t.index, Restored: slices.Contains(restored, name)}
 	}
 	for _, name := range b.Unset {
 		if _, was := p.Env[name]; was {
-			out[name] = EnvChange{By: by, At: t.now, Index: t.index, Removed: true}
+			out[name] = EnvChange{By: by, At: t.now, Index: t.index, Removed: true, Restored: slices.Contains(restored, name)}
 		}
 	}
 	return out

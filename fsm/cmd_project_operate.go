@@ -48,18 +48,13 @@ func init() {
 	}, func(b ProjectRestart) string { return b.Project })
 	registerAt(Level8, true, applyProjectStart, func(b ProjectStart) string { return b.Project })
 	registerAt(Level8, true, func(t *tx, cmd Command, b ProjectConfigure) (any, error) {
-		if slices.ContainsFunc(b.Services, func(u ServiceUpdate) bool { return u.Replicas != nil }) { // it can start a stopped service
-			if err := t.state().checkRestoredVariables(b.Project); err != nil {
-				return nil, err
-			}
-		}
 		return t.operate(cmd, OperationUpdate, b)
 	}, func(b ProjectConfigure) string { return b.Project })
 }
 
 func applyProjectStart(t *tx, cmd Command, b ProjectStart) (any, error) {
 	s := t.state()
-	if err := s.checkRestoredVariables(b.Project); err != nil {
+	if err := s.checkRestoredVariables(b.Project); err != nil { // Derive checks only services, and jobs start too
 		return nil, err
 	}
 	services, jobs := s.splitJobs(b.Project, b.Services)

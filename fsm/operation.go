@@ -108,6 +108,11 @@ func (s *State) Derive(p *Project, op Operation, updates []ServiceUpdate) (*Depl
 	if updates, err = s.effective(live, op, updates); err != nil || len(updates) == 0 {
 		return nil, err
 	}
+	if slices.ContainsFunc(updates, func(u ServiceUpdate) bool { return s.Workload(live, u.Name).Stopped }) {
+		if err := s.checkRestoredVariables(p.Name); err != nil {
+			return nil, err
+		}
+	}
 	d := s.reuse(live)
 	d.Operation, d.Updates, d.EnvIndex = op, updates, cmp.Or(live.EnvIndex, s.envSince(live))
 	if op == OperationUpdate && !slices.ContainsFunc(updates, func(u ServiceUpdate) bool { return len(s.EditedKeys(live, u)) > 0 }) {

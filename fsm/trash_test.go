@@ -585,8 +585,16 @@ func TestARestoreReplacesAPasswordFromAFlagAndIsNotStartedWithoutIt(t *testing.T
 	if e := m.state().Trash()[0]; !e.Env["PASSWORD"].equal(box("new")) {
 		t.Errorf("the replaced volume has the variables %v", e.Env)
 	}
-	m.refuse(errs.Conflict, ProjectStart{ID: nth(3), Project: "blog"})
-	m.refuse(errs.Conflict, ProjectConfigure{ID: nth(3), Project: "blog", Services: []ServiceUpdate{{Replicas: new(Replicas(1))}}})
+	scale := []ServiceUpdate{{Replicas: new(Replicas(1))}}
+	for _, change := range []ProjectEnv{{Set: map[string]Sealed{"OTHER": box("1")}}, {Unset: []string{"PASSWORD"}}, {Set: map[string]Sealed{"PASSWORD": box("old")}}} {
+		change.Project = "blog"
+		m.ok(change)
+		m.refuse(errs.Conflict, ProjectStart{ID: nth(3), Project: "blog"})
+		m.refuse(errs.Conflict, ProjectConfigure{ID: nth(3), Project: "blog", Services: scale})
+	}
+	if _, err := m.state().Derive(m.state().Project("blog"), OperationUpdate, scale); err == nil {
+		t.Error("the plan for scaling does not show the refusal")
+	}
 	if p := m.state().Project("blog"); len(p.RestoredVariables(&Deployment{Operation: OperationAddDatabase, EnvIndex: 1, CreateIndex: 1 << 40})) != 1 {
 		t.Error("an operation that keeps the variables counts as a deployment of the restored ones")
 	}

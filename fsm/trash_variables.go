@@ -114,7 +114,7 @@ func (s *State) checkRestoredVariables(project string) error {
 	if len(names) == 0 {
 		return nil
 	}
-	err := errs.New(errs.Conflict, "project %q would start without the values of %s that were restored with its data", p.Name, strings.Join(names, ", "))
+	err := errs.New(errs.Conflict, "the data of project %q was restored from the trash, and would start with outdated values of %s", p.Name, strings.Join(names, ", "))
 	if p.Stopped() {
 		return err.WithHint("deploy it, or start it with: kontiki env apply %s", p.Name)
 	}

@@ -24,7 +24,8 @@ func newEnvApply(a *cli.App) *cobra.Command {
 	e := &envApplyCmd{app: a}
 	c := &cobra.Command{
 		Use: "apply <project>", Short: "Redeploy the live deployment with the current variables", Args: cobra.ExactArgs(1),
-		Long: `Redeploys the live deployment with the project's current variables.
+		Long: `Redeploys the live deployment with the project's current variables. A stopped project must be started first, unless a restore from
+the trash brought back variables: then this command starts it.
 
 A project with Compose or Procfile services is deployed again from the same source, so images may be pulled or built, and migrations run.
 For any other project, nothing is pulled or built, and no migration runs.

@@ -14,7 +14,7 @@ func newStart(a *cli.App) *cobra.Command {
 		Use: "start <project> [service]...", Short: "Start a stopped project or some of its services", Args: cobra.MinimumNArgs(1),
 		Long: `Starts stopped services in dependency order. This creates a deployment with the same images, variables and volumes. If the deployment
 fails, the services stay stopped. A job that you name, or every stopped job if you name nothing, resumes its schedule at once.
-To run a node, use "kontiki server".`,
+After a restore from the trash that brought back variables, use "kontiki env apply" instead. To run a node, use "kontiki server".`,
 		Example: "  kontiki start shop\n  kontiki start shop worker",
 		RunE: func(c *cobra.Command, args []string) error {
 			return operate(c.Context(), a, detach, func(cl *client.Client) (api.QueuedDeployment, error) {
