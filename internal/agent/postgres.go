@@ -200,8 +200,9 @@ func (a *Agent) checkPostgresVariables(ctx context.Context, d *fsm.Deployment, l
 	if !unmanaged && !d.Spec.SharesVolume(live.Spec) {
 		return nil
 	}
-	// If the data was replaced while the database was stopped, it may have another password than live.
-	restored := live.Stopped && slices.ContainsFunc(d.Spec.Container.Volumes, func(v fsm.Volume) bool { return s.Project(d.Project).VolumeWriters[v.Name].Restored })
+	// Data that came from the trash with its variables may have another password than live.
+	p := s.Project(d.Project)
+	restored := len(p.RestoredVariables(s.ActiveOf(p))) > 0 && slices.ContainsFunc(d.Spec.Container.Volumes, func(v fsm.Volume) bool { return p.VolumeWriters[v.Name].Restored })
 	live = s.LastStarted(live) // a deployment of a stopped service does not get this check
 	_, had := live.Spec.Env["PGDATA"]
 	_, has := d.Spec.Env["PGDATA"]

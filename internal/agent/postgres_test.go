@@ -245,23 +245,35 @@ func TestAStoppedDatabaseStartsOnAllNodesAtOnce(t *testing.T) {
 }
 
 func TestANewPasswordForAnUnsupervisedDatabaseIsReported(t *testing.T) {
-	r := fsmtest.NewReplicated(t, 1)
 	services := func(password string) []fsm.Service {
 		all := fsmtest.PostgresServices("", "1", password)
 		all[1].Image, all[1].Spec.Env = &fsm.Image{Reference: "postgres:17"}, map[string]fsm.Sealed{"POSTGRES_PASSWORD": {Key: "k1", Box: []byte(password)}}
 		return all
 	}
-	r.Deploy(services("first"))
-	var db *fsm.Deployment
-	r.Advance(r.Create(), services("second"), func(w *fsm.Deployment, _ fsm.StepReport) bool {
-		db = w
-		return w.Service == "db" && w.Phase == fsm.PhaseCopyingFiles
-	})
-	a := databaseAgent(r, "n1")
-	a.cfg.Apps.Secrets, a.cfg.Apps.Mask = plainSecrets{}, func([]string) func(string) string { return strings.Clone }
-	log := &stepLog{logger: a.cfg.Logger}
-	if err := a.checkPostgresVariables(t.Context(), db, log); err != nil || !strings.Contains(log.metadata[fsm.MetadataDatabaseWarning], "ALTER ROLE") {
-		t.Errorf("the warnings are %q: %v", log.metadata, err)
+	for _, restored := range []bool{false, true} {
+		r := fsmtest.NewReplicated(t, 3)
+		r.Deploy(services("first"))
+		if restored {
+			r.Must(t, fsm.SnapshotCreate{Project: "shop"})
+			r.Must(t, fsm.SnapshotReport{Ref: r.State().VolumeSnapshot("shop", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)}, fsm.ProjectStop{Project: "shop"})
+			r.Repair()
+			r.Must(t, fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: 1})
+			for at := r.State().Project("shop").Restore; at.Active(); at = r.State().Project("shop").Restore {
+				r.Must(t, fsm.RestoreReport{Project: "shop", ID: at.ID, Phase: at.Phase})
+			}
+		}
+		var db *fsm.Deployment
+		r.Advance(r.Create(), services("second"), func(w *fsm.Deployment, _ fsm.StepReport) bool {
+			db = w
+			return w.Service == "db" && w.Phase == fsm.PhaseCopyingFiles
+		})
+		a := databaseAgent(r, "n1")
+		a.cfg.Apps.Secrets, a.cfg.Apps.Mask = plainSecrets{}, func([]string) func(string) string { return strings.Clone }
+		log := &stepLog{logger: a.cfg.Logger}
+		err := a.checkPostgresVariables(t.Context(), db, log)
+		if w := r.State().Project("shop").VolumeWriters["data"]; err != nil || w.Restored != restored || !strings.Contains(log.metadata[fsm.MetadataDatabaseWarning], "ALTER ROLE") {
+			t.Errorf("with data from %+v, the warnings are %q: %v", w, log.metadata, err)
+		}
 	}
 }
 
