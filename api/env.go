@@ -1,7 +1,9 @@
 package api
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 
 	"kontiki/fsm"
 )
@@ -21,6 +23,21 @@ type EnvNames struct {
 func (e EnvNames) Pending() bool {
 	pending := func(v EnvName) bool { return v.Pending }
 	return slices.ContainsFunc(e.Items, pending) || slices.ContainsFunc(e.Removed, pending)
+}
+
+// PasswordsSetSince returns the names of the variables that may no longer match a database's passwords after a volume of s is
+// restored, or all of its volumes if volume is "". It recognizes passwords by their names.
+func (e EnvNames) PasswordsSetSince(s fsm.VolumeSnapshot, volume string) (names []string) {
+	restoresPasswords := slices.ContainsFunc(s.Volumes, func(name string) bool {
+		w := s.WrittenBy[name] // a supervised database gets its password at each start, and Redis stores none
+		return cmp.Or(volume, name) == name && w.Declared && w.Engine != fsm.EngineRedis && !s.HasBase(name)
+	})
+	for _, v := range e.Items {
+		if restoresPasswords && v.At > s.DataTime() && !v.Unused && strings.Contains(strings.ToUpper(v.Name), "PASS") {
+			names = append(names, v.Name)
+		}
+	}
+	return names
 }
 
 // EnvName is a variable of a project's environment.

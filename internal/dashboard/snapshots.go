@@ -28,8 +28,9 @@ type volumesPage struct {
 	ToMove      *movePlan  // nil unless the form is open
 	// ToRestore and ToDelete are the snapshot whose confirmation form is open.
 	ToRestore, ToDelete *fsm.VolumeSnapshot
-	RestoreVolume       string // the volume that the restore form preselects; "" for all
-	ConditionalDelete   bool   // see api.Snapshots
+	RestoreVolume       string   // the volume that the restore form preselects; "" for all
+	Passwords           []string // the variables that may not match the databases of ToRestore
+	ConditionalDelete   bool     // see api.Snapshots
 }
 
 func volumesURL(v *request) string { return projectURL(v) + "/volumes" }
@@ -76,6 +77,10 @@ func projectVolumes(v *request) (view, error) {
 		p.ToMove = v.planMove(q.Get("move"), q.Get("from"))
 	}
 	p.ToRestore, p.ToDelete = p.snapshot(v.URL.Query().Get("restore")), p.snapshot(v.URL.Query().Get("delete"))
+	if p.ToRestore != nil {
+		env, _ := v.api.Env(v.Context(), v.project()) // the form works without the warning
+		p.Passwords = env.PasswordsSetSince(*p.ToRestore, "")
+	}
 	return view{name: "volumes", title: "Volumes of " + p.Project, data: p, events: projectEvents(p.Project), refresh: p.refresh()}, nil
 }
 

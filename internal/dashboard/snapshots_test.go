@@ -207,3 +207,21 @@ func TestADamagedSnapshotCanBeRestored(t *testing.T) {
 	res, body := c.submit(t, me, page+"?restore=1", "/projects/db/snapshots/1/restore", url.Values{"confirm": {"db"}})
 	wantRedirect(t, "restore", res, body, page)
 }
+
+func TestTheRestoreFormWarnsOfANewPassword(t *testing.T) {
+	c := newServicesCluster(t)
+	id, spec := fsm.NewID(), fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/var/lib/mysql"}}
+	c.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Create: true, Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "mariadb:11.4"}}},
+		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	c.FinishImage(t, id, "n1")
+	c.Must(t, fsm.SnapshotCreate{Project: "db"})
+	c.finishSnapshot(t, "db", "n2")
+	const page, warning = "/projects/db/volumes?restore=1", "have been set since: DB_PASSWORD"
+	operator := c.cookie(t, c.tokenFor(t, fsm.Operator))
+	wantNoText(t, page, c.text(t, operator, page), "have been set since")
+	change := fsm.NewCommand(fsm.ProjectEnv{Project: "db", Set: map[string]fsm.Sealed{"DB_PASSWORD": {Key: "k1", Box: []byte("new")}}}, "test")
+	change.Time = c.State().VolumeSnapshot("db", 1).FinishedAt + 1000
+	c.Append(change)
+	wantText(t, page, c.text(t, operator, page), warning)
+}

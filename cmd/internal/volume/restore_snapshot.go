@@ -70,6 +70,13 @@ func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) err
 		}
 		noteLacking(v.app, s, source.Items)
 	}
+	if target == project && v.preview == 0 {
+		env, _ := c.Env(ctx, project) // not every token can list variables
+		if names := env.PasswordsSetSince(s, v.selector.Name); len(names) > 0 {
+			v.app.Notice("warning: the database gets back the passwords that it had in snapshot %d, but these variables have been set since: %s. If a value has changed, change it in the database after the restore",
+				s.Number, strings.Join(names, ", "))
+		}
+	}
 	create := errs.CodeOf(err) == errs.NotFound && v.preview == 0
 	question := fmt.Sprintf("Stop the services of %s that use %s, and replace the data?", target, volumes)
 	switch {
