@@ -87,7 +87,7 @@ func (r *run) inject(f *fault, m *machine) (end func()) {
 	r.mu.Lock()
 	r.step.fault, r.step.victim = f, m
 	if a := r.step.empty; a != nil {
-		r.step.abandoned[a.name+"@"+m.Name] = true
+		r.step.abandoned[abandonment{a.name, m.Name}] = 0
 	}
 	r.mu.Unlock()
 	r.record("# %s %s", f.name, m.Name)
@@ -136,6 +136,7 @@ func (r *run) recover() {
 	for _, m := range r.machines {
 		if m.faulty.Swap(false) || m.Name == r.step.drained {
 			r.returned[m.Name] = now()
+			r.caughtUp(m.Name)
 		}
 	}
 	r.observeFailovers()

@@ -155,12 +155,26 @@ func (r *run) watchWriters(ctx context.Context) {
 	}
 }
 
+// abandonment is an application's data on a node that no longer counts.
+type abandonment struct{ application, node string }
+
 // abandon records that the user has given up an application's data on a machine that is off, by failing over manually or
 // deleting the project. When the machine boots, Docker may start the old containers until the node has reached the leader.
 func (r *run) abandon(a *application, node string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.step.abandoned[a.name+"@"+node] = true
+	r.step.abandoned[abandonment{a.name, node}] = 0
+}
+
+// caughtUp records that a node has returned and knows what was abandoned, so that the processes it starts from now on count again.
+func (r *run) caughtUp(node string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for key, until := range r.step.abandoned {
+		if key.node == node && until == 0 {
+			r.step.abandoned[key] = now()
+		}
+	}
 }
 
 // setEmpty records the application, if any, whose first deployment is in progress and has no data yet. If its machine fails, that
@@ -174,5 +188,6 @@ func (r *run) setEmpty(a *application) {
 func (r *run) abandoned(p process) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.step.abandoned[p.application+"@"+p.node]
+	until, found := r.step.abandoned[abandonment{p.application, p.node}]
+	return found && (until == 0 || p.started < until)
 }

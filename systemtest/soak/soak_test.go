@@ -100,8 +100,8 @@ type step struct {
 	fault     *fault
 	victim    *machine
 	routes    map[string]bool
-	abandoned map[string]bool // as application@node
-	empty     *application    // see setEmpty
+	abandoned map[abandonment]instant // when the node caught up, or 0 until then
+	empty     *application            // see setEmpty
 }
 
 func soak(t *testing.T, o options) {
@@ -158,7 +158,7 @@ func (r *run) beginStep(number int) {
 	r.random = rand.New(rand.NewPCG(r.seed, uint64(number)))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.step = &step{number: number, began: now(), planned: map[string]bool{}, routes: map[string]bool{}, abandoned: map[string]bool{}}
+	r.step = &step{number: number, began: now(), planned: map[string]bool{}, routes: map[string]bool{}, abandoned: map[abandonment]instant{}}
 }
 
 func (r *run) pickOperation(a *application) operation {
