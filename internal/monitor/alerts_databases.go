@@ -98,13 +98,16 @@ func (o View) redeployedAlerts() (out []api.Alert) {
 			continue
 		}
 		last, older := o.State.LastDeletion(name)
+		if len(last) == 0 {
+			continue
+		}
 		warned := false
 		for d := range o.State.DeploymentsOf(name, 0) {
 			if d.Status.Terminal() && !d.Status.InVain() && !d.Preview {
 				warned = o.State.ClusterWide(d)
 			}
 		}
-		if warned || len(last) == 0 {
+		if warned {
 			continue
 		}
 		var ids []string
