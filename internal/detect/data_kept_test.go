@@ -132,3 +132,16 @@ func TestIgnoredContentIsReported(t *testing.T) {
 		"beside data": {files(".gitignore", "/content/\n/data/") + expressWith("const dir = path.join(__dirname, 'content')\nconst db = path.join(__dirname, 'data')"), []string{`"data:/app/data"`}},
 	})
 }
+
+func TestEachIgnoredDirectoryNeedsAVolume(t *testing.T) {
+	site := files("public/index.php", "", ".gitignore", "storage/licenses/\nstorage/keys/\nstorage/unused/\npublic/uploads/*",
+		"src/Key.php", `$dir = BASE . "/storage/keys";`+"\nfile_put_contents($file, random_bytes(32));",
+		"src/Upload.php", `save($f, "uploads/photos"); save($f, "licenses");`+"\nmove_uploaded_file($from, $to);")
+	symfony := files("public/index.php", "", "src/Photos.php", "function save(UploadedFile $file) { $file->move($this->dir, $name); }")
+	checkCases(t, map[string]productionCase{
+		"no volume":         {site, []string{":/app/public/uploads", ":/app/storage/licenses", ":/app/storage/keys", "!storage/unused"}},
+		"one volume":        {site + volumeAt("/app/public/uploads"), []string{":/app/storage/licenses", ":/app/storage/keys"}},
+		"Symfony":           {symfony, []string{"src/Photos.php saves uploaded files"}},
+		"Symfony parameter": {symfony + files("config/services.yaml", "images: '%kernel.project_dir%/public/upload/photos'"), []string{`:/app/public/upload"]`, "!saves uploaded files"}},
+	})
+}

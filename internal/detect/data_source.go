@@ -31,8 +31,12 @@ const (
 	jdbcFile = `jdbc:(?:h2|hsqldb|derby):(?:file:([\w~./-]+)|([~./][\w./-]+))`
 	// dataFile matches the path of a file whose format is used for records.
 	dataFile = `["'\x60]((?:\w:)?[\w./\\-]{0,100}\w\.(?:json|txt|csv|xml|dat|pkl|pickle))["'\x60]`
-	// generatedDirs matches the directories whose files can be created again.
-	generatedDirs = `(?i)(cache|log|build|dist|^\.?te?mp|node_modules|vendor|^out|^bin|^lib|^src|target|public|static|assets|cov|env|test|docs|config|gen|report|result|scripts|^\.[^d])`
+	// rebuiltDirs matches the directories with code, dependencies, build output, logs or temporary files. Short names count only as words,
+	// so that catalog and covers do not.
+	rebuiltDirs = `(?i)(cache|node_modules|vendor|^\.?te?mp|^\.[^d]|^(?:out|output|bin|libs?|src)(?:[^a-z]|$)|` +
+		`(?:^|[^a-z])(?:log(?:s|files?|ging)?|builds?|dist|target|public|static(?:files)?|assets|(?:html)?cov|coverage|(?:v|my|virtual)?envs?|test(?:s|data)?|gen|generated|scripts)(?:[^a-z]|$))`
+	// generatedDirs also matches those that may be data, but more often can be created again.
+	generatedDirs = `(?i)(` + rebuiltDirs + `|docs|config|report|result)`
 	// variableLookup matches the name of a variable that an expression reads.
 	variableLookup = `(?:(?i:env)[\w.]*?[.(\[]["']?|\$\{)([A-Z][A-Z0-9_]+)\b`
 	// fileWrite matches a call that writes a file, from its name to the end of the line.
@@ -47,16 +51,22 @@ func (s sourceFile) hasAny(words ...string) bool {
 	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(s.text, word) })
 }
 
+// frontEndSources returns the code that a site's build bundles for browsers.
+func (p *project) frontEndSources() []sourceFile {
+	if !p.hasDir("src") || !p.has("package.json") {
+		return nil
+	}
+	return p.readSources(slices.DeleteFunc(p.nearestFiles(), func(name string) bool { return !within(name, "src") }))
+}
+
 // searchSources looks in the code for what the manifests do not show: the variables that it requires, and where it keeps its data.
 func (p *project) searchSources() {
 	if p.output != "" {
 		p.reportLocalSiteURL()
 		p.reportIgnoredContent()
-		if p.hasDir("src") && p.has("package.json") {
-			sources := p.readSources(slices.DeleteFunc(p.nearestFiles(), func(name string) bool { return !within(name, "src") }))
-			p.reportLocalURLs(sources)
-			p.reportLocalDefaults(sources, nil)
-		}
+		sources := p.frontEndSources()
+		p.reportLocalURLs(sources)
+		p.reportLocalDefaults(sources, nil)
 		return
 	}
 	is := func(frameworks ...string) bool {
@@ -301,9 +311,25 @@ func (p *project) findIgnoredData(sources []sourceFile) {
 		}); i >= 0 {
 			p.stores = slices.DeleteFunc(slices.Clone(p.stores), below)
 			p.addStore(store{what: "the application's files", dir: dir, setting: "the directory in " + sources[i].name, guessed: true})
-			return
+			break
 		}
 	}
+	for _, dir := range p.ignoredSubdirectories() {
+		writes := func(s sourceFile) bool {
+			return s.hasAny(dir) && !isToolConfig(s.name) && find(`(["'/]`+dir+`["'/])`, s.text) != "" && find(fileWrite, s.text) != ""
+		}
+		if i := slices.IndexFunc(sources, writes); i >= 0 && find(generatedDirs, dir) == "" {
+			p.addGuess(dir, sources[i].name, find(`^(.*`+dir+`.*)`, sources[i].text))
+		}
+	}
+}
+
+// ignoredSubdirectories returns the nested directories that Git ignores, without generated ones and those below another.
+func (p *project) ignoredSubdirectories() []string {
+	dirs := findAll(`^/?((?:[\w-]+/)+[\w-]+)/\*?[ \t]*$`, p.read(".gitignore"))
+	return slices.DeleteFunc(slices.Clone(dirs[:min(len(dirs), 20)]), func(dir string) bool {
+		return find(generatedDirs, path.Base(dir)) != "" || slices.ContainsFunc(dirs, func(parent string) bool { return parent != dir && within(dir, parent) })
+	})
 }
 
 // addGuess records a directory that the code names, unless a store already covers it.

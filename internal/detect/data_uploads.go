@@ -26,7 +26,10 @@ const (
 )
 
 // uploadSave matches a call that always moves an uploaded file to the disk, wherever that is.
-const uploadSave = `(move_uploaded_file\(|SaveUploadedFile\(|\.mv\()`
+const uploadSave = `(move_uploaded_file\(|SaveUploadedFile\(|\.mv\(|->move\()`
+
+// symfonyUploads matches the directory of uploads in one of Symfony's parameters.
+const symfonyUploads = `%kernel\.project_dir%/((?:[\w-]+/)*?[\w-]*upload[\w-]*)`
 
 // conditionalPath matches "variable ? path :", on one line or several. The path that follows applies if the variable is not set.
 const conditionalPath = `(process\.env\.\w+)\s*\?\s[^:;]{1,200}:\s`
@@ -49,6 +52,11 @@ func (p *project) findUploads(sources []sourceFile) {
 		if find(uploadSave, text) != "" {
 			saves = cmp.Or(saves, name)
 			known = p.findIgnoredUploads(source) || known
+		}
+		if dir := find(symfonyUploads, text); dir != "" {
+			known = true
+			p.addStore(store{what: uploadData, dir: dir, setting: "the upload directory in " + name, guessed: true})
+			continue
 		}
 		if expression := find(storageSetting, text); expression != "" && find(`(?i)(s3|azure|firebase|bucket|gcs|supabase|cloud)`, text) == "" {
 			if s, ok := uploadStore(name, expression, true); ok && (saves == name || strings.Contains(text, "STORAGE_")) {
@@ -91,10 +99,8 @@ func (p *project) findUploads(sources []sourceFile) {
 // findIgnoredUploads records the nested directories that Git ignores and a file that saves uploads names, and reports whether there
 // are any. Unlike the code, .gitignore has their complete paths.
 func (p *project) findIgnoredUploads(source sourceFile) (found bool) {
-	dirs := findAll(`^/?((?:[\w-]+/)+[\w-]+)/\*?[ \t]*$`, p.read(".gitignore"))
-	for _, dir := range dirs[:min(len(dirs), 20)] {
-		below := slices.ContainsFunc(dirs, func(parent string) bool { return parent != dir && within(dir, parent) })
-		if name := path.Base(dir); !below && find(generatedDirs, name) == "" && find(`(?i)((?:dir|path|folder).*["'/]`+name+`["'/])`, source.text) != "" {
+	for _, dir := range p.ignoredSubdirectories() {
+		if find(`(?i)(["'/]`+path.Base(dir)+`["'/])`, source.text) != "" {
 			found = true
 			p.addStore(store{what: uploadData, dir: dir, setting: "the upload directory in " + source.name, guessed: true})
 		}

@@ -114,10 +114,12 @@ var pythonSupport = map[string]string{
 func (p *project) pinnedPython() (r request) {
 	file := cmp.Or(p.requirementsFile(), p.first("pyproject.toml"))
 	scratch := project{tree: p.tree, dir: p.dir} // the installer is not chosen yet, so no manifest is recorded
-	for _, pin := range findAll(`^(?:[ \t]*["'])?([\w-]+==\d{1,4}(?:\.\d{1,4}){0,2})`, strings.ToLower(scratch.requirements(file))) {
-		name, version, _ := strings.Cut(pin, "==")
+	for _, pin := range findAll(`^(?:[ \t]*["'])?([\w-]+(?:==|(?:>=?[\d.]+, ?)?<=?)\d{1,4}(?:\.\d{1,4}){0,2})`, strings.ToLower(scratch.requirements(file))) {
+		name, limit := find(`^([\w-]+)`, pin), append(numbers(find(`([\d.]+)$`, pin)), 0, 0)[:3]
+		excluded := find(`(<)\d`, pin) != ""
 		i := slices.IndexFunc(strings.Fields(pythonSupport[strings.TrimSuffix(strings.ReplaceAll(name, "_", "-"), "-binary")]), func(first string) bool {
-			return slices.Compare(numbers(version), numbers(first)) < 0
+			order := slices.Compare(limit, append(numbers(first), 0, 0)[:3])
+			return order < 0 || order == 0 && excluded
 		})
 		if newest := "3." + strconv.Itoa(7+i); i >= 0 && (r.text == "" || 7+i < numbers(r.text)[1]) {
 			r = request{newest, "the newest version compatible with " + pin + " in " + file}

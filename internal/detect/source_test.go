@@ -695,3 +695,14 @@ func TestDataUnderUnusualNamesIsFound(t *testing.T) {
 			[]string{":/app/public/images/kept", ":/app/public/system"}},
 	})
 }
+
+func TestAnUpperBoundSelectsTheVersionOfPython(t *testing.T) {
+	with := func(requirement string) string {
+		return flaskWith("") + files("requirements.txt", "flask\n"+requirement)
+	}
+	checkCases(t, map[string]productionCase{
+		"range":     {with("gunicorn>=20.1.0,<21.0"), []string{"Python 3.11"}},
+		"inclusive": {with("gunicorn<=21"), []string{"!Python 3.11"}},
+		"later":     {with("gunicorn<22"), []string{"!Python 3.11"}},
+	})
+}

@@ -203,11 +203,8 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string
 		}
 	}
 	p.reportNoPort(stage)
-	copied := findAll(`^[ \t]*(?:COPY|ADD)[ \t]+(?:--(?:chown|chmod|link)\S*[ \t]+)*(?:\./)?(\w[\w.-]*(?:/\w[\w.-]*)*)[/ \t]`, dockerfile)
-	if i := slices.IndexFunc(copied, func(name string) bool { return p.stat(name) == nil }); i >= 0 && p.tree.err == nil {
-		p.warn("the Dockerfile copies %s, which is not in the source, so a build that includes that step fails. Create it first, "+
-			"select another Dockerfile with build.dockerfile, or %s", errs.Clip(copied[i]), useAuto)
-	}
+	p.reportMissingCopy(dockerfile, "Create it first, select another Dockerfile with build.dockerfile, or "+useAuto)
+	p.reportFrontEnd(dockerfile, stage)
 	if image := find(`(?i)^[ \t]*FROM[ \t]+(?:--\S+[ \t]+)*((?:openjdk|java):[\w.-]+|centos(?::latest)?)(?:\s|$)`, dockerfile); image != "" {
 		p.warn("the Dockerfile uses %s, a deprecated image whose tags are being removed, so the build may fail. "+
 			"Replace it with a maintained one, such as eclipse-temurin for Java or almalinux for CentOS, or %s", errs.Clip(image), useAuto)
@@ -246,6 +243,21 @@ func SourceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string
 	return append(p.warnings, p.reasons...) // a Dockerfile's plan has no notes
 }
 
+// reportMissingCopy warns about the first path that the Dockerfile copies and the source lacks.
+func (p *project) reportMissingCopy(dockerfile, fix string) {
+	copied := findAll(`^[ \t]*(?:COPY|ADD)[ \t]+(?:--(?:chown|chmod|link)\S*[ \t]+)*(?:\./)?(\w[\w.-]*(?:/\w[\w.-]*)*)[/ \t]`, dockerfile)
+	if i := slices.IndexFunc(copied, func(name string) bool { return p.stat(name) == nil }); i >= 0 && p.tree.err == nil {
+		p.warn("the Dockerfile copies %s, which is not in the source, so a build that includes that step fails. %s", errs.Clip(copied[i]), fix)
+	}
+}
+
+// reportFrontEnd warns about addresses on localhost in a site that Node.js builds and a web server serves, unless the image replaces text.
+func (p *project) reportFrontEnd(dockerfile string, stage Stage) {
+	if find(`(?:^|/)(nginx|caddy|httpd)`, stage.base) != "" && find(`(?i)^[ \t]*FROM[ \t].*\b(node)\b`, dockerfile) != "" && find(`\b(sed|envsubst) `, dockerfile+p.scriptsOf(stage)) == "" {
+		p.reportLocalURLs(p.frontEndSources())
+	}
+}
+
 // ServiceWarnings is like SourceWarnings for a service of a compose file, which has the variables env and keeps data at mounts.
 // A fix does not suggest a volume with one of the names in taken.
 func ServiceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[string]string, mounts, taken []string) []string {
@@ -256,6 +268,8 @@ func ServiceWarnings(dockerfile string, tree fs.FS, spec fsm.Spec, env map[strin
 	}
 	stage := ParseStage(dockerfile, spec.Build.Target)
 	p.reportArchivedPackages(dockerfile)
+	p.reportMissingCopy(dockerfile, "Create it first, or remove the step")
+	p.reportFrontEnd(dockerfile, stage)
 	p.reportLaravelImage(stage, env, mounts)
 	p.reportImageData(dockerfile, stage.with(env))
 	return p.warnings

@@ -243,12 +243,12 @@ func (p *project) reportComposeVolumes(dockerfile string, stage Stage) {
 }
 
 // systemPath matches the directories that hold no data of an application.
-const systemPath = `^/(bundle|gems|proc|sys|dev|run|etc|lib|usr|bin|tmp|go|root|var/(?:run|log|cache|tmp|lib/docker))(?:/|$)`
+const systemPath = `^/(bundle|gems|proc|sys|dev|run|etc|lib|usr$|usr/(?:s?bin|include|lib\w*|local|share|src)|bin|tmp|go|root|var/(?:run|log|cache|tmp|lib/docker))(?:/|$)`
 
 // isDataMount reports whether a mount may be a directory with data, and not a file, a cache, the source or a part of the host.
 // A relative source is in the folder dir.
 func (p *project) isDataMount(stage Stage, dir, from, target string) bool {
-	return path.Ext(strings.TrimPrefix(path.Base(target), ".")) == "" && find(generatedDirs, path.Base(target)) == "" && !within(stage.abs("."), target) &&
+	return path.Ext(strings.TrimPrefix(path.Base(target), ".")) == "" && find(rebuiltDirs, path.Base(target)) == "" && !within(stage.abs("."), target) &&
 		(from[0] != '.' || !p.hasContent(path.Join(dir, from))) && find(systemPath, from) == ""
 }
 

@@ -28,6 +28,8 @@ func TestEachPathOfAnImageIsChecked(t *testing.T) {
 		"part of a path":       {image, both + files("db.js", "sqlite3.Database(`${state}` + 'a.db')\nconst name = 'b.db'"), "", "", `"state:/srv/state"]`},
 		"name in use":          {image + "ENV STATE=/data", "", "/srv/data", "", `["data2:/data"]`},
 		"outside WORKDIR":      {image, photos, "", "", `["photos:/photos"]`},
+		"names like logs":      {image, service("compose.yaml", "build: .", "a:/srv/covers", "b:/srv/catalog", "c:/srv/reports", "d:/srv/app-logs"), "", "", `["covers:/srv/covers", "catalog:/srv/catalog", "reports:/srv/reports"]`},
+		"below /usr":           {image, service("compose.yaml", "build: .", "a:/usr/files", "b:/usr/share/fonts"), "", "", `["files:/usr/files"]`},
 		"folder with files":    {image, photos + files("photos/a.png", ""), "", "", ""},
 		"placeholder":          {image, photos + files("photos/.gitkeep", ""), "", "", `["photos:/photos"]`},
 		"unknown base":         {other, photos, "", "", ""},
@@ -332,6 +334,21 @@ func TestImageWithItsOwnAddressOnLocalhostIsReported(t *testing.T) {
 		got := SourceWarnings("FROM alpine\nCOPY . .\n"+lines, tree, specWithPort(), nil)
 		if strings.Contains(strings.Join(got, ""), "on localhost: SHOP_BASE_URL;") != warns || !warns && len(got) > 0 {
 			t.Errorf("%q: got %q", lines, got)
+		}
+	}
+}
+
+func TestTheBuildOfAServiceIsChecked(t *testing.T) {
+	const site = "FROM node:24 AS build\nCOPY . .\nRUN npm run build\nFROM nginx\nCOPY --from=build /dist /usr/share/nginx/html\n"
+	tree := treeOf(files("package.json", "{}", "src/api.ts", "const apiUrl = 'http://localhost:8080/api'"))
+	for name, c := range map[string]struct{ dockerfile, want string }{
+		"front end":    {site, "http://localhost:8080 (src/api.ts)"},
+		"replaced":     {site + "RUN sed -i s/localhost:8080/example.org/ main.js", ""},
+		"missing path": {"FROM debian\nCOPY certs/ /certs/", "copies certs, which is not in the source"},
+	} {
+		warnings := ServiceWarnings(c.dockerfile, tree, fsm.Spec{Build: fsm.Build{Context: "."}}, nil, nil, nil)
+		if got := strings.Join(warnings, "\n"); !strings.Contains(got, c.want) || len(warnings) != min(len(c.want), 1) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
