@@ -170,7 +170,10 @@ func (b DatabaseAdd) Derive(s *State) (*Deployment, error) {
 		d = s.databaseOperation(live, b.ID, OperationAddDatabase, db.Service)
 	}
 	d.Database, d.ClusterWide = &db, b.ClusterWide
-	return d, b.checkNames(s, p)
+	if err := b.checkNames(s, p); err != nil || !b.ReuseVolume {
+		return d, err
+	}
+	return d, s.checkDatabaseClients(p)
 }
 
 var databaseName = regexp.MustCompile(`^[a-z]([a-z0-9-]{0,38}[a-z0-9])?$`)
@@ -365,6 +368,10 @@ func (b DatabaseUpdate) Derive(s *State) (*Deployment, error) {
 		return live, nil
 	case w.Stopped && !unreplicates && (b.Image == nil || w.Replicated()): // it may be stopped because it cannot start with its image
 		return nil, stoppedError(w.DisplayName(), w.Project+" "+w.Service)
+	case w.Stopped:
+		if err := s.checkDatabaseClients(s.Project(b.Project)); err != nil {
+			return nil, err
+		}
 	}
 	if b.Image != nil {
 		if change.Image = new(*b.Image); b.Image.Reference == w.Source.Image.Reference {

@@ -54,7 +54,7 @@ func init() {
 
 func applyProjectStart(t *tx, cmd Command, b ProjectStart) (any, error) {
 	s := t.state()
-	if err := s.checkRestoredVariables(b.Project); err != nil { // Derive checks only services, and jobs start too
+	if err := s.checkRestoredVariables(b.Project); err != nil {
 		return nil, err
 	}
 	services, jobs := s.splitJobs(b.Project, b.Services)

@@ -281,11 +281,14 @@ func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback 
 	return fallback
 }
 
-// JobWaitsFor describes the migration that keeps a job from starting, or returns "". Its code would not match the data.
+// JobWaitsFor describes why a job's code or variables do not match the data yet, or returns "".
 func (s *State) JobWaitsFor(j *Job) string {
 	w, p := s.Deployment(j.Deployment), s.Project(j.Project)
 	if w == nil || p == nil || !s.Has(feature.JobsAwaitTasks) {
 		return ""
+	}
+	if s.CheckOneOff(w) != nil {
+		return "the variables that were restored from the trash have not been applied"
 	}
 	for next := range s.DeploymentsIn(StatusRunning) {
 		if next.Project == j.Project && next.Phase.Order() >= PhaseCopyingFiles.Order() && s.TaskCount(next) > 0 && s.Excludes(next, w) {

@@ -108,7 +108,8 @@ func (s *State) Derive(p *Project, op Operation, updates []ServiceUpdate) (*Depl
 	if updates, err = s.effective(live, op, updates); err != nil || len(updates) == 0 {
 		return nil, err
 	}
-	if slices.ContainsFunc(updates, func(u ServiceUpdate) bool { return s.Workload(live, u.Name).Stopped }) {
+	// applyProjectStart checks a user's start. A restore must be able to start again what it has stopped.
+	if op == OperationUpdate && slices.ContainsFunc(updates, func(u ServiceUpdate) bool { return s.Workload(live, u.Name).Stopped }) {
 		if err := s.checkRestoredVariables(p.Name); err != nil {
 			return nil, err
 		}

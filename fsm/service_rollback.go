@@ -196,6 +196,9 @@ func (s *State) CheckAutomatic(d *Deployment) error {
 			}
 		}
 	}
+	if names := s.Project(d.Project).RestoredVariables(s.Deployment(cmp.Or(d.RollbackOf, d.Reverts))); len(names) > 0 {
+		return errs.New(errs.Conflict, "the rollback would run data that was restored from the trash with outdated values of %s", join(names))
+	}
 	earlier, deleted := s.EarlierVolumes(d)
 	if err := s.checkAutomaticDatabases(d, earlier); err != nil {
 		return err

@@ -240,7 +240,8 @@ func (t *tx) trashProject(p *Project, standbys []StaleVolumeDelete) {
 }
 
 // variablesForTrash returns the project's variables, and those that its live deployment has from flags, such as a database's password.
-// If both have a name, it keeps the project's value, which may have been generated. The user can pass the flag again.
+// If both have a name, it keeps the project's value, which may have been generated. The user can pass the flag again. A change that
+// has not been applied does not replace the running value, because the data may need that.
 func (s *State) variablesForTrash(p *Project) map[string]Sealed {
 	live := s.ActiveOf(p)
 	if live == nil {
@@ -248,7 +249,9 @@ func (s *State) variablesForTrash(p *Project) map[string]Sealed {
 	}
 	env := s.CurrentEnv(p, live)
 	maps.DeleteFunc(env, func(name string, _ Sealed) bool { return live.SetBy[EnvKey(name)] == SetByFile })
-	if env = envOver(env, p.Env); checkEnv(env, s.Level()) != nil { // they could not be restored
+	running, pending := s.RunningVariables(p), s.PendingEnv(p, live)
+	maps.DeleteFunc(running, func(name string, _ Sealed) bool { return !slices.Contains(pending, name) })
+	if env = envOver(envOver(env, p.Env), running); checkEnv(env, s.Level()) != nil { // they could not be restored
 		return p.Env
 	}
 	return env

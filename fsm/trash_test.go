@@ -164,7 +164,7 @@ func TestTrashKeepsTheVariablesFromADeploymentsFlags(t *testing.T) {
 	m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"CHANGED": box("project")}})
 	m.ok(ProjectDelete{Name: "blog"})
 	m.ok(TrashRestore{Project: "blog", IDs: m.wantTrash("data@n1/0")})
-	want := map[string]Sealed{"PASSWORD": box("flag"), "OVERRIDDEN": box("project"), "CHANGED": box("project")}
+	want := map[string]Sealed{"PASSWORD": box("flag"), "OVERRIDDEN": box("project"), "CHANGED": box("flag")}
 	if env := m.state().Project("blog").Env; !maps.EqualFunc(env, want, Sealed.equal) {
 		t.Errorf("the project has the variables %v", env)
 	}
@@ -602,6 +602,11 @@ func TestARestoreReplacesAPasswordFromAFlagAndIsNotStartedWithoutIt(t *testing.T
 	if d := m.deployment(nth(3)); !d.Spec.Env["PASSWORD"].equal(box("old")) || len(m.state().Project("blog").RestoredVariables(d)) > 0 {
 		t.Errorf("the next deployment has the variables %v", d.Spec.Env)
 	}
+	m.ok(DeploymentStart{ID: nth(3), Builder: "n1", Targets: []string{"n1"}})
+	m.until(nth(3), PhaseActive)
+	if err := m.state().CheckAutomaticRollback(m.deployment(nth(3))); err == nil || !strings.Contains(err.Error(), "PASSWORD") {
+		t.Errorf("an automatic rollback to the other password gets %v", err)
+	}
 }
 
 func TestARestoreComparesTheProjectsAndTheRunningValue(t *testing.T) {
@@ -638,6 +643,20 @@ func TestARestoreComparesTheProjectsAndTheRunningValue(t *testing.T) {
 		former, kept := s.Trash()[0].Env["PASSWORD"]
 		if kept != (c.former != "") || kept && !former.equal(box(c.former)) || !s.Project("blog").Env["PASSWORD"].equal(box("old")) || (s.checkRestoredVariables("blog") == nil) != c.starts {
 			t.Errorf("%+v: the trash has %v, the project has %v, and a start gets %v", c, former, s.Project("blog").Env, s.checkRestoredVariables("blog"))
+		}
+	}
+}
+
+func TestTheTrashKeepsTheRunningValueOfAVariableWhoseChangeIsPending(t *testing.T) {
+	for _, change := range []ProjectEnv{{Project: "blog", Set: map[string]Sealed{"KEY": box("unapplied")}}, {Project: "blog", Unset: []string{"KEY"}}} {
+		m := forTrash(t)
+		m.serve(exclusive(1), "n1")
+		m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"KEY": box("running")}})
+		m.serve(exclusive(2), "n1")
+		m.ok(change)
+		m.ok(ProjectDelete{Name: "blog"})
+		if env := m.state().Trash()[0].Env; !env["KEY"].equal(box("running")) {
+			t.Errorf("after %+v, the trash has %v", change, env)
 		}
 	}
 }

@@ -121,6 +121,26 @@ func (s *State) checkRestoredVariables(project string) error {
 	return err.WithHint("deploy it or run `kontiki env apply %s`, and then try again", p.Name)
 }
 
+// CheckOneOff returns an error if a job or a command of the live deployment could use restored data without its variables. While all
+// services run, the restore has replaced none of their data.
+func (s *State) CheckOneOff(w *Deployment) error {
+	if w.Preview || !slices.ContainsFunc(s.ActiveWorkloads(s.Project(w.Project)), func(o *Deployment) bool { return o.Stopped }) {
+		return nil
+	}
+	return s.checkRestoredVariables(w.Project)
+}
+
+// checkDatabaseClients returns an error if starting a database on existing data would give it to a running application that lacks the
+// variables that were restored.
+func (s *State) checkDatabaseClients(p *Project) error {
+	names := p.RestoredVariables(s.ActiveOf(p))
+	if len(names) == 0 || !slices.ContainsFunc(s.ActiveWorkloads(p), func(w *Deployment) bool { return w.Attached == "" && !w.Stopped }) {
+		return nil
+	}
+	return errs.New(errs.Conflict, "the data of project %q was restored from the trash, and its application would use it with outdated values of %s", p.Name, strings.Join(names, ", ")).
+		WithHint("run `kontiki env apply %s` or `kontiki stop %[1]s`, and then try again", p.Name)
+}
+
 // checkVariables returns an error if the restore would separate a volume from the values that its data may need, unless the user has chosen that.
 func (b TrashRestore) checkVariables(s *State, entries []*TrashEntry) error {
 	mixed := slices.ContainsFunc(entries, func(e *TrashEntry) bool { // a key rotation makes equal values differ

@@ -61,7 +61,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 			changes[i].Warning, changes[i].Message = true, c.Message+": users will not be able to sign in to the dashboard at this host"
 		}
 	}
-	changes = slices.Concat(changes, taskLock(s, next), unfinishedDatabases(s, project), revertedByPush(project, live, next))
+	changes = slices.Concat(changes, taskLock(s, next), unfinishedDatabases(s, project), revertedByPush(project, live, next), overriddenVariables(project, live, next))
 	if next.ServicesKnown() {
 		changes = append(changes, OmittedByHook(s, live, next.Spec, s.VolumeUses(next))...)
 	}
@@ -255,4 +255,20 @@ func LeftData(paths []string) (changes []api.PlanChange) {
 			Message: "unmount the image volume at " + path + ": its data stays on the node"})
 	}
 	return changes
+}
+
+// overriddenVariables returns a warning if next is the first deployment after a restore from the trash, and has its own values for restored variables.
+func overriddenVariables(p *fsm.Project, live, next *fsm.Deployment) []api.PlanChange {
+	names := slices.DeleteFunc(p.RestoredVariables(live), func(name string) bool {
+		return next.SetBy[fsm.EnvKey(name)] == fsm.SetByFile || reflect.DeepEqual(p.Env[name], next.Spec.Env[name])
+	})
+	if len(names) == 0 {
+		return nil
+	}
+	hint := "unless you pass the same ones, omit --env"
+	if next.RollbackOf != "" {
+		hint = "to use them, roll back with --keep-variables"
+	}
+	return []api.PlanChange{{Action: api.PlanRemove, Kind: api.ChangeVariable, Warning: true,
+		Message: "ignore the values of " + strings.Join(names, ", ") + " that were restored from the trash, although the data may need them; " + hint}}
 }

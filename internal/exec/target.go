@@ -1,6 +1,7 @@
 package exec
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -118,7 +119,7 @@ func (r Request) Check(s *fsm.State) error {
 	if err := s.CheckHostRights(w); err != nil {
 		return err
 	}
-	if err := s.CheckReplayed(w); err != nil {
+	if err := cmp.Or(s.CheckReplayed(w), s.CheckOneOff(w)); err != nil {
 		return err
 	}
 	for _, v := range p.Volumes {

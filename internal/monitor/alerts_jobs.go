@@ -34,8 +34,8 @@ func (o View) jobAlerts() (out []api.Alert) {
 		}
 		if r := j.Unfinished(); r != nil && r.Node == "" && o.now()-r.CreatedAt > jobStartLimit {
 			cause, hint := "no eligible node", "check the nodes with kontiki peers"
-			if migration := o.State.JobWaitsFor(j); migration != "" {
-				cause, hint = migration, "check the project with kontiki status "+j.Project
+			if reason := o.State.JobWaitsFor(j); reason != "" {
+				cause, hint = reason, "check the project with kontiki status "+j.Project
 			} else if w := o.State.Deployment(j.Deployment); w != nil {
 				if nodes := o.State.MountedDataNodes(w, nil); len(nodes) > 0 {
 					cause += ", and it must run on " + nodes[0] + ", which has the host path or driver volume that it mounts"

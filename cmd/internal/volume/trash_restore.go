@@ -189,17 +189,26 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		return t.app.PrintJSON(volumes)
 	}
 	next := "kontiki deploy --project " + project + "   # in the application's folder, or with its --image"
-	if p, err := c.Project(ctx, project); err == nil && p.Stopped() {
-		if live, err := c.Deployment(ctx, p.Active); err == nil {
-			next = p.StartCommand(&live)
-		}
-	}
 	slices.Sort(steps)
 	steps = slices.Compact(steps)
+	recoveries := len(steps)
 	for _, e := range entries {
 		mounted := slices.ContainsFunc(volumes.Items, func(v api.Volume) bool { return v.Name == e.Name && v.Needed })
 		if add := e.WrittenBy.AddCommand(project, e.Name); add != "" && !mounted && !slices.Contains(steps, add) {
 			steps = append(steps, add)
+		}
+	}
+	if p, err := c.Project(ctx, project); err == nil && p.Active != "" {
+		if live, err := c.Deployment(ctx, p.Active); err == nil {
+			apply, applyFirst := "kontiki env apply "+project, len(steps) > recoveries && len(p.RestoredVariables(&live)) > 0
+			switch {
+			case p.Stopped() && applyFirst: // once a database runs, applying the variables starts nothing
+				steps, next = append(steps, apply), "kontiki start "+project
+			case p.Stopped():
+				next = p.StartCommand(&live)
+			case applyFirst: // the running application must not get the database without them
+				steps = slices.Insert(steps, recoveries, apply)
+			}
 		}
 	}
 	t.app.Say("Restored %s into project %s.\n  next: %s", cli.Count(len(ids), "volume", "volumes"), project, strings.Join(append(steps, next), "\n  then: "))
