@@ -241,7 +241,7 @@ func (t *tx) trashProject(p *Project, standbys []StaleVolumeDelete) {
 
 // variablesForTrash returns the project's variables, and those that its live deployment has from flags, such as a database's password.
 // If both have a name, it keeps the project's value, which may have been generated. The user can pass the flag again. A change that
-// has not been applied does not replace the running value, because the data may need that.
+// has never been applied does not replace the running value, because the data may need that.
 func (s *State) variablesForTrash(p *Project) map[string]Sealed {
 	live := s.ActiveOf(p)
 	if live == nil {
@@ -249,8 +249,13 @@ func (s *State) variablesForTrash(p *Project) map[string]Sealed {
 	}
 	env := s.CurrentEnv(p, live)
 	maps.DeleteFunc(env, func(name string, _ Sealed) bool { return live.SetBy[EnvKey(name)] == SetByFile })
-	running, pending := s.RunningVariables(p), s.PendingEnv(p, live)
-	maps.DeleteFunc(running, func(name string, _ Sealed) bool { return !slices.Contains(pending, name) })
+	running, applied := s.RunningVariables(p), uint64(0)
+	for d := range s.DeploymentsOf(p.Name, 0) { // a rollback does not undo what a later deployment has written
+		if d.Status == StatusActive || d.Status == StatusSuperseded {
+			applied = max(applied, s.envSince(d))
+		}
+	}
+	maps.DeleteFunc(running, func(name string, _ Sealed) bool { return !p.changedSince(name, applied) || p.EnvChanged[name].Restored })
 	if env = envOver(envOver(env, p.Env), running); checkEnv(env, s.Level()) != nil { // they could not be restored
 		return p.Env
 	}

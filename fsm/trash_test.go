@@ -647,16 +647,26 @@ func TestARestoreComparesTheProjectsAndTheRunningValue(t *testing.T) {
 	}
 }
 
-func TestTheTrashKeepsTheRunningValueOfAVariableWhoseChangeIsPending(t *testing.T) {
-	for _, change := range []ProjectEnv{{Project: "blog", Set: map[string]Sealed{"KEY": box("unapplied")}}, {Project: "blog", Unset: []string{"KEY"}}} {
+func TestTheTrashKeepsTheValueThatTheDataWasLastGiven(t *testing.T) {
+	set := ProjectEnv{Project: "blog", Set: map[string]Sealed{"KEY": box("second")}}
+	for _, c := range []struct {
+		change     ProjectEnv
+		rolledBack bool
+		want       string
+	}{{set, false, "first"}, {ProjectEnv{Project: "blog", Unset: []string{"KEY"}}, false, "first"}, {set, true, "second"}} {
 		m := forTrash(t)
 		m.serve(exclusive(1), "n1")
-		m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"KEY": box("running")}})
+		m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"KEY": box("first")}})
 		m.serve(exclusive(2), "n1")
-		m.ok(change)
+		if m.ok(c.change); c.rolledBack {
+			m.serve(exclusive(3), "n1")
+			m.ok(DeploymentRollback{ID: nth(4), Project: "blog"})
+			m.ok(DeploymentStart{ID: nth(4), Builder: "n1", Targets: []string{"n1"}})
+			m.until(nth(4), PhaseActive)
+		}
 		m.ok(ProjectDelete{Name: "blog"})
-		if env := m.state().Trash()[0].Env; !env["KEY"].equal(box("running")) {
-			t.Errorf("after %+v, the trash has %v", change, env)
+		if env := m.state().Trash()[0].Env; !env["KEY"].equal(box(c.want)) {
+			t.Errorf("%+v: the trash has %v", c, env)
 		}
 	}
 }

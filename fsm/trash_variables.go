@@ -96,7 +96,11 @@ func (p *Project) RestoredVariables(live *Deployment) []string {
 	if live.Operation != "" { // it has the variables of its predecessor
 		since = live.EnvSince()
 	}
-	return slices.DeleteFunc(sortedKeys(p.EnvChanged), func(name string) bool { return !p.EnvChanged[name].Restored || !p.changedSince(name, since) })
+	return p.restoredSince(since)
+}
+
+func (p *Project) restoredSince(index uint64) []string {
+	return slices.DeleteFunc(sortedKeys(p.EnvChanged), func(name string) bool { return !p.EnvChanged[name].Restored || !p.changedSince(name, index) })
 }
 
 // StartCommand returns the command that starts a stopped project. live may be nil.

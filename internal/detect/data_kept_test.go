@@ -141,6 +141,8 @@ func TestEachIgnoredDirectoryNeedsAVolume(t *testing.T) {
 	checkCases(t, map[string]productionCase{
 		"no volume":         {site, []string{":/app/public/uploads", ":/app/storage/licenses", ":/app/storage/keys", "!storage/unused"}},
 		"one volume":        {site + volumeAt("/app/public/uploads"), []string{":/app/storage/licenses", ":/app/storage/keys"}},
+		"assets":            {files("public/index.php", `<link href="css/a.css"><img src="icons/a.png"><?php move_uploaded_file($a, $b);`, ".gitignore", "public/css/\npublic/icons/"), []string{"saves uploaded files", "!/app/public/"}},
+		"object storage":    {files("public/index.php", "$this->filesystem->move($uploaded, $key);"), []string{"!saves uploaded files"}},
 		"Symfony":           {symfony, []string{"src/Photos.php saves uploaded files"}},
 		"Symfony parameter": {symfony + files("config/services.yaml", "images: '%kernel.project_dir%/public/upload/photos'"), []string{`:/app/public/upload"]`, "!saves uploaded files"}},
 	})

@@ -328,7 +328,7 @@ func (p *project) findIgnoredData(sources []sourceFile) {
 func (p *project) ignoredSubdirectories() []string {
 	dirs := findAll(`^/?((?:[\w-]+/)+[\w-]+)/\*?[ \t]*$`, p.read(".gitignore"))
 	return slices.DeleteFunc(slices.Clone(dirs[:min(len(dirs), 20)]), func(dir string) bool {
-		return find(generatedDirs, path.Base(dir)) != "" || slices.ContainsFunc(dirs, func(parent string) bool { return parent != dir && within(dir, parent) })
+		return find(generatedDirs, path.Base(dir))+find(`/(css|js|fonts|bundles)$`, dir) != "" || slices.ContainsFunc(dirs, func(parent string) bool { return parent != dir && within(dir, parent) })
 	})
 }
 

@@ -26,7 +26,7 @@ const (
 )
 
 // uploadSave matches a call that always moves an uploaded file to the disk, wherever that is.
-const uploadSave = `(move_uploaded_file\(|SaveUploadedFile\(|\.mv\(|->move\()`
+const uploadSave = `(move_uploaded_file\(|SaveUploadedFile\(|\.mv\(|\$\w*(?:[fF]ile|[iI]mage|[pP]hoto|[uU]pload)->move\()`
 
 // symfonyUploads matches the directory of uploads in one of Symfony's parameters.
 const symfonyUploads = `%kernel\.project_dir%/((?:[\w-]+/)*?[\w-]*upload[\w-]*)`
@@ -96,12 +96,13 @@ func (p *project) findUploads(sources []sourceFile) {
 	}
 }
 
-// findIgnoredUploads records the nested directories that Git ignores and a file that saves uploads names, and reports whether there
-// are any. Unlike the code, .gitignore has their complete paths.
+// findIgnoredUploads records the nested directories that Git ignores and a file that saves uploads names, and reports whether it
+// uses one as a path. Unlike the code, .gitignore has their complete paths.
 func (p *project) findIgnoredUploads(source sourceFile) (found bool) {
 	for _, dir := range p.ignoredSubdirectories() {
-		if find(`(?i)(["'/]`+path.Base(dir)+`["'/])`, source.text) != "" {
-			found = true
+		name := `["'/]` + path.Base(dir) + `["'/]`
+		isPath := find(`(?i)((?:dir|path|folder).*`+name+`)`, source.text) != ""
+		if found = found || isPath; isPath || find(`(?i)([(,] ?`+name+`)`, source.text) != "" { // an argument may be something else
 			p.addStore(store{what: uploadData, dir: dir, setting: "the upload directory in " + source.name, guessed: true})
 		}
 	}

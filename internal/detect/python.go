@@ -110,11 +110,15 @@ var pythonSupport = map[string]string{
 	"werkzeug": "0.15.5",
 }
 
-// pinnedPython requests an older version than the default if the project pins a package that predates it.
+// pinnedPython requests an older version than the default if the project pins or caps a package at a release that predates it.
 func (p *project) pinnedPython() (r request) {
 	file := cmp.Or(p.requirementsFile(), p.first("pyproject.toml"))
 	scratch := project{tree: p.tree, dir: p.dir} // the installer is not chosen yet, so no manifest is recorded
-	for _, pin := range findAll(`^(?:[ \t]*["'])?([\w-]+(?:==|(?:>=?[\d.]+, ?)?<=?)\d{1,4}(?:\.\d{1,4}){0,2})`, strings.ToLower(scratch.requirements(file))) {
+	for _, pin := range findAll(`^(?:[ \t]*["'])?([\w-]+(?:==|(?:>=?[\d.]+, ?)?<=?)\d{1,4}(?:\.\d{1,4}){0,2}(?: *;)?)`, strings.ToLower(scratch.requirements(file))) {
+		if find(`(^(?:pydantic|sqlalchemy)\b.*<|<.*;)`, pin) != "" { // their earlier series gained support later, and a marker may exclude the line
+			continue
+		}
+		pin = strings.TrimRight(pin, " ;")
 		name, limit := find(`^([\w-]+)`, pin), append(numbers(find(`([\d.]+)$`, pin)), 0, 0)[:3]
 		excluded := find(`(<)\d`, pin) != ""
 		i := slices.IndexFunc(strings.Fields(pythonSupport[strings.TrimSuffix(strings.ReplaceAll(name, "_", "-"), "-binary")]), func(first string) bool {

@@ -701,8 +701,10 @@ func TestAnUpperBoundSelectsTheVersionOfPython(t *testing.T) {
 		return flaskWith("") + files("requirements.txt", "flask\n"+requirement)
 	}
 	checkCases(t, map[string]productionCase{
-		"range":     {with("gunicorn>=20.1.0,<21.0"), []string{"Python 3.11"}},
-		"inclusive": {with("gunicorn<=21"), []string{"!Python 3.11"}},
-		"later":     {with("gunicorn<22"), []string{"!Python 3.11"}},
+		"range":      {with("gunicorn>=20.1.0,<21.0"), []string{"Python 3.11"}},
+		"inclusive":  {with("gunicorn<=21"), []string{"!Python 3.11"}},
+		"later":      {with("gunicorn<22"), []string{"!Python 3.11"}},
+		"backported": {with("pydantic<2"), []string{"!Python 3.11"}},
+		"marker":     {with(`gunicorn<21; python_version < "3.8"`), []string{"!Python 3.11"}},
 	})
 }

@@ -75,4 +75,8 @@ func TestARollbackWarnsThatItIgnoresRestoredVariables(t *testing.T) {
 			t.Errorf("the plan of %+v is %+v", b, changes)
 		}
 	}
+	s.rollback(fsm.DeploymentRollback{})
+	if err := s.State().CheckAutomaticRollback(s.rollback(fsm.DeploymentRollback{Variables: true})); err == nil || !strings.Contains(err.Error(), "values of KEY") {
+		t.Errorf("an automatic return to that rollback gets %v", err)
+	}
 }
