@@ -195,7 +195,7 @@ func (s *State) CheckAutomatic(d *Deployment) error {
 				return errs.New(errs.Conflict, "the rollback would move %s back to what may now be the private service %s", e.Address, w.Service)
 			}
 		}
-		if names := s.Project(d.Project).restoredSince(s.envSince(target)); len(names) > 0 {
+		if names := s.Project(d.Project).RestoredVariables(target); len(names) > 0 {
 			return errs.New(errs.Conflict, "the rollback would run data that was restored from the trash with outdated values of %s", join(names))
 		}
 	}

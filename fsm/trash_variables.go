@@ -86,21 +86,13 @@ func (t *tx) restoreVariables(cmd Command, b TrashRestore) (former map[string]Se
 	return former, nil
 }
 
-// RestoredVariables returns the sorted names of the variables that were restored from the trash after live was
-// deployed, and that it lacks. Its services must not start without them. live may be nil.
+// RestoredVariables returns the sorted names of the variables that were restored from the trash after live got
+// its variables, and that it lacks. Its services must not start without them. If live is nil, p may be too.
 func (p *Project) RestoredVariables(live *Deployment) []string {
 	if live == nil || live.OnlyDatabases() {
 		return nil
 	}
-	since := live.CreateIndex
-	if live.Operation != "" { // it has the variables of its predecessor
-		since = live.EnvSince()
-	}
-	return p.restoredSince(since)
-}
-
-func (p *Project) restoredSince(index uint64) []string {
-	return slices.DeleteFunc(sortedKeys(p.EnvChanged), func(name string) bool { return !p.EnvChanged[name].Restored || !p.changedSince(name, index) })
+	return slices.DeleteFunc(sortedKeys(p.EnvChanged), func(name string) bool { return !p.EnvChanged[name].Restored || !p.changedSince(name, live.EnvSince()) })
 }
 
 // StartCommand returns the command that starts a stopped project. live may be nil.

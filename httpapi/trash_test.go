@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -141,4 +142,33 @@ func TestAPlanWarnsOfANewVolumeWhoseDataIsInTheTrash(t *testing.T) {
 	expect("the project's operator", g.client(t, token.Secret, 0), false)
 	g.must(t, fsm.TrashRestore{Project: "shop", IDs: []string{g.State().Trash()[0].ID}})
 	expect("a restored project", admin, false)
+}
+
+func TestARestoredValueIsNotReplacedBeforeItIsApplied(t *testing.T) {
+	g, ctx := current(t, 1, nil), t.Context()
+	admin := g.client(t, adminSecret, 0)
+	change := func(in api.EnvChange) error {
+		_, err := admin.ChangeEnv(ctx, "shop", in)
+		return err
+	}
+	deploy := func(env map[string]string) error {
+		_, err := admin.DeploySource(ctx, "shop", api.Deploy{Image: &fsm.Image{Reference: "registry.example.org/app:1"}, Spec: api.Spec{Env: env}})
+		return err
+	}
+	right, wrong := map[string]string{"KEY": "right"}, map[string]string{"KEY": "wrong"}
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	if err := change(api.EnvChange{Set: right}); err != nil {
+		t.Fatal(err)
+	}
+	g.must(t, fsm.TrashAdd{Project: "shop", Name: "data", Node: "n1", Index: 1 << 40, Reason: "test"}, fsm.ProjectDelete{Name: "shop"})
+	g.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+	g.must(t, fsm.TrashRestore{Project: "shop", IDs: []string{g.State().Trash()[0].ID}})
+	for name, err := range map[string]error{"env set": change(api.EnvChange{Set: wrong}), "deploy": deploy(wrong)} {
+		if errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "other values for KEY") {
+			t.Errorf("%s with another value returns %v", name, err)
+		}
+	}
+	if err := errors.Join(change(api.EnvChange{Set: right}), deploy(right), change(api.EnvChange{Unset: []string{"KEY"}}), change(api.EnvChange{Set: wrong})); err != nil {
+		t.Errorf("with the same value, or after discarding it: %v", err)
+	}
 }

@@ -265,7 +265,7 @@ func overriddenVariables(p *fsm.Project, live, next *fsm.Deployment) []api.PlanC
 	if len(names) == 0 {
 		return nil
 	}
-	hint := "unless you pass the same ones, omit --env"
+	hint := "the deployment is refused unless it has the same ones, so omit --env"
 	if next.RollbackOf != "" {
 		hint = "to use them, roll back with --keep-variables"
 	}

@@ -121,7 +121,7 @@ func runDetails(r fsm.JobRun) string {
 	case r.Cancelling:
 		parts = append(parts, "stopping")
 	case r.Status == fsm.JobPending && r.Node == "":
-		parts = append(parts, "waiting for an earlier run to finish, or for an available node")
+		parts = append(parts, "waiting for an earlier run, an available node, or a step that kontiki status shows")
 	}
 	return strings.Join(parts, ": ")
 }

@@ -147,6 +147,8 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 			rows = append(rows, []string{"stopping", fmt.Sprintf("containers may still be running on %s; to see why, run kontiki repairs --project %s", strings.Join(on, ", "), p.Project.Name)})
 		} else if starting := p.Newest != nil && !p.Newest.Preview && !p.Newest.Status.Terminal(); p.Project.Stopped() && !starting && !p.Project.Restore.Active() {
 			rows = append(rows, []string{"next", p.nextCommand()})
+		} else if names := p.Project.RestoredVariables(p.Active); len(names) > 0 && !starting && !p.Project.Restore.Active() {
+			rows = append(rows, []string{"next", fmt.Sprintf("kontiki env apply %s   # applies %s, restored from the trash", p.Project.Name, strings.Join(names, ", "))})
 		}
 		for _, job := range p.StoppedJobs {
 			rows = append(rows, []string{"job " + job, fmt.Sprintf("stopped; to start it, run kontiki start %s %s", p.Project.Name, job)})

@@ -336,6 +336,11 @@ func (s *Handlers) createUploaded(c *rest.Call, r *request, field string) error 
 
 // create commits the deployment and responds with it.
 func (s *Handlers) create(c *rest.Call, r *request) error {
+	if !r.Preview {
+		if err := c.CheckRestoredValues(r.cmd.Project, r.cmd.Spec.Env); err != nil {
+			return err
+		}
+	}
 	state := c.Replica.State()
 	warnings := deploy.Warnings(deploy.NewDraft(state, r.Deploy, r.cmd, "", nil).Changes(state))
 	result, err := c.Propose(r.command(c), r.content)

@@ -1,7 +1,6 @@
 package deployments
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"fmt"
@@ -96,7 +95,7 @@ func (s *Handlers) rollbackCommand(c *rest.Call, in api.Rollback) (b fsm.Deploym
 		state := c.Replica.State()
 		if d := state.Deployment(b.Target); d != nil && d.Project == b.Project && d.Preview && !in.ReplaceEnvironment {
 			b.KeepEnvironment = true
-			err = deploy.CheckPreviewEnvironment(state, d, func(name string, a, b fsm.Sealed) bool { return sameValue(c, name, a, b) })
+			err = deploy.CheckPreviewEnvironment(state, d, func(name string, a, b fsm.Sealed) bool { return c.SameValue(name, a, b) })
 		}
 		return b, err
 	}
@@ -187,9 +186,9 @@ func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, change
 		shown, inCommand := fsm.CutCommandVariable(name)
 		switch {
 		case change.Kind != api.ChangeVariable || change.Action == api.PlanRemove:
-		case sameValue(c, name, restored, live.Spec.Env[name]):
+		case c.SameValue(name, restored, live.Spec.Env[name]):
 			continue
-		case sameValue(c, name, restored, current[name]):
+		case c.SameValue(name, restored, current[name]):
 		case promotes && inCommand:
 			change.Warning, change.Message = true, "replace the value of ${"+shown+"} in commands with the preview's; to keep the live one, deploy the folder instead"
 		case promotes:
@@ -198,7 +197,8 @@ func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, change
 			}
 		case inCommand:
 			change.Warning, change.Message = true, earlierInCommands(shown)
-		case state.Project(d.Project).EnvChanged[name].Restored:
+		case slices.Contains(p.RestoredVariables(live), name): // it has its own warning
+		case p.EnvChanged[name].Restored:
 			change.Warning, change.Message = true, "restore the earlier value of variable "+name+"; if the data from the trash needs the current one, roll back with --keep-variables"
 		default:
 			change.Warning, change.Message = true, "restore the earlier value of variable "+name+"; if it is a revoked secret, roll back with --keep-variables"
@@ -221,7 +221,7 @@ func restoredVariables(c *rest.Call, state *fsm.State, d *fsm.Deployment, change
 func replacesFiles(c *rest.Call, live, d *fsm.Deployment) bool {
 	for name, next := range d.Spec.Env {
 		_, inCommand := fsm.CutCommandVariable(name)
-		if now, has := live.Spec.Env[name]; has && !inCommand && strings.HasPrefix(name, fsm.PrivateVariable("")) && !sameValue(c, name, next, now) {
+		if now, has := live.Spec.Env[name]; has && !inCommand && strings.HasPrefix(name, fsm.PrivateVariable("")) && !c.SameValue(name, next, now) {
 			return true
 		}
 	}
@@ -230,16 +230,6 @@ func replacesFiles(c *rest.Call, live, d *fsm.Deployment) bool {
 
 func earlierInCommands(name string) string {
 	return "restore the earlier value of ${" + name + "} in commands; if it is a revoked secret, deploy the earlier code with the current value instead"
-}
-
-// sameValue reports whether two encrypted values of a variable are equal.
-func sameValue(c *rest.Call, name string, a, b fsm.Sealed) bool {
-	if a.Key != "" && a.Key == b.Key && bytes.Equal(a.Box, b.Box) {
-		return true
-	}
-	x, errX := c.Unseal("env/"+name, a)
-	y, errY := c.Unseal("env/"+name, b)
-	return errX == nil && errY == nil && x == y
 }
 
 // missingImage checks that the images needed by the rollback d are still available. If no node can get one of them, it

@@ -94,6 +94,9 @@ func (s *Handlers) ChangeEnv(c *rest.Call) error {
 	if err != nil {
 		return err
 	}
+	if err := c.CheckRestoredValues(change.Project, change.Set); err != nil {
+		return err
+	}
 	state, p, err := s.changeProject(c, change, rest.Confidential{Content: c.Doc})
 	if err != nil {
 		return err

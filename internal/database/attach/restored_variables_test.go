@@ -76,6 +76,7 @@ func TestARollbackWarnsThatItIgnoresRestoredVariables(t *testing.T) {
 		}
 	}
 	s.rollback(fsm.DeploymentRollback{})
+	s.requireRefused(s.reuse(attach.Options{}), errs.Conflict, "outdated values of KEY")
 	if err := s.State().CheckAutomaticRollback(s.rollback(fsm.DeploymentRollback{Variables: true})); err == nil || !strings.Contains(err.Error(), "values of KEY") {
 		t.Errorf("an automatic return to that rollback gets %v", err)
 	}
