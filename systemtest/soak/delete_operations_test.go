@@ -159,6 +159,9 @@ func deleteAndStartOver(r *run, a *application) {
 
 // startOverAndUndo deletes a project, creates another with its name, and replaces that one's data and variables with the deleted ones.
 func startOverAndUndo(r *run, a *application) {
+	if a.variable == "" && running(a) { // so that the restore has a value to replace
+		changeVariable(r, a)
+	}
 	old, variable := a.live, a.variable
 	r.deleteProject(a)
 	deleted, trash := now(), api.Trash{Items: r.trash(a)}
