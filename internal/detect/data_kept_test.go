@@ -144,6 +144,6 @@ func TestEachIgnoredDirectoryNeedsAVolume(t *testing.T) {
 		"assets":            {files("public/index.php", `<link href="css/a.css"><img src="icons/a.png"><?php move_uploaded_file($a, $b);`, ".gitignore", "public/css/\npublic/icons/"), []string{"saves uploaded files", "!/app/public/"}},
 		"object storage":    {files("public/index.php", "$this->filesystem->move($uploaded, $key);"), []string{"!saves uploaded files"}},
 		"Symfony":           {symfony, []string{"src/Photos.php saves uploaded files"}},
-		"Symfony parameter": {symfony + files("config/services.yaml", "images: '%kernel.project_dir%/public/upload/photos'"), []string{`:/app/public/upload"]`, "!saves uploaded files"}},
+		"Symfony parameter": {symfony + files("config/services.yaml", "images: '%kernel.project_dir%/public/upload/photos'\nupload_dir: '%kernel.project_dir%/var/uploads'"), []string{`:/app/public/upload"]`, `:/app/var/uploads"]`, "!saves uploaded files"}},
 	})
 }

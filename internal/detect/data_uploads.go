@@ -53,10 +53,9 @@ func (p *project) findUploads(sources []sourceFile) {
 			saves = cmp.Or(saves, name)
 			known = p.findIgnoredUploads(source) || known
 		}
-		if dir := find(symfonyUploads, text); dir != "" {
+		for _, dir := range regexp.MustCompile(symfonyUploads).FindAllStringSubmatch(text, 10) {
 			known = true
-			p.addStore(store{what: uploadData, dir: dir, setting: "the upload directory in " + name, guessed: true})
-			continue
+			p.addStore(store{what: uploadData, dir: dir[1], setting: "the upload directory in " + name, guessed: true})
 		}
 		if expression := find(storageSetting, text); expression != "" && find(`(?i)(s3|azure|firebase|bucket|gcs|supabase|cloud)`, text) == "" {
 			if s, ok := uploadStore(name, expression, true); ok && (saves == name || strings.Contains(text, "STORAGE_")) {
