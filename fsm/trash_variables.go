@@ -118,9 +118,9 @@ func (s *State) checkRestoredVariables(project string) error {
 }
 
 // CheckOneOff returns an error if a job or a command of the live deployment could use restored data without its variables. While all
-// services run, the restore has replaced none of their data.
+// services run, the restore has replaced none of their data. An added database has its own variables.
 func (s *State) CheckOneOff(w *Deployment) error {
-	if w.Preview || !slices.ContainsFunc(s.ActiveWorkloads(s.Project(w.Project)), func(o *Deployment) bool { return o.Stopped }) {
+	if w.Preview || w.Attached != "" || !slices.ContainsFunc(s.ActiveWorkloads(s.Project(w.Project)), func(o *Deployment) bool { return o.Stopped }) {
 		return nil
 	}
 	return s.checkRestoredVariables(w.Project)

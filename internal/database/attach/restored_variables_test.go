@@ -45,6 +45,9 @@ func TestJobsWaitForRestoredVariables(t *testing.T) {
 	if state := s.State(); state.JobWaitsFor(state.Job("shop", "report")) == "" || state.CheckOneOff(s.service("web")) == nil {
 		t.Error("a job or a command can use the database with outdated variables")
 	}
+	if err := s.State().CheckOneOff(s.service("db")); err != nil {
+		t.Errorf("a command in the database's own image gets %v", err)
+	}
 	s.rollback(fsm.DeploymentRollback{Variables: true}, services...)
 	if state := s.State(); state.JobWaitsFor(state.Job("shop", "report")) != "" {
 		t.Error("the job still waits")
