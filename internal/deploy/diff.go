@@ -265,7 +265,7 @@ func overriddenVariables(p *fsm.Project, live, next *fsm.Deployment) []api.PlanC
 	if len(names) == 0 {
 		return nil
 	}
-	hint := "the deployment is refused unless it has the same ones, so omit --env"
+	hint := "unless the deployment has the same ones, it is refused until you run kontiki env apply " + p.Name
 	if next.RollbackOf != "" {
 		hint = "to use them, roll back with --keep-variables"
 	}

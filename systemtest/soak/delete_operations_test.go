@@ -194,6 +194,9 @@ func startOverAndUndo(r *run, a *application) {
 		return !slices.ContainsFunc(r.trash(a), func(e api.TrashEntry) bool { return e.ID == ids[0] })
 	},
 		"volume trash restore %s --replace-variables --yes", strings.Join(ids, " "))
+	if a.name == notes { // its file sends these like --env, and a deployment must not override restored values
+		r.repeat(nil, "env unset %s VERSION TUNING FAIL", a.name)
+	}
 	a.variable = variable
 	for _, s := range a.stores {
 		s.restore(deleted, deleted, began, now())
