@@ -190,10 +190,14 @@ func startOverAndUndo(r *run, a *application) {
 		stop(r, a)
 	}
 	began := now()
-	r.repeat(func() bool {
-		return !slices.ContainsFunc(r.trash(a), func(e api.TrashEntry) bool { return e.ID == ids[0] })
-	},
-		"volume trash restore %s --replace-variables --yes", strings.Join(ids, " "))
+	for slices.ContainsFunc(r.trash(a), func(e api.TrashEntry) bool { return e.ID == ids[0] }) {
+		res := r.kontiki("volume trash restore %s --replace-variables --yes", strings.Join(ids, " "))
+		if strings.Contains(res.stderr, "delete-snapshot") { // the new project's first snapshot is in progress
+			r.recover()
+		} else if r.succeeded(res) {
+			break
+		}
+	}
 	if a.name == notes { // its file sends these like --env, and a deployment must not override restored values
 		r.repeat(nil, "env unset %s VERSION TUNING FAIL", a.name)
 	}
